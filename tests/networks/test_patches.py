@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from stopgrad.networks.patches import PatchEncoder
+from stopgrad.networks.patches import SILENT, SOFT, PatchEncoder
 
 
 @pytest.fixture
@@ -51,3 +51,18 @@ def test_images_of_any_size_have_features(size):
     features = encoder(images)
     assert features.shape == (12, 6)
     assert features.std(0).min() > 0
+
+
+@pytest.mark.parametrize("size", [13, 32, 96])
+def test_responses_are_those_to_each_patch_at_equal_brightness_and_contrast(size):
+    encoder, images = PatchEncoder(3, size, filters=4).double(), torch.randn(2, 3, size, size).double()
+    encoder.offset.normal_()
+    filters = encoder.filters
+    patches = torch.nn.functional.unfold(images, filters.kernel_size, stride=filters.stride)
+    variance, mean = torch.var_mean(patches, dim=1, correction=0, keepdim=True)
+    found = (
+        filters.weight.flatten(1) @ ((patches - mean) / (variance + SOFT).sqrt()) + encoder.offset[:, None]
+    )
+    found = found.view_as(filters(images))
+    cells = encoder.pool((torch.cat([found, -found], dim=1) - SILENT).relu())
+    torch.testing.assert_close(encoder.answers(images), (cells.flatten(1) + 1e-4).sqrt())

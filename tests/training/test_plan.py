@@ -21,11 +21,11 @@ def plan(images=50_000, step=0.3, image=1e-3, spent=20.0, teacher=0.0, **changes
     return Plan(settings, images, 5000, 10**6, Pace(step, image, teacher), spent)
 
 
-def test_a_teacher_looks_at_every_image_at_the_end_too():
+def test_a_teacher_looks_at_every_image_once():
     alone = plan()
     taught = replace(alone, pace=replace(alone.pace, teacher=2e-3))
     found = taught.evaluation - alone.evaluation
-    assert found == pytest.approx(55_000 * 2e-3 + 50_000 * 5000 * PAIR)
+    assert found == pytest.approx(5000 * 2e-3 + 50_000 * 5000 * PAIR)
     assert taught.seconds - alone.seconds == pytest.approx(found + 50_000 * 2e-3)
 
 

@@ -12,6 +12,7 @@ from stopgrad.run import Run, RunFolder
 from stopgrad.training.build import DataFacts, build_learner, load_run
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import run
+from stopgrad.training.probes import probe_teacher
 from stopgrad.training.session import Session
 from stopgrad.training.settings import resolve
 from stopgrad.training.teacher import SHRINKAGE, fit_projector
@@ -91,6 +92,23 @@ def test_the_teacher_stays_as_it_is_and_a_resumed_run_needs_no_file(
     assert own.keys() == teacher.state_dict().keys()
     for key, w in teacher.state_dict().items():  # it has counted no batch of ours
         assert torch.equal(own[key], torch.zeros_like(w) if key.endswith("num_batches_tracked") else w), key
+
+
+@pytest.mark.parametrize("labelled", [None, 9])
+def test_the_teacher_is_evaluated_without_seeing_a_training_image_again(labelled, distil, teacher):
+    own = distil().evaluation.but(labelled=labelled)
+    session = Session.open(distil().but(evaluation=own), make_fabric("cpu", "fp32"))
+    session.trainer(None, None)
+    target, data, seen = session.learner.target, session.dataset, []
+    target.network.register_forward_pre_hook(lambda _, given: seen.append(len(given[0])))
+    stored = probe_teacher(target, session.embedder, data, own)
+    assert sum(seen) == len(data.val) + len(data.test)
+    target.rows = None
+    computed = probe_teacher(target, session.embedder, data, own)
+    torch.testing.assert_close(
+        *(target.standardised(x.fit) for x in (stored, computed)), rtol=1e-3, atol=1e-3
+    )
+    assert torch.equal(stored.hits, computed.hits)
 
 
 def test_the_summary_has_the_teacher_as_the_start_and_exports_the_student(distil, tmp_path, teacher):

@@ -44,6 +44,13 @@ class Embedding:
     y: Tensor | None = None
 
 
+class TwoViews(NamedTuple):
+    """Two views (B, C, S, S) of each batch of this process, and the number of images of all processes."""
+
+    pairs: Sequence[Sequence[Tensor]]
+    images: int
+
+
 @dataclass(frozen=True)
 class Embedder:
     """Embeds images for evaluation, with a given size, normalisation, device and precision.
@@ -76,7 +83,7 @@ class Embedder:
         """
 
         def embed(images: Tensor) -> list[Tensor]:
-            return [*(learner.embed(images)[0] for learner in learners), _shrunk(images)]
+            return [*(learner.encoder(images) for learner in learners), _shrunk(images)]
 
         with ExitStack() as evaluating:
             for learner in learners:
@@ -99,22 +106,26 @@ class Embedder:
         with mode(learner, training=False):
             return self.embed(learner, part)
 
-    @torch.no_grad()
-    def embed_views(
-        self, learner: Learner, part: ArrayPart, views: Views, *, inputs: bool = False
-    ) -> tuple[Embedding, Embedding]:
-        """Embed two augmented views of every image; the same views at every call.
-
-        ``inputs`` requests `Embedding.y` too; the projector must have a linear layer.
-        """
+    def two_views(self, part: ArrayPart, views: Views) -> TwoViews:
+        """Return two augmented views of every image; the same views at every call."""
         pairs = [
             views(part.images[rows].to(self.device), rows, seed=0, epoch=0)
             for rows in self._own(len(part)).split(self.batch_size)
             if len(rows)
         ]
+        return TwoViews(pairs, len(part))
+
+    @torch.no_grad()
+    def embed_views(
+        self, learner: Learner, views: TwoViews, *, inputs: bool = False
+    ) -> tuple[Embedding, Embedding]:
+        """Embed both views of every image.
+
+        ``inputs`` requests `Embedding.y` too; the projector must have a linear layer.
+        """
         embed = partial(_embed_with_inputs, learner) if inputs else learner.embed
         first, second = (
-            self._collect(embed, (pair[view] for pair in pairs), len(part), 4 if inputs else 3)
+            self._collect(embed, (pair[view] for pair in views.pairs), views.images, 4 if inputs else 3)
             for view in (0, 1)
         )
         return Embedding(*first), Embedding(*second)
@@ -229,16 +240,17 @@ def measure_learner(learner: Learner, embedder: Embedder, part: ArrayPart, views
     """
     rows: dict[str, Measures] = {}
     modes: Measures = {}
+    both = embedder.two_views(part, views)
     with mode(learner, training=True):
         inputs = has_modes(learner)
         plain = embedder.embed(learner, part)
-        first, second = embedder.embed_views(learner, part, views, inputs=inputs)
+        first, second = embedder.embed_views(learner, both, inputs=inputs)
         if first.y is not None and second.y is not None:
             modes = measure_modes(learner, (first.z, second.z), (first.p, second.p), (first.y, second.y))
         rows["z_train"] = measure(plain.z, first.z, second.z)
         rows["p_train"] = measure(plain.p, first.p, second.p)
     with mode(learner, training=False):
-        plain, (first, second) = embedder.embed(learner, part), embedder.embed_views(learner, part, views)
+        plain, (first, second) = embedder.embed(learner, part), embedder.embed_views(learner, both)
         rows["h"] = measure(plain.h, first.h, second.h)
         rows["z"] = measure(plain.z, first.z, second.z)
         rows["p"] = measure(plain.p, first.p, second.p)
@@ -251,5 +263,5 @@ def view_quality(learner: Learner, embedder: Embedder, part: ArrayPart, views: V
     The views are the same at every call. All processes must call it together.
     """
     with mode(learner, training=False):
-        first, second = embedder.embed_views(learner, part, views)
+        first, second = embedder.embed_views(learner, embedder.two_views(part, views))
     return diagnostics.quality_by_image(first.h, second.h)

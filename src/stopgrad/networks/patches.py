@@ -8,6 +8,8 @@ which these averages vary most, and mixes them.
 Shapes: B images, C channels, S image side, F filters, G cells a side, D features.
 """
 
+from functools import reduce
+
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
@@ -56,14 +58,14 @@ class PatchEncoder(nn.Module):
     def answers(self, images: Tensor) -> Tensor:
         """Return each filter's positive and negative response in each cell, (B, 2 F G G)."""
         weight, patch, stride = self.filters.weight, self.filters.kernel_size, self.filters.stride
-        moments = torch.cat([images.mean(1, keepdim=True), images.square().mean(1, keepdim=True)], dim=1)
-        mean, square = functional.avg_pool2d(moments, patch, stride).chunk(2, dim=1)
+        mean, square = (_patch_means(x, patch[0], stride[0]) for x in (images, images.square()))
         contrast = (square - mean.square()).clamp(min=0).add(SOFT).sqrt()
         # filters that sum to zero ignore the brightness of a patch
         found = functional.conv2d(images, weight - weight.mean((1, 2, 3), keepdim=True), stride=stride)
         found = found.div_(contrast).add_(self.offset[:, None, None])
-        both = [self.pool((signed - SILENT).relu_()) for signed in (found, -found)]
-        return torch.cat(both, dim=1).flatten(1).add_(1e-4).sqrt_()
+        positive = self.pool((found - SILENT).relu_())
+        negative = -self.pool(found.add_(SILENT).clamp_(max=0))
+        return torch.cat([positive, negative], dim=1).flatten(1).add_(1e-4).sqrt_()
 
     @torch.no_grad()
     def fit(self, images: Tensor) -> None:
@@ -90,6 +92,15 @@ class PatchEncoder(nn.Module):
         linear.weight.zero_()  # a few images fill only the first rows
         linear.weight[:width] = mixture @ directions.T
         linear.bias.copy_(-linear.weight @ mean)
+
+
+def _patch_means(images: Tensor, side: int, stride: int) -> Tensor:
+    """Return the mean of each patch over its pixels and channels, (B, 1, places, places).
+
+    Rows are averaged first, then columns. This is several times faster than `avg_pool2d` on a CPU.
+    """
+    grey = reduce(torch.add, images.split(1, dim=1)) / images.shape[1]  # `mean` is slow with channels last
+    return grey.unfold(2, side, stride).mean(-1).unfold(3, side, stride).mean(-1)
 
 
 def _patches(images: Tensor, side: int) -> Tensor:

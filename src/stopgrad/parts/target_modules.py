@@ -344,6 +344,13 @@ class TeacherTarget(TargetModule):
         """
         self.rows = self.standardised(features).half().to(self.mean.device)
 
+    def remembered(self, indices: Tensor) -> Tensor | None:
+        """Return the stored features (N, D) of the training images ``indices`` (N,); None if none are stored.
+
+        They are those given to `remember`, with the rounding errors of half precision.
+        """
+        return None if self.rows is None else self.rows[_known(indices, self.rows)] * self.std + self.mean
+
     def standardised(self, features: Tensor) -> Tensor:
         """Return the teacher's features (N, D) standardised, which are the targets."""
         return (features - self.mean.to(features.device)) / self.std.to(features.device)

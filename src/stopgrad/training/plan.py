@@ -113,8 +113,14 @@ class Plan:
 
     @property
     def embedding(self) -> float:
-        """Time to embed one image at the end, with all evaluated encoders and the teacher."""
-        return self.encoders * self.pace.image + self.evaluates_teacher * self.pace.teacher
+        """Time to embed one training image at the end. The teacher's share is part of `asking`."""
+        return self.encoders * self.pace.image
+
+    @property
+    def rest(self) -> float:
+        """Time after the last epoch that does not depend on the number of training images."""
+        each = self.embedding + self.evaluates_teacher * self.pace.teacher
+        return self.encoders * REST + self.held_out * each
 
     @property
     def comparing(self) -> float:
@@ -125,8 +131,7 @@ class Plan:
     def evaluation(self) -> float:
         """Time of everything after the last epoch."""
         images = min(self.images, self.settings.evaluation.labelled or self.images)
-        embedding = (images + self.held_out) * self.embedding
-        return embedding + images * self.comparing + self.encoders * REST
+        return images * (self.embedding + self.comparing) + self.rest
 
     @property
     def seconds(self) -> float:
@@ -154,15 +159,14 @@ class Plan:
             limit = int(self.steps * exact / epochs) * self.settings.batch_size
             return {"epochs": epochs, "data": {"limit": limit}}
         batch, embedded = self.settings.batch_size, self.embedding + self.comparing
-        rest = self.encoders * REST + self.held_out * self.embedding
         look, labelled = self.pace.teacher + embedded, self.settings.evaluation.labelled or self.images
         for epochs in range(fewest, 0, -1):
             # teacher and training use fewer images; at most `labelled` of them are embedded at the end
-            each, room = epochs * self.pace.step / batch, left - rest - epochs * self.look
+            each, room = epochs * self.pace.step / batch, left - self.rest - epochs * self.look
             images = max(room / (each + look), (room - labelled * embedded) / (each + self.pace.teacher))
             if images >= batch:
                 return {"epochs": epochs, "data": {"limit": min(int(images / batch) * batch, self.images)}}
-        around = self.spent + rest + self.look
+        around = self.spent + self.rest + self.look
         minutes = math.ceil((around + self.pace.step + batch * look) / TARGET / 30) / 2
         raise UsageError(
             f"--time {clock(seconds)}: too short; loading the images, evaluation and report alone take "

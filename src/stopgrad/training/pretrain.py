@@ -29,7 +29,7 @@ from stopgrad.training.trainer import Collapsed, Diverged, Trainer
 
 log = logging.getLogger(__name__)
 
-TRIED = 512
+TRIED = 256
 """Number of images of each part that are loaded to measure the speed."""
 LOADING = 2e-4
 """Approximate seconds to load one image."""

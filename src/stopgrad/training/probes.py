@@ -6,7 +6,7 @@ All choices are made on training and validation images. The test part is used on
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import torch
@@ -20,6 +20,8 @@ from stopgrad.evaluation.linear import few_labels, linear_probe
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.method import Learner
+from stopgrad.networks.encoders import Encoder
+from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.training.settings import EvaluationSettings
 
@@ -115,6 +117,25 @@ def probe_learners(
         *encoders, pixels = zip(*vectors, strict=True)
         given = (dataset, settings, embedder.device, embedder.shares)
         return [*(Probed.of(own, *given) for own in encoders), Probed.of(pixels, *given, PIXELS_TRIED)]
+
+
+def probe_teacher(
+    target: TeacherTarget, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
+) -> Probed | None:
+    """Run kNN on the features of a teacher; None without labels. All processes must call it together.
+
+    Features that the target has stored for the training are not computed again.
+    """
+    if dataset.probe.labels is None or dataset.test.labels is None:
+        return None
+    teacher = target.network
+    assert isinstance(teacher, Encoder)
+    stored = None if dataset.probe_rows is None else target.remembered(dataset.probe_rows)
+    vectors = [] if stored is None else [stored.float().cpu()]
+    parts = (dataset.probe, dataset.val, dataset.test)[len(vectors) :]
+    with phase("Evaluating the teacher", sum(map(len, parts))):
+        vectors += [replace(embedder, size=teacher.image_size).outputs(teacher, part) for part in parts]
+        return Probed.of(vectors, dataset, settings, embedder.device, embedder.shares)
 
 
 def probe_features(

@@ -26,11 +26,11 @@ from stopgrad.evaluation.measures import Embedder, Embedding, materialise, measu
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.exports import export_encoder
 from stopgrad.files import to_json, whole_file, write_text
-from stopgrad.method import Learner, SupervisedLearner
-from stopgrad.networks.encoders import Encoder
+from stopgrad.method import Learner
+from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.probes import LINEAR, Probed, figures_of, probe_learners
+from stopgrad.training.probes import LINEAR, Probed, figures_of, probe_learners, probe_teacher
 from stopgrad.training.rescue import read_rescues
 from stopgrad.training.settings import EvaluationSettings, RunSettings
 
@@ -46,7 +46,7 @@ such a gain also became more accurate."""
 
 def evaluate_run(
     learners: Mapping[Candidate, Learner],
-    teacher: Encoder | None,
+    teacher: TeacherTarget | None,
     embedder: Embedder,
     dataset: Dataset,
     views: Views,
@@ -87,10 +87,7 @@ def evaluate_run(
         spread = _spread(embedder.embed_evaluating(learners[bare], shown).z) if bare in learners else {}
     *vectors, pixels = probe_learners(list(learners.values()), embedder, dataset, own)
     probed = dict(zip(learners, vectors, strict=True))
-    taught: list[Probed | None] = []
-    if teacher is not None:
-        seen = replace(embedder, size=teacher.image_size)
-        taught = probe_learners([SupervisedLearner(teacher, classes=1)], seen, dataset, own)[:1]
+    taught = [] if teacher is None else [probe_teacher(teacher, embedder, dataset, own)]
     if embedder.shares.rank != 0:
         return {}
     z, run = nodes["z"], Run(folder.path)

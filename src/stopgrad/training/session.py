@@ -160,6 +160,11 @@ class Session:
         """The teacher network of the learner, or None."""
         return next((m for m in self.learner.modules() if isinstance(m, TeacherEncoder)), None)
 
+    @property
+    def _teacher_target(self) -> TeacherTarget | None:
+        """The module that holds the teacher and its stored features, or None."""
+        return next((m for m in self.learner.modules() if isinstance(m, TeacherTarget)), None)
+
     def _ask_teacher(self, fresh: bool) -> str:
         """Prepare the teacher, if there is one, with its features of the training images.
 
@@ -170,9 +175,8 @@ class Session:
             One line about the teacher's weights, or an empty text.
         """
         images, teacher, settings = self.dataset.train, self._teacher, self.settings.any_teacher
-        if teacher is None or settings is None:
+        if teacher is None or settings is None or (target := self._teacher_target) is None:
             return ""
-        target = next(m for m in self.learner.modules() if isinstance(m, TeacherTarget))
         says = fill_teacher(teacher, self.settings, self.facts.mean, self.facts.std) if fresh else ""
         if fresh and isinstance(teacher.body, PatchEncoder):
             with phase("Finding small patterns in the images"):
@@ -293,7 +297,7 @@ class Session:
         if self.settings.has_control:
             others["untrained"] = self._as_before(None)
         with phase("Evaluating and exporting the encoder", kept=False):  # shown between the inner phases
-            teacher = None if self.settings.is_own_teacher else self._teacher
+            teacher = None if self.settings.is_own_teacher else self._teacher_target
             return evaluate_run(
                 {"trained": self._evaluated(), **others}, teacher, self.embedder, self.dataset,
                 self.views, self.settings, folder, **training,

@@ -127,6 +127,7 @@ def load_dataset(settings: DataSettings, most: int | None = None) -> Dataset:
         val=_fit(loaded.val, settings),
         test=_fit(loaded.test, settings),
         probe=train if loaded.probe is None else _fit(loaded.probe, settings),
+        probe_rows=torch.arange(len(train)) if loaded.probe is None else None,
         left_out=loaded.skipped,
     )
 

@@ -309,7 +309,8 @@ class Dataset:
 
     ``mean`` and ``std`` are per channel, of images in [0, 1]. ``probe`` is the labelled part on which probes
     and kNN classifiers are fitted. It is the train part, unless pretraining also uses unlabelled images
-    (STL-10). ``left_out`` lists files that are not images, or are truncated, as found before decoding.
+    (STL-10). ``probe_rows`` (int64) are the rows of its images in the train part, or None if it is a part of
+    its own. ``left_out`` lists files that are not images, or are truncated, as found before decoding.
     """
 
     name: str
@@ -321,13 +322,16 @@ class Dataset:
     val: Part
     test: Part
     probe: Part
+    probe_rows: Tensor | None
     left_out: tuple[Skipped, ...] = ()
 
     def with_labelled(self, most: int | None) -> "Dataset":
         """Return the data set with at most ``most`` images in ``probe``, a fixed choice. None keeps all."""
         if most is None or most >= len(self.probe):
             return self
-        return replace(self, probe=self.probe.take(fixed_permutation(len(self.probe))[:most]))
+        kept = fixed_permutation(len(self.probe))[:most]
+        rows = None if self.probe_rows is None else self.probe_rows[kept]
+        return replace(self, probe=self.probe.take(kept), probe_rows=rows)
 
     @property
     def skipped(self) -> tuple[Skipped, ...]:

@@ -93,7 +93,8 @@ class Training:
         settings = session.settings
         images = materialise(session.dataset.val, settings.evaluation.images, settings.view_size)
         with mode(session.learner, training=True), threads_of_an_operation(settings.threads):
-            first, second = session.embedder.embed_views(session.learner, images, session.views)
+            both = session.embedder.two_views(images, session.views)
+            first, second = session.embedder.embed_views(session.learner, both)
         return Vectors(first.z, second.z, first.p, second.p)
 
     def probe(self) -> float:
