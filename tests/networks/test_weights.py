@@ -7,12 +7,13 @@ import timm
 import torch
 import torchvision
 import transformers
+from huggingface_hub.errors import EntryNotFoundError
 from safetensors.torch import save_file
 from torch import nn
 
 from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
-from stopgrad.networks.weight_files import file_in, read_weights
+from stopgrad.networks.weight_files import file_in, locate, read_weights
 from stopgrad.networks.weights import fill, input_of, timm_weights
 
 SIDE = 32
@@ -21,6 +22,11 @@ SIDE = 32
 def encoder_of(name, channels=3, size=SIDE):
     stem = "imagenet" if name == "resnet18" else "auto"
     return build_encoder(EncoderSettings(name=name, stem=stem), channels, size).eval()
+
+
+def encoder_in(folder, size=SIDE):
+    """The encoder that the description in a folder names."""
+    return encoder_of(input_of(str(folder), None)["encoder"]["name"], size=size)
 
 
 def stirred(net):
@@ -70,9 +76,7 @@ def test_transformers(tmp_path):
     config = transformers.ViTConfig(**SMALL_VIT, intermediate_size=768, layer_norm_eps=1e-6)
     vit = transformers.ViTModel(config).eval()
     vit.save_pretrained(tmp_path / "vit")
-    says = check(
-        tmp_path / "vit", encoder_of("timm/vit_tiny_patch16_224"), lambda x: vit(x).last_hidden_state[:, 0]
-    )
+    says = check(tmp_path / "vit", encoder_in(tmp_path / "vit"), lambda x: vit(x).last_hidden_state[:, 0])
     assert says.endswith("left out: pooler")
     assert input_of(str(tmp_path / "vit"), "timm/vit_tiny_patch16_224")["size"] == SIDE
 
@@ -81,7 +85,7 @@ def test_transformers(tmp_path):
     )
     resnet = stirred(transformers.ResNetModel(config))
     resnet.save_pretrained(tmp_path / "resnet")
-    check(tmp_path / "resnet", encoder_of("resnet18"), lambda x: resnet(x).pooler_output)
+    check(tmp_path / "resnet", encoder_in(tmp_path / "resnet"), lambda x: resnet(x).pooler_output)
 
 
 def test_dinov2_of_transformers(tmp_path):
@@ -90,7 +94,7 @@ def test_dinov2_of_transformers(tmp_path):
     )
     net = transformers.Dinov2Model(config).eval()
     net.save_pretrained(tmp_path)
-    encoder = encoder_of("timm/vit_small_patch14_dinov2", size=28)
+    encoder = encoder_in(tmp_path, size=28)
     fill("a", encoder, read_weights(file_in(tmp_path)))
     x = torch.randn(2, 3, 28, 28)
     with torch.no_grad():
@@ -157,3 +161,50 @@ def test_folders_without_one_file_of_weights(tmp_path):
         torch.save({}, tmp_path / name)
     with pytest.raises(UsageError, match=r"a\.pth, b\.pth.*choose one"):
         file_in(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("kind", "change"),
+    [
+        ("vit", {"num_attention_heads": 8}),
+        ("vit", {"hidden_act": "relu"}),
+        ("resnet", {"downsample_in_bottleneck": True}),
+    ],
+)
+def test_no_network_is_chosen_that_has_the_same_shapes_but_other_features(kind, change, tmp_path):
+    for changed in ({}, change):
+        transformers.AutoConfig.for_model(kind, **changed).save_pretrained(tmp_path)
+        assert ("encoder" in input_of(str(tmp_path), None)) == (not changed)
+
+
+def test_only_one_file_of_weights_is_downloaded(tmp_path, monkeypatch):
+    hub = {"a/both": {"config.json", "model.safetensors", "pytorch_model.bin"}, "a/none": {"config.json"}}
+    got = []
+
+    def download(model, name):
+        if name not in hub[model]:
+            raise EntryNotFoundError(name)
+        got.append(name)
+        return str(tmp_path / name)
+
+    monkeypatch.setattr("huggingface_hub.hf_hub_download", download)
+    assert locate("hf:a/both") == tmp_path
+    assert got == ["config.json", "model.safetensors"]
+    for source, says in (("hf:a/none", "found neither"), ("hf:a/typo", "could not be downloaded")):
+        with pytest.raises(UsageError, match=f"{source}: {says}"):
+            locate(source)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("model", "size"),
+    [("facebook/dinov2-small", 518), ("microsoft/resnet-50", 224), ("timm/resnet18.a1_in1k", 224)],
+)
+def test_published_weights_give_the_features_of_their_own_library(model, size):
+    """Downloads about 240 MB."""
+    encoder = encoder_in(f"hf:{model}", size)
+    fill(model, encoder, read_weights(file_in(locate(f"hf:{model}"))))
+    x = torch.randn(1, 3, size, size, dtype=torch.float64)
+    with torch.no_grad():
+        theirs = transformers.AutoModel.from_pretrained(model).double().eval()(x).pooler_output.flatten(1)
+        torch.testing.assert_close(encoder.double()(x), theirs, rtol=1e-5, atol=1e-5)

@@ -98,6 +98,9 @@ def test_defaults_follow_the_weights(tmp_path, photographs):
     assert (own.data.mean, own.view_size) == ((0.5, 0.5, 0.5), 64)
     assert settings("timm/tf_efficientnet_lite0", view_size=32).view_size == 32
     assert settings("resnet18", view_size=32).encoder.stem == "imagenet"
+    in_patches_of_14 = settings("timm/vit_small_patch14_dinov2")
+    assert (in_patches_of_14.view_size, in_patches_of_14.target.size) == (70, 126)
+    assert in_patches_of_14.optimizer.lr < own.optimizer.lr / 10
 
 
 def test_wrong_weights_are_refused_before_anything_is_loaded(tiny, tmp_path, monkeypatch):

@@ -32,7 +32,9 @@ def pretrain(
     ] = None,
     weights: Annotated[
         str | None,
-        typer.Option(help="Weights to start from: pretrained, a run folder, or a file or folder of weights."),
+        typer.Option(
+            help="Weights to start from: pretrained, hf:OWNER/NAME, a run, or a file or folder of weights."
+        ),
     ] = None,
     out: Annotated[
         Path | None, typer.Option(help="Folder to write to. Default: a new folder in runs/.")

@@ -3,6 +3,7 @@
 Shapes: B batch, C channels, S image side in pixels, D output features (``Encoder.width``).
 """
 
+import re
 from typing import Any, Literal, Self
 
 import torch
@@ -49,8 +50,9 @@ class EncoderSettings(Frozen):
     """Which mean and standard deviation batch normalisation uses in training. batch: those of each batch.
     fixed: those stored with the weights you start from. Trained weights then forget less."""
     weights: str | None = None
-    """Weights to start from: pretrained (timm's own), the folder of a run, or a file or folder of timm,
-    torchvision, transformers, DINO, lightly, solo-learn and others. null: random weights."""
+    """Weights to start from: pretrained (timm's own), hf:OWNER/NAME (a model on Hugging Face), the folder of
+    a run, or a file or folder of timm, torchvision, transformers, DINO, lightly, solo-learn and others. null:
+    random weights."""
 
 
 class Encoder(nn.Module):
@@ -139,6 +141,18 @@ def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[s
     if pretrained is not None and pretrained.fixed_input_size:
         arguments["img_size"] = image_size
     return name, arguments
+
+
+def patch_size(encoder: str) -> int | None:
+    """Return the side in pixels of the patches that a transformer cuts images into; None for other networks.
+
+    timm records it only in the name, so a transformer that is named otherwise is not recognised.
+
+    >>> patch_size("timm/vit_small_patch14_dinov2"), patch_size("resnet18")
+    (14, None)
+    """
+    found = re.search(r"_patch(\d+)", encoder)
+    return int(found[1]) if found else None
 
 
 def _unknown_timm(name: str, models: list[str]) -> UsageError:

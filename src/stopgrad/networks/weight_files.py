@@ -6,6 +6,8 @@ import re
 import warnings
 import zipfile
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -14,12 +16,16 @@ from safetensors import SafetensorError
 from safetensors.torch import load_file
 from torch import Tensor
 
-from stopgrad.errors import UsageError, first_line
+from stopgrad.errors import UsageError, first_line, require
 
 FILES = ("model.safetensors", "pytorch_model.bin")
 """Names that transformers and timm give the weight file in a folder, next to ``config.json``."""
 SUFFIXES = (".pt", ".pth", ".ckpt", ".bin", ".safetensors")
 """Allowed suffixes of weight files."""
+DESCRIPTIONS = ("config.json", "preprocessor_config.json")
+"""Files next to the weights that describe the network and its images."""
+HUB = "hf:"
+"""Prefix for the name of a model on the Hugging Face hub."""
 CONTAINERS = ("state_dict", "model_state_dict", "model")
 """Keys under which frameworks store the weights in a checkpoint."""
 
@@ -52,6 +58,36 @@ TRANSFORMERS: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
 )
 """Patterns in the weight names of transformers' ViT, DINOv2 and ResNet, and their replacements for timm's
 names. Applied in order."""
+
+
+def locate(source: str) -> Path:
+    """Return the file or folder of some weights. A model ``hf:OWNER/NAME`` is downloaded to the hub's cache.
+
+    Raises:
+        UsageError: if the model cannot be downloaded, or has none of the :data:`FILES`.
+    """
+    return _download(source) if source.startswith(HUB) else Path(source)
+
+
+@cache
+def _download(source: str) -> Path:
+    """Download the descriptions of a model and one file of weights, and return their folder."""
+    hub, errors = require("huggingface_hub", "vision"), require("huggingface_hub.errors", "vision")
+    model = source.removeprefix(HUB)
+    try:
+        hub.hf_hub_download(model, DESCRIPTIONS[0])
+        for name in (*DESCRIPTIONS[1:], *FILES):
+            with suppress(errors.EntryNotFoundError):
+                file = Path(hub.hf_hub_download(model, name))
+                if name in FILES:
+                    return file.parent
+    except Exception as error:  # the libraries that download may raise any error
+        raise UsageError(
+            f"{source}: could not be downloaded ({first_line(error)}); check the name and the connection"
+        ) from None
+    raise UsageError(
+        f"{source}: found neither {' nor '.join(FILES)}; download the weights and give their file"
+    )
 
 
 def read_weights(path: Path) -> dict[str, Tensor]:

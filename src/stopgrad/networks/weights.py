@@ -17,8 +17,8 @@ from typing import Any, NamedTuple, NoReturn
 from torch import Tensor, nn
 
 from stopgrad.errors import UsageError, first_line, require
-from stopgrad.networks.encoders import SMALL, TIMM_PREFIX, Encoder, timm_call
-from stopgrad.networks.weight_files import FILES
+from stopgrad.networks.encoders import SMALL, TIMM_PREFIX, Encoder, patch_size, timm_call
+from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, locate
 
 PRETRAINED = "pretrained"
 """Name for the weights that timm itself provides for a network."""
@@ -30,6 +30,21 @@ HEADS = {
 SLOW = ("momentum", "teacher", "target", "ema", "encoder_k")
 """Words in the prefix of a target network, which is not the network that learns."""
 COUNTER = "num_batches_tracked"
+VIT_SIZES: dict[tuple[Any, ...], str] = {
+    (192, 12, 3): "tiny",
+    (384, 12, 6): "small",
+    (768, 12, 12): "base",
+    (1024, 24, 16): "large",
+}
+"""timm's names of vision transformers by their width, number of layers and number of attention heads."""
+RESNET_DEPTHS: dict[tuple[Any, ...], int] = {
+    ("basic", 2, 2, 2, 2): 18,
+    ("basic", 3, 4, 6, 3): 34,
+    ("bottleneck", 3, 4, 6, 3): 50,
+    ("bottleneck", 3, 4, 23, 3): 101,
+    ("bottleneck", 3, 8, 36, 3): 152,
+}
+"""Depths of ResNets by their kind of block and the number of blocks in each stage."""
 
 
 class Layout(NamedTuple):
@@ -294,24 +309,26 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
     """Return what is known about a network without reading its weights.
 
     Args:
-        source: `PRETRAINED`, a file or a folder.
+        source: `PRETRAINED`, a file, a folder, or a model of the hub (see `locate`).
         name: the encoder's name, as in `EncoderSettings`, if it is already chosen.
 
     Returns:
         ``encoder`` (its settings), ``mean`` and ``std`` (one number per channel, for images in [0, 1]) and
-        ``size`` (pixels). They come from the ``config.json`` next to the weights, or else from timm. What is
-        unknown is left out.
+        ``size`` (pixels), and ``patch``, the side of the patches that a transformer cuts images into. They
+        come from the ``config.json`` next to the weights, or else from timm. What is unknown is left out.
 
     Raises:
-        UsageError: if ``config.json`` is not valid JSON.
+        UsageError: if ``config.json`` is not valid JSON; see also `locate`.
     """
-    path = Path(source)
+    path = locate(source)
     folder = path if path.is_dir() else path.parent if path.name in FILES else None
-    config, pictures = (_json(folder, file) for file in ("config.json", "preprocessor_config.json"))
+    config, pictures = (_json(folder, file) for file in DESCRIPTIONS)
     known: dict[str, Any] = {}
     if "architecture" in config:
         ours = config.get("stopgrad", {}).get("encoder")
         known["encoder"] = ours or {"name": f"{TIMM_PREFIX}{config['architecture']}"}
+    elif (same := _timm_name(config)) is not None:
+        known["encoder"] = {"name": f"{TIMM_PREFIX}{same}"}
     name = name or known.get("encoder", {}).get("name")
     shown = config.get("pretrained_cfg") or _timm_knows(name)
     known |= {key: shown[key] for key in ("mean", "std") if shown.get(key)}
@@ -319,9 +336,27 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
         known["size"] = shown["input_size"][-1]
     if "image_mean" in pictures:
         known |= {"mean": pictures["image_mean"], "std": pictures["image_std"]}
-    if isinstance(size := config.get("image_size"), int):
+    crop = pictures.get("crop_size") or config.get("image_size")
+    if isinstance(size := crop.get("height") if isinstance(crop, dict) else crop, int):
         known["size"] = size
+    if name and (patch := patch_size(name)):
+        known["patch"] = patch
     return known
+
+
+def _timm_name(config: Mapping[str, Any]) -> str | None:
+    """Return timm's name for a ViT, DINOv2 or ResNet of transformers; None if timm has no equal network."""
+    kind, activation = config.get("model_type"), config.get("hidden_act")
+    if kind in ("vit", "dinov2") and activation == "gelu":
+        shape = tuple(config.get(key) for key in ("hidden_size", "num_hidden_layers", "num_attention_heads"))
+        name = f"vit_{VIT_SIZES.get(shape)}_patch{config.get('patch_size')}_{224 if kind == 'vit' else kind}"
+    elif kind == "resnet" and activation == "relu":
+        if config.get("downsample_in_first_stage") or config.get("downsample_in_bottleneck"):
+            return None  # the weights would fit, but the strides differ
+        name = f"resnet{RESNET_DEPTHS.get((config.get('layer_type'), *config.get('depths', ())))}"
+    else:
+        return None
+    return name if require("timm", "vision").is_model(name) else None
 
 
 def _timm_knows(name: str | None) -> Mapping[str, Any]:

@@ -16,7 +16,7 @@ from typing import Any
 from stopgrad.catalog import lookup
 from stopgrad.data.sources import DataSettings, survey
 from stopgrad.errors import unknown
-from stopgrad.networks.encoders import SMALL
+from stopgrad.networks.encoders import SMALL, patch_size
 from stopgrad.networks.patches import PATCHES
 
 # Learning rate chosen on the validation images for BYOL and SimSiam; the others were not tuned.
@@ -114,15 +114,17 @@ def photographs(
     batch = batch_size or min(128 if cpu else 256, 2 ** int(math.log2(max(found.images // 2, 2))))
     passes = epochs or round(min(200, max(5, (3e5 if cpu else 2e7) / found.images)))
     steps = passes * max(1, found.images // batch)
-    evaluations = 10 if stop_when_flat else 5
+    evaluations = 10 if stop_when_flat else 4
     shrinks = cpu and side > size
     seen = max(size * 3 // 2, TEACHER_SIZE)  # the teacher needs details that the encoder does not see
     distil: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
     optimizer = {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05}
-    if started:
-        optimizer = {"name": "adamw", "lr": 1e-4, "weight_decay": 0.05}
-        distil |= {"projector": {"hidden": ()}, "optimizer": {"lr": 1e-3}}
     encoder = encoder or ("resnet-s" if cpu else "resnet18")
+    if started:
+        # a pretrained transformer collapses at the rates that suit convolutional networks
+        lr, distil_lr = (1e-5, 1e-5) if patch_size(encoder) else (1e-4, 1e-3)
+        optimizer = {"name": "adamw", "lr": lr, "weight_decay": 0.05}
+        distil |= {"projector": {"hidden": ()}, "optimizer": {"lr": distil_lr}}
     projector = {"kind": "none", "out": 256} if encoder in SMALL else {"hidden": ()}
     methods = {PATCHES: {"views": "mild", "projector": projector}, "distil": distil}
     if cpu and not started:
@@ -145,6 +147,8 @@ def photographs(
         "batch_size": batch,
         "evaluation": {
             "every": -(-passes // evaluations),
+            # more images where they choose the best epoch or end the training
+            "images": 512 if cpu and not (started or stop_when_flat) else 1024,
             "labelled": 10_000,
             "raw": False,
         },

@@ -14,7 +14,7 @@ from stopgrad.files import whole_file
 from stopgrad.method import Learner
 from stopgrad.networks.encoders import RESNETS, Encoder, EncoderSettings, build_encoder, with_stem
 from stopgrad.networks.heads import build_projector
-from stopgrad.networks.weight_files import file_in, read_torch, read_weights
+from stopgrad.networks.weight_files import file_in, locate, read_torch, read_weights
 from stopgrad.networks.weights import PRETRAINED, fill, input_of, timm_weights
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.checkpoint import load_checkpoint
@@ -117,7 +117,7 @@ def read_into(encoder: Encoder, source: str) -> Start:
     if source == PRETRAINED:
         weights = timm_weights(encoder)
         return Start(source, weights, {}, fill("timm", encoder, weights))
-    path, checkpoint, projector = Path(source), _of_run(source), {}
+    path, checkpoint, projector = locate(source), _of_run(source), {}
     if checkpoint is None:
         weights = read_weights(file_in(path) if path.is_dir() else path)
     else:
@@ -157,7 +157,9 @@ def defaults_with(source: str, name: str | None, device: str, enough: int = ENOU
     data = {key: known[key] for key in ("mean", "std") if key in known}
     defaults: dict[str, Any] = {"method": "distil", "data": data}
     if "size" in known:
-        defaults["view_size"] = enough if device == "cpu" and known["size"] >= LARGE else known["size"]
+        size = enough if device == "cpu" and known["size"] >= LARGE else known["size"]
+        patch = known.get("patch", 1)  # a transformer would not see the pixels after its last whole patch
+        defaults["view_size"] = patch * round(size / patch)
     own = known.get("encoder", {}) if name is None else {"stem": "imagenet"} if name in RESNETS else {}
     return {**defaults, "encoder": {**own, "batch_norm": "fixed"}}
 
