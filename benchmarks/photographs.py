@@ -1,4 +1,4 @@
-"""Which method, for how long: short trainings on photographs.
+"""Which method and which encoder: short trainings on photographs.
 
     python benchmarks/photographs.py --cifar FOLDER --imagenette FOLDER --write
 
@@ -6,7 +6,7 @@ The folders hold JPEGs, a subfolder a class: the 50,000 training images of CIFAR
 (https://www.cs.toronto.edu/~kriz/cifar.html) and those of Imagenette (https://github.com/fastai/imagenette).
 What the figures are read on is held out of them. Each row is one run of `stopgrad pretrain` with the defaults
 for photographs, but for what it names. What is finished stands in benchmarks/results/photographs.json and is
-not run again, so that the command may be stopped and given again. About two hours on two cores. Results of
+not run again, so that the command may be stopped and given again. About an hour on two cores. Results of
 an earlier version of the defaults are marked with ``earlier`` there: they stand on the page with a star until
 they have been measured again.
 
@@ -33,8 +33,8 @@ ADAMW = {"optimizer": {"name": "adamw"}, "lr": 0.002}
 RANDOM = {"encoder": {"first_layer": "random"}}
 HIDDEN = {"projector": {"kind": "mlp", "hidden": [512], "out": 128}}
 SHORTLY = "Two epochs each; of CIFAR-10 with 20,000 photographs."
-METHODS = ("isoloss", "patches", "directpred", "byol", "simsiam", "simclr")
-ALONE = {"views": "simclr-32", "target": "ema", "teacher": None}
+METHODS = ("directpred", "byol", "simsiam", "simclr", "vicreg")
+ALONE = {"method": "isoloss", "views": "simclr-32", "target": "ema", "teacher": None}
 
 Changes = dict[str, Any]
 
@@ -55,10 +55,6 @@ class Table:
     rows: Mapping[str, Mapping[str, Changes]]
 
 
-def _both(changes: Changes) -> dict[str, Changes]:
-    return dict.fromkeys(COLUMNS, changes)
-
-
 def _shortly(**changes: Any) -> dict[str, Changes]:
     """Two epochs, of CIFAR-10 with 20,000 photographs."""
     return {
@@ -69,18 +65,15 @@ def _shortly(**changes: Any) -> dict[str, Changes]:
 
 TABLES = (
     Table(
-        "How long", "All photographs and the defaults, for different times.", "`--time`",
-        {
-            **{time: _both({"time": time}) for time in ("3m", "10m", "30m")},
-            "10m, with `--method patches`": _both({"time": "10m", "method": "patches"}),
-        },
-    ),
-    Table(
         "Which method",
-        f"With the defaults. {SHORTLY}", "`--method`",
+        "Each with `--time 2.5m` and the same optimiser; none was tuned for this table.", "`--method`",
         {
-            **{f"`{name}`": _shortly(method=name) for name in METHODS},
-            "`isoloss` without a teacher": _shortly(method="isoloss", **ALONE),
+            name: {"cifar": {"time": "2.5m", **changes}}
+            for name, changes in {
+                "`isoloss` with the patterns, the default": {},
+                "`isoloss` without them": ALONE,
+                **{f"`{name}`": {"method": name} for name in METHODS},
+            }.items()
         },
     ),
     Table(
@@ -171,8 +164,8 @@ def _cell(found: Mapping[str, Any]) -> str:
 
 
 def missing(results: Mapping[str, Any]) -> Iterator[tuple[str, Changes]]:
-    """What has not been run yet, the longest runs last."""
-    for table in reversed(TABLES):
+    """What has not been run yet, in the order of the page."""
+    for table in TABLES:
         for row in table.rows.values():
             for data, changes in row.items():
                 if results.get(key(data, changes), {"earlier": True}).get("earlier"):

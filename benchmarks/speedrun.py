@@ -7,9 +7,10 @@ The folders hold photographs of a training and a test part as JPEGs, a subfolder
 CIFAR-10 (https://www.cs.toronto.edu/~kriz/cifar.html). kNN finds the classes of all test images among all
 training images, by one piece of code for all sides:
 
-- ``stopgrad``: the command with ``--time``. Its clock runs from the start of Python to the exported encoder,
-  evaluation and report included.
-- ``stopgrad, patches`` and ``stopgrad, simclr``: the same with another ``--method``.
+- ``stopgrad``: the command with ``--time``. Its clock runs from the start of Python to its end, evaluation
+  and report included. It has not seen the folder before.
+- ``stopgrad, patches``: the same with the patterns alone, without IsoLoss.
+- ``stopgrad, simclr``: the same with the patterns, and SimCLR in place of IsoLoss.
 - ``lightly``: SimCLR with its projection head, loss and transform around our encoder `resnet-s`.
 - ``lightly's example``: its own one for CIFAR-10, with its ResNet-18.
 - ``stable-pretraining's example``: the network, head, loss, views and optimiser of its own one, in a plain
@@ -20,9 +21,8 @@ worker for each processor. On a GPU all sides use it. Photographs are shrunk to 
 smaller ones are not enlarged.
 
 What is finished on a machine stands in benchmarks/results/speedrun.json and is not run again there: each
-machine and each data set has its own tables. Results of an earlier version of the encoder `resnet-s` are
-marked with ``earlier`` there: they have a star in the tables until they are measured again. `--write` writes
-benchmarks/results/speedrun.md and, where there is Chromium, the picture of it in docs/img.
+machine and each data set has its own tables. `--write` writes benchmarks/results/speedrun.md and, with
+Chromium, the picture of it in docs/img. With `--seeds 0` nothing else is done.
 """
 
 import argparse
@@ -35,6 +35,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from importlib.util import find_spec
+from operator import itemgetter
 from pathlib import Path
 from statistics import mean, stdev
 from typing import Any
@@ -124,10 +125,12 @@ Side = Callable[[Photographs, Sequence[float], int], Iterator[Found]]
 @torch.no_grad()
 def accuracies(encode: Callable[[Tensor], Tensor], photos: Photographs, size: int) -> dict[str, float]:
     """Those of `Found`; ``encode`` gives vectors for images (B, 3, size, size) in [0, 1]."""
-    bank, queries = (
-        torch.cat([encode(images.to(DEVICE)).float().cpu() for _, images in evaluation_batches(part, size)])
-        for part in (photos.train, photos.test)
-    )
+
+    def vectors(part: Part) -> Tensor:
+        batches = (x.to(DEVICE, memory_format=torch.channels_last) for _, x in evaluation_batches(part, size))
+        return torch.cat([encode(images).float().cpu() for images in batches])
+
+    bank, queries = vectors(photos.train), vectors(photos.test)
     labels = photos.train.labels
     assert labels is not None
     chosen = [few_labels(labels, 20, seed) for seed in range(3)]
@@ -159,7 +162,7 @@ def command(*flags: str) -> Side:
                 began, out = time.perf_counter(), Path(place) / "run"
                 options = [f"--data={photos.folder}", f"--time={asked}m", f"--seed={seed}", f"--out={out}"]
                 program = [sys.executable, "-m", "stopgrad", "pretrain", "--quiet", *options, *flags]
-                subprocess.run(program, check=True)
+                subprocess.run(program, check=True, env={**os.environ, "XDG_CACHE_HOME": place})
                 took = (time.perf_counter() - began) / 60
                 trained = Run(out).summary["learned"]["minutes"]
                 encoder = sg.load_encoder(out).to(DEVICE)
@@ -274,7 +277,7 @@ def stable_example(folder: Path, size: int) -> Loop:
 SIDES: dict[str, Side] = {
     "stopgrad": command(),
     "stopgrad, patches": command("--method=patches"),
-    "stopgrad, simclr": command("--method=simclr"),
+    "stopgrad, simclr": command("--method=simclr", "--set=views=mild", "--set=teacher.name=patches"),
     "lightly": loop(around_ours),
     "lightly's example": loop(lightly_example),
     STABLE: loop(stable_example),
@@ -292,10 +295,10 @@ mean and standard deviation over seeds.
 
 - kNN: how many test images show the class that most of their neighbours among the training images show.
 - even: the same after the common part of all vectors is taken away, and their directions are made more equal
-  ("Better neighbours" in [docs/use_the_vectors.md](../../docs/use_the_vectors.md)).
+  ("Better neighbours" in docs/use_the_vectors.md).
 - linear: the accuracy of a linear classifier on the vectors, fitted with 10,000 labels.
 - few: the same with 20 labels a class.
-- A star marks an earlier version of the encoder `resnet-s`, without its last linear layer.
+- A dash: not measured yet.
 
 {tables}
 Machines:
@@ -314,31 +317,33 @@ def _by_place(results: Results) -> dict[str, Results]:
 
 def _tables(results: Results) -> str:
     """What was measured in one place."""
-    around: dict[float, list[float]] = {}
-    for row in results.values():
-        if row["side"] == "stopgrad":
-            around.setdefault(row["asked"], []).append(1 - row["trained"])
-    shares = [f"{100 * mean(found):.0f} % of {asked:g} minutes" for asked, found in sorted(around.items())]
-    late = [r for r in results.values() if r["took"] > 1.05 * r["asked"]]
     tables = [
-        f"{name}\n\n{_table(_cells(results, name.lower()))}\n" for name in ("kNN", "Even", "Linear", "Few")
+        f"### {name}\n\n{_table(_cells(results, name.lower()))}" for name in ("kNN", "Even", "Linear", "Few")
     ]
-    if shares:
-        tables.append(f"What stopgrad does before and after the training takes {', '.join(shares)}.\n")
-    tables += [
-        f"{r['side']}, seed {r['seed']}, took {r['took']:.1f} of {r['asked']:g} minutes.\n" for r in late
-    ]
-    return "\n".join(tables)
+    own = sorted((r for r in results.values() if r["trained"]), key=itemgetter("side", "asked", "seed"))
+    lines = [["side", "seed", "minutes asked", "minutes taken", "not training", "commit"]]
+    for row in own:
+        around = 1 - row["trained"]
+        times = [
+            f"{row['asked']:g}",
+            f"{row['took']:.1f}",
+            f"{60 * row['took'] * around:.0f} s ({around:.0%})",
+        ]
+        lines.append([row["side"], str(row["seed"]), *times, row.get("commit") or "earlier"])
+    return "\n".join([*tables, f"### Time of each run\n\n{_markdown(lines)}"])
 
 
 def _table(cells: Mapping[tuple[str, float], Sequence[float]]) -> str:
     """A row a side, a column a time."""
     times = sorted({asked for _, asked in cells})
-    lines = [["minutes", *(f"{asked:g}" for asked in times)], ["---"] * (len(times) + 1)]
-    named = [f"{side}{star}" for side in SIDES for star in ("", " *")]
-    sides = [side for side in named if any(side == name for name, _ in cells)]
-    lines += [[side, *(_cell(cells.get((side, asked), [])) for asked in times)] for side in sides]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+    rows = [[side, *(_cell(cells.get((side, asked), [])) for asked in times)] for side in SIDES]
+    return _markdown([["minutes", *(f"{asked:g}" for asked in times)], *rows])
+
+
+def _markdown(lines: Sequence[Sequence[str]]) -> str:
+    """A table whose first line is its head."""
+    head, *rows = lines
+    return "".join(f"| {' | '.join(line)} |\n" for line in (head, ["---"] * len(head), *rows))
 
 
 def draw(results: Results) -> None:
@@ -369,8 +374,7 @@ def _cells(results: Results, name: str) -> dict[tuple[str, float], list[float]]:
     """The accuracies of a name in %, by side and time."""
     cells: dict[tuple[str, float], list[float]] = {}
     for row in results.values():
-        side = f"{row['side']}{' *' if row.get('earlier') else ''}"
-        cells.setdefault((side, row["asked"]), []).append(100 * row[name])
+        cells.setdefault((row["side"], row["asked"]), []).append(100 * row[name])
     return cells
 
 
@@ -396,12 +400,15 @@ def main() -> None:
     results = json.loads(RESULTS.read_text()) if RESULTS.is_file() else {}
     photos = Photographs(given.train, *(load_folder_part(path)[0] for path in (given.train, given.test)))
     place = f"{len(photos.train):,} photographs, {header().partition(';')[0]}"
+    asked = subprocess.run(
+        ["git", "describe", "--always"], cwd=RESULTS.parent, capture_output=True, text=True, check=False
+    )
+    commit = asked.stdout.strip()
     for seed in range(given.seeds):
         for side in given.sides:
-            before = {m: results.get(f"{place}: {side} {m:g} {seed}") for m in given.minutes}
-            missing = [m for m, row in before.items() if row is None or row.get("earlier")]
+            missing = [m for m in given.minutes if f"{place}: {side} {m:g} {seed}" not in results]
             for found in SIDES[side](photos, missing, seed) if missing else ():
-                row = {"side": side, "seed": seed, **asdict(found), "machine": header()}
+                row = {"side": side, "seed": seed, **asdict(found), "machine": header(), "commit": commit}
                 results[f"{place}: {side} {found.asked:g} {seed}"] = row
                 print(f"{side}, seed {seed}, {found.took:.1f} minutes: {100 * found.knn:.1f} %", flush=True)
                 write_text(RESULTS, json.dumps(results, indent=1) + "\n")
