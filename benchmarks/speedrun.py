@@ -13,12 +13,13 @@ training images, by one piece of code for all sides:
 - ``stopgrad, simclr``: the same with the patterns, and SimCLR in place of IsoLoss.
 - ``lightly``: SimCLR with its projection head, loss and transform around our encoder `resnet-s`.
 - ``lightly's example``: its own one for CIFAR-10, with its ResNet-18.
-- ``stable-pretraining's example``: the network, head, loss, views and optimiser of its own one, in a plain
-  loop. Where it is not installed (``pip install stable-pretraining==0.1.8``), the side is left out.
+- ``stable-pretraining``: the projection head, loss and views of its example around our encoder.
+- ``stable-pretraining's example``: its own one for CIFAR-10, with its ResNet-18 for 32 pixels.
 
-The clock of the last three runs while they train, and stands still while they are measured. They have a
-worker for each processor. On a GPU all sides use it. Photographs are shrunk to 64 pixels for all sides, and
-smaller ones are not enlarged.
+The last four are plain PyTorch loops with a constant learning rate and a worker for each processor. Their
+clock runs while they train, and stands still while they are measured. If stable-pretraining is not installed
+(``pip install stable-pretraining==0.1.8``), its sides are left out. On a GPU all sides use it. Photographs
+are shrunk to 64 pixels (32 for the last side), and smaller ones are not enlarged.
 
 What is finished on a machine stands in benchmarks/results/speedrun.json and is not run again there: each
 machine and each data set has its own tables. `--write` writes benchmarks/results/speedrun.md and, with
@@ -34,6 +35,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
+from functools import partial
 from importlib.util import find_spec
 from operator import itemgetter
 from pathlib import Path
@@ -60,11 +62,11 @@ from stopgrad.run import Run
 
 RESULTS = Path(__file__).parent / "results/speedrun.json"
 PICTURE = Path(__file__).parents[1] / "docs/img/speedrun.svg"
-STABLE = "stable-pretraining's example"
+STABLE = "stable-pretraining"
 LARGEST = 64
 BATCH = 256
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
-COLOURS = ("#1f4e79", "#3a9ad9", "#9ecae1", "#b5651d", "#e0a458", "#8c8c8c")
+COLOURS = ("#1f4e79", "#3a9ad9", "#9ecae1", "#b5651d", "#e0a458", "#555555", "#aaaaaa")
 
 
 @dataclass(frozen=True)
@@ -74,11 +76,6 @@ class Photographs:
     folder: Path
     train: Part
     test: Part
-
-    @property
-    def size(self) -> int:
-        """Side in pixels of the images that the loops of others train on."""
-        return min(LARGEST, *self.test[0].shape[1:])
 
 
 @dataclass(frozen=True)
@@ -176,13 +173,14 @@ def command(*flags: str) -> Side:
     return run
 
 
-def loop(make: Callable[[Path, int], Loop]) -> Side:
-    """One training with the parts of others, looked at after each time."""
+def loop(make: Callable[[Path, int], Loop], largest: int = LARGEST) -> Side:
+    """One training with the parts of others, at up to ``largest`` pixels, measured after each time."""
 
     def run(photos: Photographs, minutes: Sequence[float], seed: int) -> Iterator[Found]:
         torch.manual_seed(seed)
         began, stood, left = time.perf_counter(), 0.0, sorted(minutes)
-        own = make(photos.folder, photos.size)
+        size = min(largest, *photos.test[0].shape[1:])
+        own = make(photos.folder, size)
         mean, std = (torch.tensor(x, device=DEVICE)[:, None, None] for x in (own.mean, own.std))
         workers = os.cpu_count() or 1
         loader = DataLoader(
@@ -201,7 +199,7 @@ def loop(make: Callable[[Path, int], Loop]) -> Side:
                 if (took := (time.perf_counter() - began - stood) / 60) >= left[0]:
                     paused = time.perf_counter()
                     own.encoder.eval()
-                    yield Found(left.pop(0), took, **accuracies(encode, photos, photos.size))
+                    yield Found(left.pop(0), took, **accuracies(encode, photos, size))
                     own.encoder.train()
                     stood += time.perf_counter() - paused
                     if not left:
@@ -210,16 +208,20 @@ def loop(make: Callable[[Path, int], Loop]) -> Side:
     return run
 
 
-def around_ours(folder: Path, size: int) -> Loop:
+def our_encoder(size: int) -> nn.Module:
+    """`resnet-s` with random weights."""
+    return build_encoder(EncoderSettings(name="resnet-s"), 3, size).to(memory_format=torch.channels_last)
+
+
+def lightly_around_ours(folder: Path, size: int) -> Loop:
     """lightly's SimCLR around our encoder, with a rate and a temperature that suit it."""
-    encoder = build_encoder(EncoderSettings(name="resnet-s"), 3, size).to(memory_format=torch.channels_last)
-    return _lightly(folder, size, encoder, 256, lambda weights: torch.optim.AdamW(weights, lr=2e-3), 0.2)
+    return _lightly(folder, size, our_encoder(size), 256, partial(torch.optim.AdamW, lr=2e-3), 0.2)
 
 
 def lightly_example(folder: Path, size: int) -> Loop:
     """lightly's example `simclr.py`, with the photographs of a folder."""
     encoder = nn.Sequential(*list(torchvision.models.resnet18().children())[:-1])
-    return _lightly(folder, size, encoder, 512, lambda weights: torch.optim.SGD(weights, lr=0.06), 0.5)
+    return _lightly(folder, size, encoder, 512, partial(torch.optim.SGD, lr=0.06), 0.5)
 
 
 def _lightly(
@@ -240,11 +242,26 @@ def _lightly(
     )  # fmt: skip
 
 
+def stable_around_ours(folder: Path, size: int) -> Loop:
+    """stable-pretraining's SimCLR around our encoder, with a rate and a temperature that suit it."""
+    return _stable(folder, size, our_encoder(size), 256, partial(torch.optim.AdamW, lr=2e-3), 0.2)
+
+
 def stable_example(folder: Path, size: int) -> Loop:
     """stable-pretraining's "Complete Example", SimCLR on CIFAR-10."""
     import stable_pretraining as spt
+
+    encoder = spt.backbone.from_torchvision("resnet18", low_resolution=True)
+    encoder.fc = nn.Identity()
+    return _stable(folder, size, encoder, 512, partial(spt.optim.LARS, lr=5, weight_decay=1e-6), 0.5)
+
+
+def _stable(
+    folder: Path, size: int, encoder: nn.Module, width: int,
+    optimizer: Callable[[Any], torch.optim.Optimizer], temperature: float,
+) -> Loop:  # fmt: skip
+    import stable_pretraining as spt
     from stable_pretraining.data import transforms
-    from stable_pretraining.optim import LARS
 
     def view(smallest: float, *last: Any) -> Any:
         return transforms.Compose(
@@ -262,15 +279,13 @@ def stable_example(folder: Path, size: int) -> Loop:
     def pair(image: Any) -> list[Tensor]:
         return [own({"image": image})["image"] for own in views]
 
-    encoder = spt.backbone.from_torchvision("resnet18", low_resolution=True)
-    encoder.fc = nn.Identity()
-    head = spt.backbone.MLP(512, [2048, 2048, 256]).to(DEVICE)
+    head = torchvision.ops.MLP(width, [2048, 2048, 256], norm_layer=nn.BatchNorm1d).to(DEVICE)
     encoder.to(DEVICE)
     weights = [*encoder.parameters(), *head.parameters()]
     known = spt.data.static.CIFAR10
     return Loop(
         torchvision.datasets.ImageFolder(str(folder), transform=pair), known["mean"], known["std"],
-        encoder, head, spt.losses.NTXEntLoss(temperature=0.5), LARS(weights, lr=5, weight_decay=1e-6),
+        encoder, head, spt.losses.NTXEntLoss(temperature=temperature), optimizer(weights),
     )  # fmt: skip
 
 
@@ -278,9 +293,10 @@ SIDES: dict[str, Side] = {
     "stopgrad": command(),
     "stopgrad, patches": command("--method=patches"),
     "stopgrad, simclr": command("--method=simclr", "--set=views=mild", "--set=teacher.name=patches"),
-    "lightly": loop(around_ours),
+    "lightly": loop(lightly_around_ours),
     "lightly's example": loop(lightly_example),
-    STABLE: loop(stable_example),
+    STABLE: loop(stable_around_ours),
+    f"{STABLE}'s example": loop(stable_example, largest=32),
 }
 
 
@@ -394,9 +410,9 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--write", action="store_true", help="write the page and the picture")
     given = parser.parse_args()
-    if STABLE in given.sides and find_spec("stable_pretraining") is None:
+    if any(STABLE in side for side in given.sides) and find_spec("stable_pretraining") is None:
         print(f"{INSTALL_STABLE}; without it", file=sys.stderr)
-        given.sides.remove(STABLE)
+        given.sides = [side for side in given.sides if STABLE not in side]
     results = json.loads(RESULTS.read_text()) if RESULTS.is_file() else {}
     photos = Photographs(given.train, *(load_folder_part(path)[0] for path in (given.train, given.test)))
     place = f"{len(photos.train):,} photographs, {header().partition(';')[0]}"
