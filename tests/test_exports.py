@@ -77,7 +77,8 @@ np.savez("found.npz", **found)
 
 
 @pytest.mark.slow
-def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(draw, tmp_path, monkeypatch):
+@pytest.mark.parametrize("resize", [{}, {"interpolation": "bicubic", "crop": 0.875}])
+def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(resize, draw, tmp_path, monkeypatch):
     photos, out = tmp_path / "photos", tmp_path / "exported"
     photos.mkdir()
     for i, name in enumerate([*PHOTOS, *(f"{i}.png" for i in range(9))]):
@@ -90,9 +91,9 @@ def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(draw, tmp_
         )
     monkeypatch.setattr("stopgrad.jobs._write_report", lambda *_: None)
     sg.pretrain(
-        photos, "simclr", tmp_path / "run", encoder={"name": "resnet-s"}, view_size=32, views="simclr-32",
-        epochs=1, batch_size=4, schedule={"warmup_epochs": 0}, precision="bf16", device="cpu",
-        quiet=True,
+        photos, "simclr", tmp_path / "run", encoder={"name": "resnet-s", "resize": resize}, view_size=32,
+        views="simclr-32", epochs=1, batch_size=4, schedule={"warmup_epochs": 0}, precision="bf16",
+        device="cpu", quiet=True,
     )  # fmt: skip
     sg.embed(tmp_path / "run", tmp_path / "vectors.npz", photos, device="cpu")
     embedded = np.load(tmp_path / "vectors.npz")

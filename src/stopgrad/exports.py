@@ -1,7 +1,7 @@
 """Export an encoder for Python, timm and transformers, as a torch program, or as ONNX.
 
-All formats turn a picture into a vector in the same way. The shorter side is resized to S (bilinear,
-anti-aliased). The S x S pixels in the middle are cut out, scaled to [0, 1], normalised per channel,
+All formats turn a picture into a vector in the same way. The shorter side is resized, as the encoder's
+setting ``resize`` says. The S x S pixels in the middle are cut out, scaled to [0, 1], normalised per channel,
 ``(pixels - mean) / std``, and encoded. timm and transformers read these steps from ``config.json``;
 ``torch`` and ``onnx`` models contain them.
 
@@ -30,9 +30,10 @@ from safetensors.torch import load_file, save
 from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
-from stopgrad.data.sources.decode import UnreadableImage, read_image, resize_square, to_pixels
+from stopgrad.data.sources.decode import UnreadableImage, read_image, to_pixels
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.networks.encoders import CONVNET_S, Encoder, EncoderSettings, build_encoder, timm_call
+from stopgrad.resize import PLAIN, Resize, resize_square
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -145,6 +146,7 @@ class Transform:
     size: int
     mean: tuple[float, ...]
     std: tuple[float, ...]
+    resize: Resize = PLAIN
 
     def __call__(self, picture: "str | Path | Image | Tensor") -> Tensor:
         """Return the middle of a picture, resized and normalised: float32 (C, S, S).
@@ -169,7 +171,7 @@ class Transform:
                 raise UsageError(f"{picture}: {error}") from error
         else:
             pixels = torch.from_numpy(to_pixels(picture, len(self.mean)))
-        return self.normalise(resize_square(pixels[None], self.size))[0]
+        return self.normalise(resize_square(pixels[None], self.size, self.resize))[0]
 
     def normalise(self, pixels: Tensor) -> Tensor:
         """Turn pixels (B, C, S, S) from 0 to 255 into the encoder's input, float32."""
@@ -229,11 +231,13 @@ def export_encoder(encoder: Encoder, folder: Path, format: Format, info: Mapping
             )
     mean, std = (tuple(float(value) for value in info[key]) for key in ("mean", "std"))
     encoder = copy.deepcopy(encoder).to(device="cpu", dtype=torch.float32).requires_grad_(False)
-    trained = PretrainedEncoder(encoder, Transform(encoder.image_size, mean, std))
+    trained = PretrainedEncoder(encoder, Transform(encoder.image_size, mean, std, encoder.settings.resize))
     description = _describe(trained, format, {k: v for k, v in info.items() if k not in ("mean", "std")})
-    shape = (5, encoder.channels, encoder.image_size, encoder.image_size)
+    # images that need no resizing, which each library rounds in its own way
+    side = encoder.settings.resize.before_crop(encoder.image_size)
+    shape = (5, encoder.channels, side, side)
     images = torch.randint(0, 256, shape, dtype=torch.uint8, generator=torch.Generator().manual_seed(0))
-    expected = trained(trained.transform.normalise(images))
+    expected = trained(torch.stack([trained.transform(image) for image in images]))
     if not torch.isfinite(expected).all():
         raise UsageError(
             "export: the encoder's features are NaN or infinite; train again with a lower learning rate"
@@ -246,7 +250,7 @@ def export_encoder(encoder: Encoder, folder: Path, format: Format, info: Mapping
         text.write_text(json.dumps(description, indent=2) + "\n", encoding="utf-8")
         if format == "safetensors":
             again = read_encoder(model)
-            features = again(again.transform.normalise(images))
+            features = again(torch.stack([again.transform(image) for image in images]))
         else:
             features = _read_elsewhere(format, Path(scratch), images)
         difference = _difference(features, expected, format)
@@ -279,7 +283,7 @@ def read_encoder(path: Path) -> PretrainedEncoder:
         settings = EncoderSettings.model_validate(config["stopgrad"]["encoder"])
         shown = config["pretrained_cfg"]
         channels, size, _ = map(int, shown["input_size"])
-        transform = Transform(size, tuple(shown["mean"]), tuple(shown["std"]))
+        transform = Transform(size, tuple(shown["mean"]), tuple(shown["std"]), settings.resize)
     except (KeyError, TypeError, ValueError, ValidationError) as error:
         reason = first_line(error)
         raise UsageError(f"{text}: not the description of an exported encoder ({reason})") from error
@@ -309,8 +313,8 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
     }
     shown = {
         "input_size": [encoder.channels, encoder.image_size, encoder.image_size],
-        "interpolation": "bilinear",
-        "crop_pct": 1.0,
+        "interpolation": settings.resize.interpolation,
+        "crop_pct": settings.resize.crop,
         "crop_mode": "center",
         "mean": encoder.transform.mean,
         "std": encoder.transform.std,
@@ -369,8 +373,9 @@ class _Whole(nn.Module):
     def forward(self, images: Tensor) -> Tensor:
         """Apply `resize_square` (here without branches), `Transform.normalise` and the encoder."""
         size, short = self.encoder.image_size, cast(int, torch.sym_min(*images.shape[-2:]))
-        sides = [side * size // short for side in images.shape[-2:]]
-        pixels = interpolate(images.float(), sides, mode="bilinear", antialias=True)
+        resize = self.encoder.settings.resize
+        sides = [side * resize.before_crop(size) // short for side in images.shape[-2:]]
+        pixels = interpolate(images.float(), sides, mode=resize.interpolation, antialias=True)
         for axis, side in zip((2, 3), sides, strict=True):
             rest = side - size
             start = rest // 2 + rest % 2 * (rest // 2 % 2)  # half of it, rounded to even

@@ -259,7 +259,8 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
         )
     loaded = load_run(path, "cpu")
     encoder, facts = loaded.learner.encoder, loaded.facts
-    return PretrainedEncoder(encoder, Transform(encoder.image_size, facts.mean, facts.std))
+    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize)
+    return PretrainedEncoder(encoder, transform)
 
 
 def _base(config: str | Path | None, resumed: Path | None) -> dict[str, Any]:

@@ -18,11 +18,11 @@ from stopgrad.data.sources.decode import (
     check_image,
     printable,
     read_image,
-    resize_square,
     shrink_to,
 )
 from stopgrad.data.sources.parts import FilePart, Files
 from stopgrad.data.views import preset
+from stopgrad.resize import resize_square
 
 NAMES = [
     "png", "png-grey", "png-grey-16", "png-rgb-16", "png-rgba", "png-grey-alpha", "png-palette",

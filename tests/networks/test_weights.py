@@ -15,6 +15,7 @@ from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.weight_files import file_in, locate, read_weights
 from stopgrad.networks.weights import fill, input_of, timm_weights
+from stopgrad.resize import Resize, resize_square
 
 SIDE = 32
 
@@ -146,12 +147,32 @@ def test_a_misfit_changes_nothing_and_names_the_first(tmp_path):
 def test_what_a_network_expects(tmp_path):
     assert input_of("a.pth", "timm/tf_efficientnet_lite0") == {
         "mean": (0.5, 0.5, 0.5), "std": (0.5, 0.5, 0.5), "size": 224,
+        "resize": {"interpolation": "bicubic", "crop": 0.875},
     }  # fmt: skip
     own = {"mean": [0.1, 0.2, 0.3], "std": [1, 1, 1], "input_size": [3, 160, 160]}
     (tmp_path / "config.json").write_text(json.dumps({"architecture": "resnet10t", "pretrained_cfg": own}))
     assert input_of(str(tmp_path), None) == {
         "encoder": {"name": "timm/resnet10t"}, "mean": own["mean"], "std": own["std"], "size": 160,
     }  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("kind", "options"),
+    [
+        ("Bit", {"size": {"shortest_edge": 40}, "crop_size": SIDE, "resample": 3}),  # as for DINOv2
+        ("ConvNext", {"size": {"shortest_edge": SIDE}, "crop_pct": 0.875, "resample": 3}),  # as for ResNet
+        ("ViT", {"size": SIDE}),
+    ],
+)
+def test_images_are_resized_as_by_the_processor_of_transformers(kind, options, tmp_path):
+    processor = getattr(transformers, f"{kind}ImageProcessor")(
+        **options, do_normalize=False, do_rescale=False
+    )
+    processor.save_pretrained(tmp_path)
+    image = torch.randint(256, (1, 3, 50, 50), dtype=torch.uint8, generator=torch.Generator().manual_seed(0))
+    ours = resize_square(image, SIDE, Resize(**input_of(str(tmp_path), None)["resize"]))
+    theirs = processor(image, return_tensors="pt").pixel_values
+    assert (ours.float() - theirs).abs().max() <= 2  # each of the two passes rounds
 
 
 def test_folders_without_one_file_of_weights(tmp_path):

@@ -45,6 +45,8 @@ def test_defaults_are_as_said():
         base = {group.path: {"kind": group.kind[5:]}} if group.kind else {}
         if "." in group.path or group.path == "teacher":  # it may be null, and any of its settings creates it
             base = assignment(f"{group.path}={{}}")
+        if group.path == "target.resize":  # only this kind of target has it
+            base = {"target": {"kind": "teacher"}}
         given = merge(base, assignment(f"{setting.path}={setting.default}"))
         assert resolve(given) == resolve(base), setting
         checked += 1

@@ -6,10 +6,12 @@ import numpy as np
 import pytest
 import timm
 import torch
+import torchvision
 from PIL import Image
 
+from stopgrad.data.sources import load_folder_part
 from stopgrad.errors import UsageError
-from stopgrad.jobs import load_encoder
+from stopgrad.jobs import export, load_encoder
 from stopgrad.report.answer import answer, next_steps
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.build import load_run
@@ -66,27 +68,49 @@ def test_isoloss_goes_on_from_a_run_without_a_projector(tiny, tmp_path, quick):
         torch.testing.assert_close(after.get_parameter(name), w)
 
 
-def test_photographs_as_timm_sees_them(tmp_path, photographs, quick):
-    """Mean, deviation and weights of a checkpoint of timm: the features are timm's own."""
-    net = timm.create_model("vit_tiny_patch16_224", num_classes=0, img_size=32, depth=12).eval()
-    torch.save(net.state_dict(), tmp_path / "a.pth")
+def published(library):
+    """The name of a network, the network, and what its library does to a picture, by the size."""
+    if library == "timm":
+        net = timm.create_model("test_resnet", num_classes=0)
+        config = timm.data.resolve_model_data_config(net)
+        return "timm/test_resnet", net, lambda s: timm.data.create_transform(**{**config, "input_size": s})
+    net, preset = torchvision.models.resnet18(), torchvision.models.ResNet18_Weights.DEFAULT.transforms
+    net.fc = torch.nn.Identity()
+    return "resnet18", net, lambda s: preset(crop_size=s, resize_size=s * 256 // 224)
+
+
+@pytest.mark.parametrize("library", ["timm", "torchvision"])
+def test_a_photograph_has_the_features_that_the_library_of_the_weights_gives_it(
+    library, tmp_path, photographs, quick
+):
+    """Resizing, crop and normalisation included: in the run, in its export, and for its teacher."""
+    name, net, transform = published(library)
+    torch.save(net.eval().state_dict(), tmp_path / "a.pth")
     settings = resolve({
-        "data": {"name": str(photographs)}, "encoder": {"name": "timm/vit_tiny_patch16_224",
-        "weights": str(tmp_path / "a.pth")}, "view_size": 32, "epochs": 1, "optimizer": STILL,
+        "data": {"name": str(photographs)}, "encoder": {"name": name, "weights": str(tmp_path / "a.pth")},
+        "view_size": 32, "target": {"size": 56}, "epochs": 1, "optimizer": STILL,
         "evaluation": {"images": 8}, "device": "cpu", "precision": "fp32",
     })  # fmt: skip
     run(settings, tmp_path / "run", show_progress=False)
     (tmp_path / "a.pth").unlink()
-    loaded = load_run(tmp_path / "run")
-    transform = timm.data.create_transform(
-        **{**timm.data.resolve_model_data_config(net), "input_size": (3, 32, 32), "crop_pct": 1.0}
-    )
-    pictures = [Image.open(path) for path in sorted(photographs.rglob("*.png"))[:4]]
-    pixels = torch.from_numpy(np.stack([np.asarray(p) for p in pictures])).permute(0, 3, 1, 2) / 255
-    with torch.no_grad():
-        ours = loaded.learner.encoder(loaded.embedder.normalise(pixels))
-        theirs = net(torch.stack([transform(picture) for picture in pictures]))
-    torch.testing.assert_close(ours, theirs, rtol=1e-5, atol=1e-5)
+    (tmp_path / "new").mkdir()
+    files = [tmp_path / "new" / f"{i}.png" for i in range(3)]
+    for file, shape in zip(files, [(20, 27, 3), (301, 200, 3), (51, 70, 3)], strict=True):
+        Image.fromarray(np.random.default_rng(0).integers(256, size=shape, dtype=np.uint8)).save(file)
+
+    def check(ours, size):
+        theirs = net(torch.stack([transform(size)(Image.open(file)) for file in files]))
+        torch.testing.assert_close(ours, theirs, rtol=1e-5, atol=1e-5)
+
+    loaded, (part, *_) = load_run(tmp_path / "run"), load_folder_part(tmp_path / "new")
+    check(loaded.embedder.outputs(loaded.learner.encoder, part), 32)
+    teacher = loaded.learner.target.network
+    check(loaded.embedder.for_encoder(teacher).outputs(teacher, part), 56)
+    export(tmp_path / "run", out=tmp_path / "exported")
+    for place in (tmp_path / "run", tmp_path / "exported"):
+        encoder = load_encoder(place)
+        check(encoder(torch.stack([encoder.transform(file) for file in files])), 32)
+        assert resolve({"encoder": {"weights": str(place)}}).encoder.resize == settings.encoder.resize
 
 
 def test_defaults_follow_the_weights(tmp_path, photographs):
@@ -98,6 +122,8 @@ def test_defaults_follow_the_weights(tmp_path, photographs):
     assert (own.data.mean, own.view_size) == ((0.5, 0.5, 0.5), 64)
     assert settings("timm/tf_efficientnet_lite0", view_size=32).view_size == 32
     assert settings("resnet18", view_size=32).encoder.stem == "imagenet"
+    uncropped = settings("timm/tf_efficientnet_lite0", target={"resize": {"crop": 1}})
+    assert uncropped.target.resize == own.target.resize.but(crop=1) != own.target.resize
     in_patches_of_14 = settings("timm/vit_small_patch14_dinov2")
     assert (in_patches_of_14.view_size, in_patches_of_14.target.size) == (70, 126)
     assert in_patches_of_14.optimizer.lr < own.optimizer.lr / 10

@@ -51,10 +51,10 @@ def distil(tmp_path, photographs):
     return settings
 
 
-def as_timm_sees(net, pictures):
+def as_timm_sees(net, pictures, **changes):
     """Features that a network of timm gives pictures after timm's own preprocessing."""
-    config = {**timm.data.resolve_model_data_config(net), "input_size": (3, SIZE, SIZE), "crop_pct": 1.0}
-    transform = timm.data.create_transform(**{**config, "interpolation": "bilinear"})
+    config = {**timm.data.resolve_model_data_config(net), "input_size": (3, SIZE, SIZE), **changes}
+    transform = timm.data.create_transform(**config)
     with torch.no_grad():
         return net(torch.stack([transform(picture) for picture in pictures]))
 
@@ -63,15 +63,18 @@ def test_targets_are_the_teachers_standardised_features_of_the_clean_images(dist
     session = Session.open(distil(), make_fabric("cpu", "fp32"))
     session.trainer(None, None)
     train, target = session.dataset.train, session.learner.target
-    features = as_timm_sees(teacher, [Image.fromarray(np.asarray(x.permute(1, 2, 0))) for x in train.images])
+    pictures = [Image.fromarray(np.asarray(x.permute(1, 2, 0))) for x in train.images]
+    features = as_timm_sees(teacher, pictures)
     expected = ((features - features.mean(0)) / features.std(0)).nan_to_num(0)  # of features that never fire
     numbers = torch.tensor([5, 0, 11])
     views = [torch.rand(3, 3, 16, 16) for _ in range(2)]
     for t in session.learner(views, None, numbers).t:
-        torch.testing.assert_close(t, expected[numbers], rtol=2e-3, atol=2e-2)  # of pixels in 8 bits
+        torch.testing.assert_close(t, expected[numbers], rtol=2e-3, atol=2e-3)  # stored in 16 bits
     with pytest.raises(ValueError, match="needs the images' numbers"):
         session.learner(views)
-    # views reach it as the images do
+    # views are normalised as the images are, but not cropped again
+    whole = as_timm_sees(teacher, pictures, crop_pct=1.0, interpolation="bilinear")
+    expected = target.standardised(whole)
     target.rows = None
     seen = session.embedder.normalise(train.images[numbers] / 255)
     near = torch.corrcoef(torch.stack([target.branch(seen, seen).flatten(), expected[numbers].flatten()]))

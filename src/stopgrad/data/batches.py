@@ -23,6 +23,7 @@ from stopgrad.data.sources import ArrayPart, FilePart, Part
 from stopgrad.data.sources.parallel import processors
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import UsageError
+from stopgrad.resize import PLAIN, Resize
 
 #: images in memory are copied to the training device if they have at most this many bytes (uint8)
 ON_DEVICE = 2 * 2**30
@@ -238,6 +239,7 @@ def evaluation_batches(
     size: int,
     batch_size: int = 256,
     *,
+    resize: Resize = PLAIN,
     device: torch.device | str = "cpu",
     workers: int | None = None,
 ) -> Iterator[tuple[Tensor, Tensor]]:
@@ -249,10 +251,10 @@ def evaluation_batches(
     if isinstance(part, ArrayPart):
         for index in torch.arange(len(part)).split(batch_size):
             images = part.images[index[0] : index[-1] + 1].to(device)
-            yield index, evaluation_view(images, size)
+            yield index, evaluation_view(images, size, resize)
         return
     loader = DataLoader(
-        _Plain(part, size),
+        _Plain(part, size, resize),
         batch_size=batch_size,
         generator=torch.Generator(),
         num_workers=min(processors() if workers is None else workers, -(-len(part) // batch_size)),
@@ -266,11 +268,11 @@ def evaluation_batches(
 class _Plain(TorchDataset[tuple[int, Tensor]]):
     """i -> i and the evaluation view of image i, float32 (C,size,size). Runs in workers."""
 
-    def __init__(self, part: Part, size: int) -> None:
-        self.part, self.size = part, size
+    def __init__(self, part: Part, size: int, resize: Resize) -> None:
+        self.part, self.size, self.resize = part, size, resize
 
     def __len__(self) -> int:
         return len(self.part)
 
     def __getitem__(self, i: int) -> tuple[int, Tensor]:
-        return i, evaluation_view(self.part[i][None], self.size)[0]
+        return i, evaluation_view(self.part[i][None], self.size, self.resize)[0]

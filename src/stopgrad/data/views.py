@@ -28,9 +28,9 @@ from stopgrad.data.augment import (
     RandomResizedCrop,
     Solarize,
 )
-from stopgrad.data.sources.decode import resize_square
 from stopgrad.errors import UsageError, unknown
 from stopgrad.frozen import Frozen
+from stopgrad.resize import PLAIN, Resize, resize_square
 
 _CACHED_VALUES = 1 << 20
 """Number of values that a CPU processes at a time: four megabytes, which fit into its cache."""
@@ -228,8 +228,8 @@ def _check(images: Tensor, index: Tensor, dims: int) -> None:
         )
 
 
-def evaluation_view(images: Tensor, size: int) -> Tensor:
-    """Prepare images for evaluation: resize the shorter side to ``size`` and crop the centre.
+def evaluation_view(images: Tensor, size: int, resize: Resize = PLAIN) -> Tensor:
+    """Prepare images for evaluation: resize the shorter side and crop the centre, see `resize_square`.
 
     uint8 (B, C, H, W) of any size -> float32 (B, C, size, size) in [0, 1].
 
@@ -240,7 +240,7 @@ def evaluation_view(images: Tensor, size: int) -> Tensor:
         raise UsageError(
             f"evaluation_view: images must be uint8 (B, C, H, W), got {images.dtype} {tuple(images.shape)}"
         )
-    return resize_square(images, size).to(torch.float32).mul_(1 / 255)
+    return resize_square(images, size, resize).to(torch.float32).mul_(1 / 255)
 
 
 def _digits(size: int) -> Views:

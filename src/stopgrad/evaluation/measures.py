@@ -7,7 +7,7 @@ input width of the projector's last linear layer.
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -25,6 +25,8 @@ from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.method import Learner
+from stopgrad.networks.encoders import Encoder
+from stopgrad.resize import PLAIN, Resize
 
 SPECTRUM_KEPT = 128
 PIXELS = 16
@@ -68,6 +70,11 @@ class Embedder:
     batch_size: int = 256
     workers: int | None = None
     shares: Shares = ALONE
+    resize: Resize = PLAIN
+
+    def for_encoder(self, encoder: Encoder) -> "Embedder":
+        """Return an embedder that resizes images for another network, such as a teacher."""
+        return replace(self, size=encoder.image_size, resize=encoder.settings.resize)
 
     @torch.no_grad()
     def embed(self, learner: Learner, part: Part) -> Embedding:
@@ -92,7 +99,7 @@ class Embedder:
 
     def pixels(self, part: Part) -> Tensor:
         """Return all normalised images of a part, as input of a network, (N, C, S, S), in every process."""
-        shown = evaluation_batches(part, self.size, workers=self.workers)
+        shown = evaluation_batches(part, self.size, resize=self.resize, workers=self.workers)
         return torch.cat([self.normalise(images.to(self.device)) for _, images in shown])
 
     @torch.no_grad()
@@ -139,7 +146,7 @@ class Embedder:
             part = part.take(own)
             workers = max(1, processors() // self.shares.world) if workers is None else workers
         for _, images in evaluation_batches(
-            part, self.size, self.batch_size, device=self.device, workers=workers
+            part, self.size, self.batch_size, resize=self.resize, device=self.device, workers=workers
         ):
             yield images
             progress.advance(len(images) * self.shares.world)

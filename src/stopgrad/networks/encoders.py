@@ -12,6 +12,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.frozen import Frozen
+from stopgrad.resize import PLAIN, Resize
 
 Stem = Literal["auto", "imagenet", "cifar"]
 
@@ -53,6 +54,8 @@ class EncoderSettings(Frozen):
     """Weights to start from: pretrained (timm's own), hf:OWNER/NAME (a model on Hugging Face), the folder of
     a run, or a file or folder of timm, torchvision, transformers, DINO, lightly, solo-learn and others. null:
     random weights."""
+    resize: Resize = PLAIN
+    """How whole images are resized for the encoder, in evaluations and after the training."""
 
 
 class Encoder(nn.Module):

@@ -36,7 +36,7 @@ def _next(layer: str) -> Callable[[re.Match[str]], str]:
 
 
 TRANSFORMERS: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
-    (r"\bembeddings\.(cls_token|register_tokens)", r"\1"),
+    (r"\bembeddings\.(cls_token|mask_token|register_tokens)", r"\1"),
     (r"\bembeddings\.position_embeddings", "pos_embed"),
     (r"\bembeddings\.patch_embeddings\.projection", "patch_embed.proj"),
     (r"\bencoder\.layer\.", "blocks."),

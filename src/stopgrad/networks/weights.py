@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, NoReturn
 from torch import Tensor, nn
 
 from stopgrad.errors import UsageError, first_line, require
-from stopgrad.networks.encoders import SMALL, TIMM_PREFIX, Encoder, patch_size, timm_call
+from stopgrad.networks.encoders import RESNETS, SMALL, TIMM_PREFIX, Encoder, patch_size, timm_call
 from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, locate
 
 PRETRAINED = "pretrained"
@@ -30,6 +30,8 @@ HEADS = {
 SLOW = ("momentum", "teacher", "target", "ema", "encoder_k")
 """Words in the prefix of a target network, which is not the network that learns."""
 COUNTER = "num_batches_tracked"
+BILINEAR = 2
+"""Pillow's number for bilinear interpolation, which transformers stores."""
 VIT_SIZES: dict[tuple[Any, ...], str] = {
     (192, 12, 3): "tiny",
     (384, 12, 6): "small",
@@ -313,9 +315,10 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
         name: the encoder's name, as in `EncoderSettings`, if it is already chosen.
 
     Returns:
-        ``encoder`` (its settings), ``mean`` and ``std`` (one number per channel, for images in [0, 1]) and
-        ``size`` (pixels), and ``patch``, the side of the patches that a transformer cuts images into. They
-        come from the ``config.json`` next to the weights, or else from timm. What is unknown is left out.
+        ``encoder`` (its settings), ``mean`` and ``std`` (one number per channel, for images in [0, 1]),
+        ``size`` (pixels), ``resize`` (the fields of `Resize`), and ``patch``, the side of the patches that a
+        transformer cuts images into. They come from the ``config.json`` next to the weights, or else from
+        timm. A bare file for `RESNETS` counts as torchvision's. What is unknown is left out.
 
     Raises:
         UsageError: if ``config.json`` is not valid JSON; see also `locate`.
@@ -330,18 +333,43 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
     elif (same := _timm_name(config)) is not None:
         known["encoder"] = {"name": f"{TIMM_PREFIX}{same}"}
     name = name or known.get("encoder", {}).get("name")
-    shown = config.get("pretrained_cfg") or _timm_knows(name)
+    published = f"{name}.tv_in1k" if name in RESNETS and source != PRETRAINED else name
+    shown = config.get("pretrained_cfg") or _timm_knows(published)
     known |= {key: shown[key] for key in ("mean", "std") if shown.get(key)}
     if shown.get("input_size"):
         known["size"] = shown["input_size"][-1]
     if "image_mean" in pictures:
         known |= {"mean": pictures["image_mean"], "std": pictures["image_std"]}
-    crop = pictures.get("crop_size") or config.get("image_size")
-    if isinstance(size := crop.get("height") if isinstance(crop, dict) else crop, int):
+    if size := _side(pictures.get("crop_size") or config.get("image_size")):
         known["size"] = size
     if name and (patch := patch_size(name)):
         known["patch"] = patch
+    if resize := _resize_of(shown, pictures):
+        known["resize"] = resize
     return known
+
+
+def _resize_of(timm: Mapping[str, Any], processor: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of `Resize` from the image processor of transformers, or else from timm's settings.
+
+    Other interpolations, which are rare, become bicubic.
+    """
+    if processor:
+        bilinear, crop = processor.get("resample", BILINEAR) == BILINEAR, processor.get("crop_pct")
+        whole, kept = _side(processor.get("size")), _side(processor.get("crop_size"))
+        if processor.get("do_center_crop") and whole and kept:
+            crop = kept / whole
+    elif "interpolation" in timm:
+        bilinear, crop = timm["interpolation"] == "bilinear", timm.get("crop_pct")
+    else:
+        return {}
+    return {"interpolation": "bilinear" if bilinear else "bicubic", "crop": min(crop or 1.0, 1.0)}
+
+
+def _side(size: Any) -> int | None:
+    """Return the pixels of a size as transformers writes it: a number, or a dictionary."""
+    side = size.get("shortest_edge", size.get("height")) if isinstance(size, dict) else size
+    return side if isinstance(side, int) else None
 
 
 def _timm_name(config: Mapping[str, Any]) -> str | None:

@@ -26,6 +26,7 @@ from stopgrad.parts.target_modules import (
     TeacherLoss,
     TeacherTarget,
 )
+from stopgrad.resize import PLAIN, Resize
 
 Momentum = Annotated[float, Field(ge=0, lt=1)]
 
@@ -73,6 +74,8 @@ class Teacher(Frozen):
     size: int | None = Field(None, ge=4)
     """Side in pixels of the images that the teacher gets. null: the size that its weights were trained with
     (on a CPU, 128 instead of 200 and more). If that is unknown: data.image_size, or else view_size."""
+    resize: Resize = PLAIN
+    """How whole images are resized for the teacher. By default as its weights were published."""
     sees: Literal["image", "views"] = "image"
     """Input of the teacher. image: each unchanged image, once before training. views: the same augmented
     views as the encoder, at every step, which takes more time."""

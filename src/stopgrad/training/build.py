@@ -94,7 +94,7 @@ def build_embedder(settings: RunSettings, facts: DataFacts, fabric: Fabric, lear
 
     return Embedder(
         settings.view_size, fabric.device, normalise, fabric.autocast, workers=settings.data.workers,
-        shares=Shares(fabric.global_rank, fabric.world_size, fabric.device),
+        shares=Shares(fabric.global_rank, fabric.world_size, fabric.device), resize=settings.encoder.resize,
     )  # fmt: skip
 
 

@@ -6,7 +6,7 @@ All choices are made on training and validation images. The test part is used on
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 import torch
@@ -134,7 +134,7 @@ def probe_teacher(
     vectors = [] if stored is None else [stored.float().cpu()]
     parts = (dataset.probe, dataset.val, dataset.test)[len(vectors) :]
     with phase("Evaluating the teacher", sum(map(len, parts))):
-        vectors += [replace(embedder, size=teacher.image_size).outputs(teacher, part) for part in parts]
+        vectors += [embedder.for_encoder(teacher).outputs(teacher, part) for part in parts]
         return Probed.of(vectors, dataset, settings, embedder.device, embedder.shares)
 
 

@@ -3,7 +3,7 @@
 import logging
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 import torch
@@ -181,7 +181,7 @@ class Session:
         if fresh and isinstance(teacher.body, PatchEncoder):
             with phase("Finding small patterns in the images"):
                 few = materialise(images, LOOKED_AT, teacher.image_size)
-                teacher.body.fit(replace(self.embedder, size=teacher.image_size).pixels(few))
+                teacher.body.fit(self.embedder.for_encoder(teacher).pixels(few))
         if settings.sees == "views":
             if not fresh:
                 return says
@@ -203,7 +203,7 @@ class Session:
 
     def _taught(self, teacher: TeacherEncoder, images: Part) -> Tensor:
         """Return the teacher's features (N, D) of images without augmentation."""
-        return replace(self.embedder, size=teacher.image_size).outputs(teacher, images)
+        return self.embedder.for_encoder(teacher).outputs(teacher, images)
 
     def rescued(
         self, folder: RunFolder, found: Diagnosis, step: int

@@ -128,9 +128,9 @@ def read_into(encoder: Encoder, source: str) -> Start:
 def defaults_with(source: str, name: str | None, device: str, enough: int = ENOUGH) -> dict[str, Any]:
     """Return the defaults of a run that starts from weights, with the structure of `RunSettings`.
 
-    Mean, standard deviation and size of the images are those that the network was trained with. On a CPU,
-    large sizes are reduced, because smaller images take much less time. A run of this package also provides
-    its encoder and projector, and continues with IsoLoss. Other weights are their own teacher (see
+    Mean, standard deviation, size and resizing of the images are those that the network was published with.
+    On a CPU, large sizes are reduced, because smaller images take much less time. A run of this package also
+    provides its encoder and projector, and continues with IsoLoss. Other weights are their own teacher (see
     `Teacher`).
 
     Args:
@@ -144,7 +144,7 @@ def defaults_with(source: str, name: str | None, device: str, enough: int = ENOU
         own = checkpoint["settings"]
         encoder = with_stem(EncoderSettings(**own["encoder"]), own["view_size"])
         _, mean, std, *_ = checkpoint["data"]
-        kept = ("name", "stem", "batch_norm")
+        kept = ("name", "stem", "batch_norm", "resize")
         projector = {} if own["projector"]["kind"] == "none" else {"projector": own["projector"]}
         return {
             "method": "isoloss",
@@ -161,7 +161,7 @@ def defaults_with(source: str, name: str | None, device: str, enough: int = ENOU
         patch = known.get("patch", 1)  # a transformer would not see the pixels after its last whole patch
         defaults["view_size"] = patch * round(size / patch)
     own = known.get("encoder", {}) if name is None else {"stem": "imagenet"} if name in RESNETS else {}
-    return {**defaults, "encoder": {**own, "batch_norm": "fixed"}}
+    return {**defaults, "encoder": {**own, "batch_norm": "fixed", "resize": known.get("resize", {})}}
 
 
 def _of_run(source: str) -> dict[str, Any] | None:

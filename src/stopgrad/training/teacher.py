@@ -70,12 +70,15 @@ def with_teacher(settings: "RunSettings", changes: Mapping[str, Any]) -> "RunSet
     if settings.has_start and teacher.name is None and teacher.weights is None:
         teacher = teacher.but(name=settings.encoder.name, weights=settings.encoder.weights)
     chosen = isinstance(projector, Mapping) and "out" in projector
-    if chosen and None not in (teacher.name, teacher.size):
+    given = changes.get("target" if settings.teacher is None else "teacher")
+    resize = dict(given.get("resize", {})) if isinstance(given, Mapping) else {}
+    if chosen and None not in (teacher.name, teacher.size) and resize == teacher.resize.model_dump():
         return settings
     known = _known(teacher, settings.device)
     teacher = teacher.but(
         name=teacher.name or known.get("encoder", {}).get("name", CONVNET_S),
         size=teacher.size or known.get("view_size", settings.data.image_size or settings.view_size),
+        resize=known.get("encoder", {}).get("resize", {}) | resize,
     )
     settings = settings.with_teacher(teacher)
     if chosen or settings.teacher is not None or teacher.name == PATCHES:
@@ -94,7 +97,7 @@ def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherE
     """
     assert teacher.name is not None
     assert teacher.size is not None
-    settings = EncoderSettings(name=teacher.name)
+    settings = EncoderSettings(name=teacher.name, resize=teacher.resize)
     if teacher.name != PATCHES:
         return TeacherEncoder(build_encoder(settings, channels, teacher.size))
     body = PatchEncoder(channels, teacher.size, width=width)

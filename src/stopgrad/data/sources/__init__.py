@@ -13,7 +13,6 @@ from torch import Tensor
 
 from stopgrad.data.sources.assemble import Found, build_parts, split
 from stopgrad.data.sources.cifar import CIFAR10, CIFAR100, load_cifar
-from stopgrad.data.sources.decode import resize_square
 from stopgrad.data.sources.digits import load_digits
 from stopgrad.data.sources.folder import find_folder, load_folder_part
 from stopgrad.data.sources.huggingface import find_huggingface
@@ -24,6 +23,7 @@ from stopgrad.data.sources.stl10 import load_stl10
 from stopgrad.data.sources.tiny_imagenet import load_tiny_imagenet
 from stopgrad.data.sources.webdataset import find_webdataset
 from stopgrad.errors import UsageError, unknown
+from stopgrad.resize import resize_square
 
 __all__ = [
     "DATASETS",

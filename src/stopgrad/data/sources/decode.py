@@ -31,7 +31,6 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 from torch import Tensor
-from torch.nn.functional import interpolate
 
 from stopgrad.errors import require
 
@@ -269,26 +268,6 @@ def _to_8_bit(values: NDArray[Any]) -> Pixels:
     elif integer or low < 0 or high > 255:
         wide = (wide - low) * (255 / max(high - low, np.finfo(np.float64).tiny))
     return np.rint(wide).astype(np.uint8)
-
-
-def resize_square(images: Tensor, size: int) -> Tensor:
-    """Resize the shorter side to ``size`` and cut out the middle: uint8 (B, C, H, W) -> (B, C, size, size).
-
-    Bilinear with anti-aliasing, on the CPU in the same way as Pillow. The result is that of torchvision's
-    ``Resize(size)`` and ``CenterCrop(size)``. All images that are not cropped at random are resized by this.
-    """
-    height, width = images.shape[-2:]
-    short = min(height, width)
-    if short != size:
-        height, width = height * size // short, width * size // short
-        whole = images.device.type == "cpu"  # on other devices torch cannot resize integers
-        images = interpolate(
-            images if whole else images.float(), (height, width), mode="bilinear", antialias=True
-        )
-        images = images if whole else images.round_().clamp_(0, 255).to(torch.uint8)
-    # rounded as torchvision does
-    top, left = round((height - size) / 2), round((width - size) / 2)
-    return images[..., top : top + size, left : left + size]
 
 
 def shrink_to(size: int, height: int, width: int) -> int:

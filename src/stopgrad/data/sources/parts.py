@@ -24,11 +24,11 @@ from stopgrad.data.sources.decode import (
     UnreadableImage,
     printable,
     read_image,
-    resize_square,
     shrink_to,
 )
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.errors import UsageError
+from stopgrad.resize import resize_square
 
 log = logging.getLogger(__name__)
 

@@ -1,0 +1,70 @@
+"""Turn images of any size into the squares that an encoder takes.
+
+Shapes: B batch, C channels, H W an image, S side of the square.
+"""
+
+from typing import Literal
+
+import numpy as np
+import torch
+from pydantic import Field
+from torch import Tensor
+from torch.nn.functional import interpolate
+
+from stopgrad.errors import require
+from stopgrad.frozen import Frozen
+
+
+class Resize(Frozen):
+    """How a whole image is resized for a network. Pretrained weights bring their own values. The random crops
+    of the training do not depend on this."""
+
+    interpolation: Literal["bilinear", "bicubic"] = "bilinear"
+    """How the new pixels are computed."""
+    crop: float = Field(1.0, ge=0.5, le=1)
+    """Share of the shorter side that is kept, in the middle of the image. timm calls it crop_pct."""
+
+    def before_crop(self, size: int) -> int:
+        """Return the shorter side in pixels of an image from which a square of ``size`` is cut out.
+
+        >>> Resize(crop=0.875).before_crop(224)
+        256
+        """
+        return int(size / self.crop)
+
+
+PLAIN = Resize()
+"""Bilinear, and all of the shorter side is kept."""
+
+
+def resize_square(images: Tensor, size: int, how: Resize = PLAIN) -> Tensor:
+    """Resize the shorter side and cut out the middle: uint8 (B, C, H, W) -> (B, C, S, S), with S = ``size``.
+
+    The result is that of torchvision's ``Resize`` and ``CenterCrop``, with anti-aliasing. `PLAIN` is computed
+    by torch, for all images at once. All others are computed by Pillow, as timm does it: torch rounds some
+    pixels differently, so a pretrained network would not give exactly its published features.
+    """
+    height, width = images.shape[-2:]
+    short, wanted = min(height, width), how.before_crop(size)
+    if short != wanted:
+        height, width = height * wanted // short, width * wanted // short
+        images = _by_torch(images, height, width) if how == PLAIN else _by_pillow(images, height, width, how)
+    # rounded as torchvision does
+    top, left = round((height - size) / 2), round((width - size) / 2)
+    return images[..., top : top + size, left : left + size]
+
+
+def _by_torch(images: Tensor, height: int, width: int) -> Tensor:
+    whole = images.device.type == "cpu"  # on other devices torch cannot resize integers
+    images = interpolate(
+        images if whole else images.float(), (height, width), mode="bilinear", antialias=True
+    )
+    return images if whole else images.round_().clamp_(0, 255).to(torch.uint8)
+
+
+def _by_pillow(images: Tensor, height: int, width: int, how: Resize) -> Tensor:
+    pillow = require("PIL.Image", "vision")
+    kind = pillow.Resampling[how.interpolation.upper()]
+    pixels = images.cpu().permute(0, 2, 3, 1).squeeze(3).numpy()
+    resized = np.stack([np.atleast_3d(pillow.fromarray(one).resize((width, height), kind)) for one in pixels])
+    return torch.from_numpy(resized).permute(0, 3, 1, 2).to(images.device)
