@@ -90,6 +90,7 @@ nav:
   - Results:
       - The main job: results/main-job.md
       - The ledger of claims: results/ledger.md
+      - Accuracy for time: benchmarks/speedrun.md
       - The doctor's benchmark: benchmarks/doctor.md
       - Judging runs without labels: benchmarks/quality.md
       - Rescues: benchmarks/rescue.md

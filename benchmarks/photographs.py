@@ -30,6 +30,7 @@ PAGE = Path(__file__).parents[1] / "docs/how_long.md"
 START = "<!-- benchmarks/photographs.py --write writes from here -->"
 COLUMNS = {"cifar": "CIFAR-10", "imagenette": "Imagenette"}
 ADAMW = {"optimizer": {"name": "adamw"}, "lr": 0.002}
+SGD = {"optimizer": {"name": "sgd", "momentum": 0.9, "weight_decay": 4e-4}, "lr": 0.1}
 RANDOM = {"encoder": {"first_layer": "random"}}
 HIDDEN = {"projector": {"kind": "mlp", "hidden": [512], "out": 128}}
 SHORTLY = "Two epochs each; of CIFAR-10 with 20,000 photographs."
@@ -74,6 +75,16 @@ TABLES = (
                 "`isoloss` without them": ALONE,
                 **{f"`{name}`": {"method": name} for name in METHODS},
             }.items()
+        },
+    ),
+    Table(
+        "IsoLoss and the optimiser",
+        "Without the patterns, each with `--time 2.5m`. SGD has the settings of the recipe `isoloss`.",
+        "method and optimiser",
+        {
+            f"`{method['method']}`, {name}": {"cifar": {"time": "2.5m", **method, **optimizer}}
+            for name, optimizer in (("Muon, the default", {}), ("SGD", SGD))
+            for method in (ALONE, {"method": "directpred"})
         },
     ),
     Table(

@@ -56,6 +56,7 @@ from stopgrad.data.sources import load_folder_part
 from stopgrad.data.sources.parts import Part, fixed_permutation
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.linear import few_labels, linear_probe
+from stopgrad.exports import PretrainedEncoder
 from stopgrad.files import write_text
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.run import Run
@@ -66,7 +67,15 @@ STABLE = "stable-pretraining"
 LARGEST = 64
 BATCH = 256
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
-COLOURS = ("#1f4e79", "#3a9ad9", "#9ecae1", "#b5651d", "#e0a458", "#555555", "#aaaaaa")
+NAMES = {"50,000 photographs": "CIFAR-10", "9,469 photographs": "Imagenette"}
+DRAWN = {
+    "stopgrad": ("stopgrad", "#1f4e79"),
+    "lightly": ("lightly with our encoder", "#b5651d"),
+    "lightly's example": ("lightly's example", "#e0a458"),
+    STABLE: (f"{STABLE} with our encoder", "#555555"),
+    f"{STABLE}'s example": (f"{STABLE}'s example", "#aaaaaa"),
+}
+"""The sides in the picture: label and colour."""
 
 
 @dataclass(frozen=True)
@@ -150,6 +159,12 @@ def accuracies(encode: Callable[[Tensor], Tensor], photos: Photographs, size: in
     return {**neighbours, "linear": linear, "few": sum(few) / len(few)}
 
 
+def accuracies_of(encoder: PretrainedEncoder, photos: Photographs) -> dict[str, float]:
+    """Those of `Found`, for the encoder of a run that began with random weights."""
+    encoder.to(DEVICE)
+    return accuracies(lambda x: encoder(encoder.transform.normalise(255 * x)), photos, encoder.image_size)
+
+
 def command(*flags: str) -> Side:
     """`stopgrad pretrain` with nothing but the time and these flags."""
 
@@ -162,12 +177,7 @@ def command(*flags: str) -> Side:
                 subprocess.run(program, check=True, env={**os.environ, "XDG_CACHE_HOME": place})
                 took = (time.perf_counter() - began) / 60
                 trained = Run(out).summary["learned"]["minutes"]
-                encoder = sg.load_encoder(out).to(DEVICE)
-
-            def encode(images: Tensor, encoder: nn.Module = encoder) -> Tensor:
-                return encoder(encoder.transform.normalise(255 * images))
-
-            found = accuracies(encode, photos, encoder.image_size)
+                found = accuracies_of(sg.load_encoder(out), photos)
             yield Found(asked, took, **found, trained=trained / took)
 
     return run
@@ -302,7 +312,7 @@ SIDES: dict[str, Side] = {
 
 def page(results: Results) -> str:
     """The tables of what has been run, and what follows from it."""
-    tables = "\n".join(f"## {place}\n\n{_tables(rows)}" for place, rows in _by_place(results).items())
+    tables = "\n".join(f"## {place}\n\n{_tables(rows)}" for place, rows in by_place(results).items())
     machines = "\n".join(f"- {machine}" for machine in sorted({row["machine"] for row in results.values()}))
     return f"""# Accuracy for time
 
@@ -314,7 +324,10 @@ mean and standard deviation over seeds.
   ("Better neighbours" in docs/use_the_vectors.md).
 - linear: the accuracy of a linear classifier on the vectors, fitted with 10,000 labels.
 - few: the same with 20 labels a class.
-- A dash: not measured yet.
+- A dash: not measured yet. Nothing has been measured on a GPU, unless a heading below names one.
+- The commit "earlier": the same training, but with a slower evaluation before and after it.
+
+The 50,000 photographs are CIFAR-10, and the 9,469 are Imagenette.
 
 {tables}
 Machines:
@@ -323,7 +336,12 @@ Machines:
 """
 
 
-def _by_place(results: Results) -> dict[str, Results]:
+def place_of(photos: Photographs) -> str:
+    """The data set and this machine, as the keys of the results begin."""
+    return f"{len(photos.train):,} photographs, {header().partition(';')[0]}"
+
+
+def by_place(results: Results) -> dict[str, Results]:
     """The rows of each data set on each machine."""
     places: dict[str, dict[str, dict[str, Any]]] = {}
     for key, row in sorted(results.items()):
@@ -346,43 +364,51 @@ def _tables(results: Results) -> str:
             f"{60 * row['took'] * around:.0f} s ({around:.0%})",
         ]
         lines.append([row["side"], str(row["seed"]), *times, row.get("commit") or "earlier"])
-    return "\n".join([*tables, f"### Time of each run\n\n{_markdown(lines)}"])
+    return "\n".join([*tables, f"### Time of each run\n\n{markdown(lines)}"])
 
 
 def _table(cells: Mapping[tuple[str, float], Sequence[float]]) -> str:
     """A row a side, a column a time."""
     times = sorted({asked for _, asked in cells})
     rows = [[side, *(_cell(cells.get((side, asked), [])) for asked in times)] for side in SIDES]
-    return _markdown([["minutes", *(f"{asked:g}" for asked in times)], *rows])
+    return markdown([["minutes", *(f"{asked:g}" for asked in times)], *rows])
 
 
-def _markdown(lines: Sequence[Sequence[str]]) -> str:
+def markdown(lines: Sequence[Sequence[str]]) -> str:
     """A table whose first line is its head."""
     head, *rows = lines
     return "".join(f"| {' | '.join(line)} |\n" for line in (head, ["---"] * len(head), *rows))
 
 
 def draw(results: Results) -> None:
-    """Accuracy over time as a picture, where the most was measured."""
-    import plotly.graph_objects as go
+    """Accuracy over time as a picture, for the two places where the most was measured."""
+    from plotly.subplots import make_subplots
 
     from stopgrad.theory.figures.export import write_figure
 
-    cells = _cells(max(_by_place(results).values(), key=len), "knn")
-    figure = go.Figure()
-    for side, colour in zip(SIDES, COLOURS, strict=True):
-        points = sorted((asked, found) for (name, asked), found in cells.items() if name == side)
-        if points:
-            spread = {"type": "data", "array": [stdev(found) if len(found) > 1 else 0 for _, found in points]}
-            x, y = [asked for asked, _ in points], [mean(found) for _, found in points]
-            line = {"color": colour, "width": 3}
-            figure.add_scatter(x=x, y=y, error_y=spread, name=side, line=line, mode="lines+markers")
-    ticks = sorted({asked for _, asked in cells})
-    figure.update_xaxes(type="log", tickvals=ticks, ticktext=[f"{t:g}" for t in ticks], title="minutes")
-    figure.update_yaxes(title="accuracy on test images (kNN), %")
+    places = dict(sorted(by_place(results).items(), key=lambda place: -len(place[1]))[:2])
+    titles = [f"{NAMES.get(data, data)} ({machine})" for data, machine in (p.split(", ", 1) for p in places)]
+    figure = make_subplots(1, len(places), shared_yaxes=True, subplot_titles=titles, horizontal_spacing=0.04)
+    for side, (label, colour) in DRAWN.items():
+        for column, rows in enumerate(places.values(), 1):
+            points = {
+                time: found for (name, time), found in sorted(_cells(rows, "knn").items()) if name == side
+            }
+            if points:
+                figure.add_scatter(
+                    x=list(points), y=[mean(found) for found in points.values()], row=1, col=column,
+                    error_y={"array": [stdev(one) if len(one) > 1 else None for one in points.values()]},
+                    name=label, showlegend=all(trace.name != label for trace in figure.data),
+                    line={"color": colour, "width": 3}, marker={"size": 10}, mode="lines+markers",
+                )  # fmt: skip
+    ticks = sorted({row["asked"] for row in results.values()})
+    figure.update_xaxes(type="log", tickvals=ticks, title="minutes")
+    figure.update_yaxes(title="accuracy on test images (kNN), %", col=1)
+    figure.update_annotations(font_size=20)
     figure.update_layout(
-        title="How good is an encoder after so many minutes?", template="plotly_white", height=420
-    )
+        template="plotly_white", height=540, font_size=18, margin={"t": 50, "r": 20},
+        legend={"orientation": "h", "y": -0.22},
+    )  # fmt: skip
     write_figure(figure, PICTURE)
 
 
@@ -415,7 +441,7 @@ def main() -> None:
         given.sides = [side for side in given.sides if STABLE not in side]
     results = json.loads(RESULTS.read_text()) if RESULTS.is_file() else {}
     photos = Photographs(given.train, *(load_folder_part(path)[0] for path in (given.train, given.test)))
-    place = f"{len(photos.train):,} photographs, {header().partition(';')[0]}"
+    place = place_of(photos)
     asked = subprocess.run(
         ["git", "describe", "--always"], cwd=RESULTS.parent, capture_output=True, text=True, check=False
     )

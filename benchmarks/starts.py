@@ -5,12 +5,16 @@
 
 FOLDER holds photographs in `train` and `test`, a subfolder a class, such as those of CIFAR-10
 (https://www.cs.toronto.edu/~kriz/cifar.html). FILE holds the weights of EfficientNet-Lite0 as timm saves
-them.
+them. `--limit 3000` trains on only so many photographs.
 
 Each row is one run of `stopgrad pretrain --time`, from the start of Python to the exported encoder. It is
 compared with the weights that it started from, or with its teacher, as they are. Accuracies are those of the
-run's summary, on the test images. What is finished stands in benchmarks/results/starts.json with the machine
-it was run on, and is not run again. `--write` writes benchmarks/results/starts.md.
+run's summary, on the test images, which searches in at most 10,000 training images. After its run, the small
+student is also measured as in `speedrun.py`, which searches in all, and its speed is compared with its
+teacher's.
+
+What is finished stands in benchmarks/results/starts.json, and is not run again for the same number of
+photographs on the same machine. `--write` writes benchmarks/results/starts.md.
 """
 
 import argparse
@@ -19,14 +23,21 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from statistics import mean, stdev
+from statistics import mean, median, stdev
 from typing import Any
 
+import torch
+
+import stopgrad as sg
 from byol_epoch.table import header
+from speedrun import Photographs, accuracies_of, by_place, markdown, place_of
+from stopgrad.data.sources import load_folder_part
 from stopgrad.files import write_text
+from stopgrad.networks.encoders import Encoder
 from stopgrad.run import Run
+from stopgrad.training.build import load_run
 
 RESULTS = Path(__file__).parent / "results/starts.json"
 NETWORK = "timm/tf_efficientnet_lite0"
@@ -49,58 +60,91 @@ CASES: dict[str, tuple[float, Sequence[str]]] = {
 """Minutes and further flags. The first two are the defaults; the other ten are what people may try."""
 
 
-def run(data: Path, weights: Path, case: str, minutes: float, seed: int) -> dict[str, Any]:
+def run(
+    photos: Photographs, limit: int | None, weights: Path, case: str, minutes: float, seed: int
+) -> dict[str, Any]:
     """The figures of a run that is made now."""
     flags = [f"--model={NETWORK}", f"--weights={weights}"]
     if case == STUDENT:
         flags = [f"--set=target.name={NETWORK}", f"--set=target.weights={weights}"]
+    if limit is not None:
+        flags.append(f"--set=data.limit={limit}")
     with tempfile.TemporaryDirectory() as place:
-        own = [f"--data={data}", f"--time={minutes}m", f"--seed={seed}", f"--out={place}/run"]
+        own = [f"--data={photos.folder}", f"--time={minutes}m", f"--seed={seed}", f"--out={place}/run"]
         began = time.perf_counter()
         command = [sys.executable, "-m", "stopgrad", "pretrain", "--quiet", *own, *flags, *CASES[case][1]]
         subprocess.run(command, check=True)
         took = (time.perf_counter() - began) / 60
         summary = Run(Path(place) / "run").summary
+        student = _student(Path(place) / "run", photos) if case == STUDENT else {}
     kept = ("knn", "linear_probe")
     return {
         **{name: summary[name] for name in (*kept, "exported")},
         "start": {name: summary["start"][name] for name in kept},
         "took": took,
+        **student,
     }
 
 
+def _student(folder: Path, photos: Photographs) -> dict[str, Any]:
+    """Its accuracy among all training images, and how many times as fast as its teacher it is, by turn."""
+    student, teacher = sg.load_encoder(folder), load_run(folder, "cpu").learner.target.network
+    _, *faster = (_seconds(teacher) / _seconds(student) for _ in range(8))  # the first turn warms up
+    return {"knn_among_all": accuracies_of(student, photos)["knn"], "faster": faster}
+
+
+@torch.no_grad()
+def _seconds(encoder: Encoder) -> float:
+    """Time that the CPU takes for 256 images of the size that a network sees in the run."""
+    images = torch.randn(256, 3, encoder.image_size, encoder.image_size).to(memory_format=torch.channels_last)
+    encoder.to(memory_format=torch.channels_last)
+    began = time.perf_counter()
+    for batch in images.split(32):  # larger batches would slow down the teacher, by their memory
+        encoder(batch)
+    return time.perf_counter() - began
+
+
 def page(results: Mapping[str, dict[str, Any]]) -> str:
-    """The table of what has been run."""
-    rows: dict[tuple[str, float], list[dict[str, Any]]] = {}
-    for row in results.values():
-        rows.setdefault((row["case"], row["minutes"]), []).append(row)
-    lines = [
-        "| what | minutes | start or teacher: kNN | linear | exported: kNN | linear | exported is | n |",
-        "| --- | --- | --- | --- | --- | --- | --- | --- |",
-        *(line for case in CASES for line in _lines(case, rows)),
-    ]
-    machines = "; ".join(sorted({row["machine"] for row in results.values()}))
+    """The tables of what has been run."""
+    tables = "\n".join(f"## {place}\n\n{_table(rows.values())}" for place, rows in by_place(results).items())
+    machines = "\n".join(f"- {machine}" for machine in sorted({row["machine"] for row in results.values()}))
     return f"""# Going on from pretrained weights
 
 `python benchmarks/starts.py --write`, whose first lines say how it is measured. Accuracy on test images
 in %, mean and standard deviation over n seeds. Without another method, the encoder is its own teacher.
 
-{chr(10).join(lines)}
+{tables}
+Machines:
 
-Machine: {machines}.
+{machines}
 """
 
 
-def _lines(case: str, rows: Mapping[tuple[str, float], Sequence[Mapping[str, Any]]]) -> Iterator[str]:
-    for minutes in sorted(minutes for name, minutes in rows if name == case):
-        found = rows[case, minutes]
+def _table(results: Iterable[dict[str, Any]]) -> str:
+    """What was measured in one place: a row for each case and time, and a paragraph for each student."""
+    rows: dict[tuple[str, float], list[dict[str, Any]]] = {}
+    for row in sorted(results, key=lambda row: (list(CASES).index(row["case"]), row["minutes"])):
+        rows.setdefault((row["case"], row["minutes"]), []).append(row)
+    columns = ["start or teacher: kNN", "linear", "exported: kNN", "linear", "smallest gain in kNN"]
+    lines, students = [["what", "minutes", *columns, "exported is", "n"]], []
+    for (case, minutes), found in rows.items():
         figures = [
             _cell([100 * part[name] for part in parts])
             for parts in ([row["start"] for row in found], found)
             for name in ("knn", "linear_probe")
         ]
+        gain = min(100 * (row["knn"] - row["start"]["knn"]) for row in found)
         exported = ", ".join(sorted({row["exported"] for row in found}))
-        yield f"| {' | '.join([case, f'{minutes:g}', *figures, exported, str(len(found))])} |"
+        lines.append([case, f"{minutes:g}", *figures, f"{gain:+.1f}", exported, str(len(found))])
+        if case == STUDENT:
+            faster = [turn for row in found for turn in row["faster"]]
+            students.append(
+                f"After {minutes:g} minutes, the student's kNN among all training images is "
+                f"{_cell([100 * row['knn_among_all'] for row in found])} %.\nIt is {median(faster):.1f} "
+                f"times as fast as its teacher (median of {len(faster)} turns, from {min(faster):.1f} to "
+                f"{max(faster):.1f}).\n"
+            )
+    return "\n".join([markdown(lines), *students])
 
 
 def _cell(found: Sequence[float]) -> str:
@@ -115,17 +159,20 @@ def main() -> None:
     parser.add_argument("--weights", type=Path, required=True, help="file of EfficientNet-Lite0's weights")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
     parser.add_argument("--minutes", type=float, help="for all cases, in place of their own")
+    parser.add_argument("--limit", type=int, help="train on at most so many photographs")
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--write", action="store_true", help="write the page")
     given = parser.parse_args()
     results = json.loads(RESULTS.read_text()) if RESULTS.is_file() else {}
+    photos = Photographs(given.data, *(load_folder_part(given.data / part)[0] for part in ("train", "test")))
+    place = f"{given.limit:,} of {place_of(photos)}" if given.limit else place_of(photos)
     for seed in range(given.seeds):
         for case in given.cases:
             minutes = given.minutes or CASES[case][0]
-            key = f"{case} {minutes:g} {seed}"
+            key = f"{place}: {case} {minutes:g} {seed}"
             if key in results:
                 continue
-            found = run(given.data, given.weights, case, minutes, seed)
+            found = run(photos, given.limit, given.weights, case, minutes, seed)
             results[key] = {"case": case, "minutes": minutes, "seed": seed, **found, "machine": header()}
             print(f"{key}: {100 * found['start']['knn']:.1f} -> {100 * found['knn']:.1f} %", flush=True)
             write_text(RESULTS, json.dumps(results, indent=1) + "\n")
