@@ -11,10 +11,11 @@ Each row is one run of `stopgrad pretrain --time`, from the start of Python to t
 compared with the weights that it started from, or with its teacher, as they are. Accuracies are those of the
 run's summary, on the test images, which searches in at most 10,000 training images. After its run, the small
 student is also measured as in `speedrun.py`, which searches in all, and its speed is compared with its
-teacher's.
+teacher's. A network that was its own teacher is compared with the theory, see `starts_theory.py`.
 
 What is finished stands in benchmarks/results/starts.json, and is not run again for the same number of
-photographs on the same machine. `--write` writes benchmarks/results/starts.md.
+photographs on the same machine. `--write` writes benchmarks/results/starts.md and, with Chromium, the
+picture of the theory in docs/img.
 """
 
 import argparse
@@ -30,9 +31,10 @@ from typing import Any
 
 import torch
 
+import starts_theory
 import stopgrad as sg
 from byol_epoch.table import header
-from speedrun import Photographs, accuracies_of, by_place, markdown, place_of
+from speedrun import NAMES, Photographs, accuracies_of, by_place, markdown, place_of
 from stopgrad.data.sources import load_folder_part
 from stopgrad.files import write_text
 from stopgrad.networks.encoders import Encoder
@@ -41,10 +43,10 @@ from stopgrad.training.build import load_run
 
 RESULTS = Path(__file__).parent / "results/starts.json"
 NETWORK = "timm/tf_efficientnet_lite0"
-STUDENT = "a small student"
+OWN, STUDENT = "its own teacher", "a small student"
 
 CASES: dict[str, tuple[float, Sequence[str]]] = {
-    "its own teacher": (60, ()),
+    OWN: (60, ()),
     STUDENT: (30, ("--method=distil",)),
     "`--method byol`": (10, ("--method=byol",)),
     "`--method simsiam`": (10, ("--method=simsiam",)),
@@ -77,12 +79,15 @@ def run(
         took = (time.perf_counter() - began) / 60
         summary = Run(Path(place) / "run").summary
         student = _student(Path(place) / "run", photos) if case == STUDENT else {}
+        theory = {"strengths": starts_theory.measure(Path(place) / "run")} if case == OWN else {}
     kept = ("knn", "linear_probe")
     return {
         **{name: summary[name] for name in (*kept, "exported")},
         "start": {name: summary["start"][name] for name in kept},
         "took": took,
+        "trained": summary["trained"]["knn"],
         **student,
+        **theory,
     }
 
 
@@ -121,12 +126,12 @@ Machines:
 
 
 def _table(results: Iterable[dict[str, Any]]) -> str:
-    """What was measured in one place: a row for each case and time, and a paragraph for each student."""
+    """What was measured in one place: a row for each case and time, and notes on some of them."""
     rows: dict[tuple[str, float], list[dict[str, Any]]] = {}
     for row in sorted(results, key=lambda row: (list(CASES).index(row["case"]), row["minutes"])):
         rows.setdefault((row["case"], row["minutes"]), []).append(row)
     columns = ["start or teacher: kNN", "linear", "exported: kNN", "linear", "smallest gain in kNN"]
-    lines, students = [["what", "minutes", *columns, "exported is", "n"]], []
+    lines, notes = [["what", "minutes", *columns, "exported is", "n"]], []
     for (case, minutes), found in rows.items():
         figures = [
             _cell([100 * part[name] for part in parts])
@@ -138,17 +143,30 @@ def _table(results: Iterable[dict[str, Any]]) -> str:
         lines.append([case, f"{minutes:g}", *figures, f"{gain:+.1f}", exported, str(len(found))])
         if case == STUDENT:
             faster = [turn for row in found for turn in row["faster"]]
-            students.append(
+            notes.append(
                 f"After {minutes:g} minutes, the student's kNN among all training images is "
                 f"{_cell([100 * row['knn_among_all'] for row in found])} %.\nIt is {median(faster):.1f} "
                 f"times as fast as its teacher (median of {len(faster)} turns, from {min(faster):.1f} to "
                 f"{max(faster):.1f}).\n"
             )
-    return "\n".join([markdown(lines), *students])
+        if strengths := [row["strengths"] for row in found if "strengths" in row]:
+            notes.append(f"The theory, against the runs of {minutes:g} minutes:\n\n{_theory(strengths)}")
+    return "\n".join([markdown(lines), *notes])
 
 
-def _cell(found: Sequence[float]) -> str:
-    return f"{mean(found):.1f}" + (f" ± {stdev(found):.1f}" if len(found) > 1 else "")
+def _theory(runs: Sequence[starts_theory.Strengths]) -> str:
+    """A table with the verdicts by the rule of `starts_theory.py`."""
+    lines = [["measured", "rank correlation", "the order", "relative error", "the sizes", "n"]]
+    for when in ("before", "after"):
+        ranks, errors = zip(*(starts_theory.agreement(run, when) for run in runs), strict=True)
+        order = "holds" if min(ranks) >= starts_theory.ORDER else "does not hold"
+        sizes = "hold" if max(errors) <= starts_theory.SIZE else "do not hold"
+        lines.append([f"{when} training", _cell(ranks, 2), order, _cell(errors, 2), sizes, str(len(runs))])
+    return markdown(lines)
+
+
+def _cell(found: Sequence[float], digits: int = 1) -> str:
+    return f"{mean(found):.{digits}f}" + (f" ± {stdev(found):.{digits}f}" if len(found) > 1 else "")
 
 
 def main() -> None:
@@ -178,6 +196,12 @@ def main() -> None:
             write_text(RESULTS, json.dumps(results, indent=1) + "\n")
     if given.write:
         write_text(RESULTS.with_suffix(".md"), page(results))
+        drawn = {
+            name: row["strengths"] for count, name in NAMES.items() for key, row in results.items()
+            if count in key and row["seed"] == 0 and "strengths" in row
+        }  # fmt: skip
+        if drawn:
+            starts_theory.draw(drawn)
 
 
 if __name__ == "__main__":

@@ -122,6 +122,7 @@ def evaluate_run(
         "diverged_at_step": diverged_at,
         **nodes,
         "rescues": [asdict(rescue) for rescue in read_rescues(folder)[0]],
+        "trained": figures["trained"],
         "start": figures.get("start", figures.get("teacher")),
         "teacher": figures.get("teacher"),
         "untrained": figures.get("untrained"),
