@@ -15,6 +15,7 @@ from stopgrad.training.pretrain import run
 from stopgrad.training.probes import probe_teacher
 from stopgrad.training.session import Session
 from stopgrad.training.settings import resolve
+from stopgrad.training.start import read_start
 from stopgrad.training.teacher import SHRINKAGE, fit_projector
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
@@ -117,6 +118,7 @@ def test_the_teacher_is_evaluated_without_seeing_a_training_image_again(labelled
 def test_the_summary_has_the_teacher_as_the_start_and_exports_the_student(distil, tmp_path, teacher):
     summary = run(distil(), tmp_path / "run", show_progress=False)
     assert summary["exported"] == "trained"
+    assert summary["trained"]["quality"] == summary["quality"] != summary["untrained"]["quality"]
     assert summary["start"]["knn"] is not None
     assert summary["start"]["linear_probe"] is not None
     names = [name for name, _ in accuracies(Run(tmp_path / "run"))]
@@ -223,6 +225,20 @@ def test_an_encoder_that_starts_from_weights_is_its_own_teacher(tmp_path, photog
     assert summary["start"]["knn"] is not None
     assert summary["teacher"] is None  # the start stands for it
     assert summary["loss"] < -0.5  # of -1..1, with random weights about 0
+
+
+def test_a_method_with_its_start_as_the_teacher_begins_near_the_teachers_targets(
+    tmp_path, photographs, teacher
+):
+    """The targets are standardised, so the encoder's own vectors do not fit them without a linear layer."""
+    settings = resolve({
+        "method": "isoloss", "teacher": {"size": SIZE}, "data": {"name": str(photographs)}, "device": "cpu",
+        "encoder": {"name": "timm/test_resnet", "weights": str(tmp_path / "teacher.pth")}, "view_size": SIZE,
+    })  # fmt: skip
+    session = Session.open(settings, make_fabric("cpu", "fp32"), read_start(settings))
+    session.trainer(None, None)
+    h = session.embedder.outputs(session.learner.encoder, session.dataset.train)
+    assert session.learner.teacher([h], [h], torch.arange(len(h))) < -0.8
 
 
 def test_a_linear_projector_begins_with_what_fits_best():

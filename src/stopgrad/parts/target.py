@@ -102,8 +102,8 @@ class ExtraTeacher(Teacher):
     """A teacher in addition to the target: the encoder's own vectors learn its features.
 
     The loss gets the mean over v of d(h_v, t_v), where d is the negative cosine similarity, h_v = f(x_v) the
-    encoder's vector and t_v = sg((T(x) - m) / s) as for a target of the kind ``teacher``. If the teacher's
-    features are not as wide as h_v, a linear layer maps h_v to them.
+    encoder's vector and t_v = sg((T(x) - m) / s) as for a target of the kind ``teacher``. If the teacher has
+    pretrained weights, or features of another width, a linear layer maps h_v to them.
 
     At the start, the vectors of an encoder with random weights say little about the images, so a method that
     compares them learns slowly. The teacher gives the encoder something to learn from the first step on.
@@ -131,7 +131,9 @@ class ExtraTeacher(Teacher):
         if teacher is None:
             raise UsageError("teacher: needs a network; build the method with teacher=NETWORK")
         width = int(getattr(teacher, "width", dim))
-        return TeacherLoss(TeacherTarget(teacher, width), dim, self.alone)
+        direct = width == dim and self.weights is None
+        projector = nn.Identity() if direct else nn.Sequential(nn.Linear(dim, width))
+        return TeacherLoss(TeacherTarget(teacher, width), projector, self.alone)
 
 
 class Ema(Frozen):

@@ -376,11 +376,11 @@ class TeacherLoss(nn.Module):
 
     Args:
         target: gives the teacher's features.
-        dim: Dh, width of the encoder's vectors. If it is not the teacher's, a linear layer is trained too.
+        projector: maps the encoder's vectors (B, Dh) to the teacher's features.
         alone: fraction of the run in which no other loss reaches the encoder, in [0, 1).
 
     Examples:
-        >>> loss = TeacherLoss(TeacherTarget(nn.Flatten(), dim=2), dim=2, alone=0.5)
+        >>> loss = TeacherLoss(TeacherTarget(nn.Flatten(), dim=2), nn.Identity(), alone=0.5)
         >>> h = torch.tensor([[1.0, 0.0]], requires_grad=True)
         >>> for progress in (0.4, 0.5):
         ...     loss.after_step(progress)
@@ -391,11 +391,9 @@ class TeacherLoss(nn.Module):
 
     opened: Tensor
 
-    def __init__(self, target: TeacherTarget, dim: int, alone: float) -> None:
+    def __init__(self, target: TeacherTarget, projector: nn.Module, alone: float) -> None:
         super().__init__()
-        self.target, self.alone = target, alone
-        width = len(target.mean)
-        self.projector = nn.Identity() if width == dim else nn.Sequential(nn.Linear(dim, width))
+        self.target, self.projector, self.alone = target, projector, alone
         self.register_buffer("opened", torch.tensor(float(alone == 0)))
 
     def gate(self, h: Tensor) -> Tensor:
