@@ -1,6 +1,6 @@
 """Which method and which encoder: short trainings on photographs.
 
-    python benchmarks/photographs.py --cifar FOLDER --imagenette FOLDER --write
+    python benchmarks/photographs.py --cifar FOLDER --imagenette FOLDER --weights FILE --write
 
 The folders hold JPEGs, a subfolder a class: the 50,000 training images of CIFAR-10
 (https://www.cs.toronto.edu/~kriz/cifar.html) and those of Imagenette (https://github.com/fastai/imagenette).
@@ -9,6 +9,8 @@ for photographs, but for what it names. What is finished stands in benchmarks/re
 not run again, so that the command may be stopped and given again. About an hour on two cores. Results of
 an earlier version of the defaults are marked with ``earlier`` there: they stand on the page with a star until
 they have been measured again.
+
+FILE holds the weights of EfficientNet-Lite0 as timm saves them. Rows that need it are left out without it.
 
 The defaults of `stopgrad.training.recipes.photographs` follow these tables.
 """
@@ -36,6 +38,15 @@ HIDDEN = {"projector": {"kind": "mlp", "hidden": [512], "out": 128}}
 SHORTLY = "Two epochs each; of CIFAR-10 with 20,000 photographs."
 METHODS = ("directpred", "byol", "simsiam", "simclr", "vicreg")
 ALONE = {"method": "isoloss", "views": "simclr-32", "target": "ema", "teacher": None}
+NETWORK, WEIGHTS = "timm/tf_efficientnet_lite0", "FILE"
+STARTED = {
+    "model": NETWORK, "weights": WEIGHTS, "epochs": 1, "batch_size": 32, "data": {"limit": 3000},
+    "evaluation": {"images": 64},
+}  # fmt: skip
+TAUGHT = {
+    "method": "distil", "target": {"name": NETWORK, "weights": WEIGHTS}, "epochs": 3,
+    "data": {"limit": 20_000},
+}  # fmt: skip
 
 Changes = dict[str, Any]
 
@@ -115,6 +126,34 @@ TABLES = (
             }.items()
         },
     ),
+    Table(
+        "From pretrained weights",
+        "EfficientNet-Lite0 at 64 pixels, one epoch on 3,000 photographs. The gain is over its starting "
+        "weights.\nIf it is 0, these were exported.", "method and batch size",
+        {
+            name: {"imagenette": {**STARTED, **changes}}
+            for name, changes in {
+                "its own teacher, 128, the default": {"batch_size": 128},
+                "its own teacher, 32": {},
+                "its own teacher, 64, Muon with `lr=0.003`": {
+                    "batch_size": 64, "optimizer": {"name": "muon", "momentum": 0.95}, "lr": 0.003,
+                },
+                "`isoloss`, 32": {"method": "isoloss", "teacher": None, "views": "simclr-32", "lr": 1e-4},
+                "`isoloss` and its own teacher, 32, `views=mild`, `lr=0.001`": {
+                    "method": "isoloss", "teacher": {"alone": 0.4}, "views": "mild", "lr": 1e-3,
+                    "data": {"limit": 3000, "image_size": 128},
+                },
+            }.items()
+        },
+    ),
+    Table(
+        "A small student",
+        "`resnet-s` learns from EfficientNet-Lite0, for three epochs on 20,000 photographs.", "projector",
+        {
+            name: {"cifar": {**TAUGHT, "projector": {"kind": "mlp", "hidden": hidden, "out": 1280}}}
+            for name, hidden in {"one hidden layer, the default": [512], "linear": []}.items()
+        },
+    ),
 )  # fmt: skip
 
 
@@ -123,14 +162,21 @@ def key(data: str, changes: Changes) -> str:
     return f"{data} {json.dumps(changes, sort_keys=True)}"
 
 
-def run(folder: Path, changes: Changes) -> dict[str, Any]:
+def run(folder: Path, changes: Changes, weights: Path | None) -> dict[str, Any]:
     """The figures of a run that is made now."""
-    changes = dict(changes)
+    changes = _with_weights(changes, weights)
     data = {"name": str(folder), **changes.pop("data", {})}
     with tempfile.TemporaryDirectory() as place:
         began = time.perf_counter()
-        summary = sg.pretrain(data, out=Path(place) / "run", **changes)
+        summary = sg.pretrain(data, out=Path(place) / "run", quiet=True, **changes)
         return {**figures(summary), "took": (time.perf_counter() - began) / 60}
+
+
+def _with_weights(value: Any, weights: Path | None) -> Any:
+    """A copy of nested changes, with the file in place of `WEIGHTS`."""
+    if isinstance(value, dict):
+        return {name: _with_weights(inner, weights) for name, inner in value.items()}
+    return str(weights) if value == WEIGHTS else value
 
 
 def figures(summary: Mapping[str, Any]) -> dict[str, Any]:
@@ -145,7 +191,8 @@ def figures(summary: Mapping[str, Any]) -> dict[str, Any]:
         "verdict",
         "images_per_second",
     )
-    beside = {name: (summary[name] or {}).get("knn") for name in ("untrained", "start", "raw_pixels")}
+    compared = ("trained", "untrained", "start", "raw_pixels")
+    beside = {name: (summary[name] or {}).get("knn") for name in compared}
     return {**{name: summary[name] for name in kept}, **beside}
 
 
@@ -189,14 +236,16 @@ def main() -> None:
     )
     parser.add_argument("--cifar", type=Path, help="folder of photographs")
     parser.add_argument("--imagenette", type=Path, help="folder of photographs")
+    parser.add_argument("--weights", type=Path, help="file of EfficientNet-Lite0's weights")
     parser.add_argument("--write", action="store_true", help="write docs/how_long.md")
     given = parser.parse_args()
     results = json.loads(RESULTS.read_text()) if RESULTS.is_file() else {}
     for data, changes in missing(results):
-        if (folder := getattr(given, data)) is not None:
+        needs_weights = _with_weights(changes, None) != changes
+        if (folder := getattr(given, data)) is not None and (given.weights or not needs_weights):
             name = key(data, changes)
-            results[name] = found = run(folder, changes)
-            print(f"{name}: kNN {found['knn']:.3f}, untrained {found['untrained']:.3f}", flush=True)
+            results[name] = found = run(folder, changes, given.weights)
+            print(f"{name}: {_cell(found)}", flush=True)
             write_text(RESULTS, json.dumps(results, indent=1) + "\n")
     if given.write:
         write_text(PAGE, page(results))
