@@ -84,19 +84,24 @@ def test_a_machine_that_becomes_slower_or_faster_takes_the_requested_time(first,
     assert 95 - 2.5 < now < 100 + 2.5
 
 
+@pytest.mark.parametrize(
+    ("epochs", "batch_size", "cut", "rows"),
+    [(6, 32, 13, [0, 1, 2, 2.25]), (1, 4, 25, [0, 0.5])],
+    ids=["after an epoch of 8 steps", "within the only epoch of 64 steps"],
+)
 def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
-    tiny, tmp_path, monkeypatch, quick, same_state, copied_at
+    epochs, batch_size, cut, rows, tiny, tmp_path, monkeypatch, quick, same_state, copied_at
 ):
-    """The plan is wrong: there is no time left after the first epoch. A few more steps end the schedules."""
+    """The plan is wrong: there is no time left at the first check. A few more steps end the schedules."""
     monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
     monkeypatch.setattr(Plan, "limit", lambda plan, seconds, started: TimeLimit(0, 0))
     monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
-    few = {"data": {"limit": 256}, "batch_size": 32, "checkpoint_minutes": 1e-9}
-    settings = tiny(method="byol", epochs=6, schedule={"warmup_epochs": 0}, **few)
-    with copied_at(tmp_path / "whole", {13: tmp_path / "cut"}):
+    few = {"data": {"limit": 256}, "batch_size": batch_size, "checkpoint_minutes": 1e-9}
+    settings = tiny(method="byol", epochs=epochs, schedule={"warmup_epochs": 0}, **few)
+    with copied_at(tmp_path / "whole", {cut: tmp_path / "cut"}):
         run(settings, tmp_path / "whole", show_progress=False, seconds=100)
     whole = Run(tmp_path / "whole")
-    assert [row["epoch"] for row in whole.epochs] == [0, 1, 2, 2.25]  # of 8 steps each
+    assert [row["epoch"] for row in whole.epochs] == rows
     assert "knn" in whole.epochs[-1]
     assert whole.steps[-1]["lr"] < 0.1 * whole.steps[0]["lr"]
     run(settings, tmp_path / "cut", resume=True, show_progress=False)

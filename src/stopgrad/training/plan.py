@@ -140,7 +140,8 @@ class Plan:
 
     def limit(self, seconds: float, started: float) -> TimeLimit:
         """Return when the training has to end, if the whole command takes ``seconds`` from ``started`` on."""
-        earliest, latest = (started + share * seconds - self.evaluation for share in (TARGET, 1))
+        after = self.look + self.evaluation  # the last epoch is evaluated too
+        earliest, latest = (started + share * seconds - after for share in (TARGET, 1))
         return TimeLimit(earliest, latest)
 
     def fitted(self, seconds: float) -> dict[str, Any]:

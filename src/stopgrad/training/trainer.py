@@ -142,6 +142,8 @@ class Trainer:
                 checks = self.fabric.world_size == 1 or self.state.step % LOG_EVERY == 0
                 due = time.perf_counter() - saved_at > 60 * self.settings.checkpoint_minutes
                 ended = self.epoch_ended
+                if not ended and self.state.step % LOG_EVERY == 0:
+                    self._shorten_last_epoch()
                 if ended:
                     self.end_epoch()
                 elif checks and self._anybody(asked or due):
@@ -169,7 +171,7 @@ class Trainer:
             Diverged: if the loss is not finite. It is checked whenever the log gets a row.
         """
         asked = math.inf if most is None else self.state.step + most
-        while self.state.step < (last := min(asked, self.total)):
+        while self.state.step < min(asked, self.total):
             epoch, done = divmod(self.state.step, len(self.batches))
             self.state.learner.train()
             with threads_of_an_operation(self.settings.threads):
@@ -178,7 +180,7 @@ class Trainer:
                     ended = self.epoch_ended
                     if ended or self.state.step % LOG_EVERY == 0:
                         self._write_step_row(nodes, self._read(nodes, batch), lr)
-                    if self.state.step == last:
+                    if self.state.step == min(asked, self.total):
                         break
                     if not ended:
                         yield nodes
@@ -237,20 +239,33 @@ class Trainer:
 
     def _adapt_length(self) -> None:
         """Change the number of steps if the quality has stopped rising, or to keep to the time limit."""
-        plateau, step, last, why = self.state.plateau, self.state.step, self.total, ""
-        if step == last or plateau.ending:
+        plateau = self.state.plateau
+        if self.state.step == self.total or plateau.ending:
             return
         if self.settings.stop_when_flat and self.fabric.broadcast(plateau.is_flat):
             epochs = plateau.end(round(self.epoch), decays=self.settings.schedule.name != "constant")
-            last, why = min(last, epochs * len(self.batches)), "the quality has stopped rising"
-        elif self.limit is not None:
-            now, left = time.monotonic(), last - step
-            fitting = self.limit.steps(now, left, (now - self._began[0]) / (step - self._began[1]))
-            # even if there is no time left, the learning rate needs some steps to fall
-            fitting = max(fitting, min(left, 10 + step // 10))
-            last, why = step + self.fabric.broadcast(fitting), "to keep to the time limit"
+            self._end_at(min(self.total, epochs * len(self.batches)), "the quality has stopped rising")
+        else:
+            self._end_at(self._last_step_in_time(), "to keep to the time limit")
+
+    def _shorten_last_epoch(self) -> None:
+        """Keep to the time limit within the last epoch, which is the only one of a short run."""
+        if self.total <= math.ceil(self.epoch) * len(self.batches):
+            self._end_at(min(self.total, self._last_step_in_time()), "to keep to the time limit")
+
+    def _last_step_in_time(self) -> int:
+        """Return the length of the run in steps that fits the time limit. It is the same on all ranks."""
+        if self.limit is None:
+            return self.total
+        now, step = time.monotonic(), self.state.step
+        left = self.total - step
+        fitting = self.limit.steps(now, left, (now - self._began[0]) / (step - self._began[1]))
+        # even if there is no time left, the learning rate needs some steps to fall
+        return step + self.fabric.broadcast(max(fitting, min(left, 10 + step // 10)))
+
+    def _end_at(self, last: int, why: str) -> None:
         if last != self.total:
-            self.state.length.change(step, self._planned_steps, last)
+            self.state.length.change(self.state.step, self._planned_steps, last)
             log.info("%s: the training ends after %.3g epochs", why, last / len(self.batches))
             self.progress.end_at(last)
 
