@@ -21,6 +21,7 @@ from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import Embedder, materialise, measure_learner
 from stopgrad.files import write_text
 from stopgrad.method import Learner, Method, SiameseLearner
+from stopgrad.networks.depthwise import speed_up_depthwise
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.networks.whitening import whiten_first_layer
 from stopgrad.parts.target import Memory
@@ -319,6 +320,8 @@ class Session:
         fabric, settings = self.fabric, self.settings
         if uses_channels_last(self.learner, fabric.device):
             self.learner.to(memory_format=torch.channels_last)
+        if fabric.device.type == "cpu":
+            speed_up_depthwise(self.learner.encoder)
         join_batch_norm(self.learner, fabric)
         fabric.to_device(self.learner)
         learner, optimizer = fabric.setup(
