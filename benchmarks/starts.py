@@ -40,6 +40,7 @@ from stopgrad.files import write_text
 from stopgrad.networks.encoders import Encoder
 from stopgrad.run import Run
 from stopgrad.training.build import load_run
+from stopgrad.training.memory import freed_memory_kept
 
 RESULTS = Path(__file__).parent / "results/starts.json"
 NETWORK = "timm/tf_efficientnet_lite0"
@@ -52,11 +53,11 @@ CASES: dict[str, tuple[float, Sequence[str]]] = {
     "`--method simsiam`": (10, ("--method=simsiam",)),
     "`--method directpred`": (10, ("--method=directpred",)),
     "`--method isoloss`": (10, ("--method=isoloss",)),
-    "`--method isoloss --lr 0.001`": (10, ("--method=isoloss", "--lr=0.001")),
+    "`--method isoloss --set teacher=null`": (10, ("--method=isoloss", "--set=teacher=null")),
     "`--method simclr --batch-size 64`": (10, ("--method=simclr", "--batch-size=64")),
     "`--lr 0.01`": (10, ("--lr=0.01",)),
     "`--lr 0.0001`": (10, ("--lr=0.0001",)),
-    "`--batch-size 32`": (10, ("--batch-size=32",)),
+    "`--batch-size 256`": (10, ("--batch-size=256",)),
     "`--set encoder.batch_norm=batch`": (10, ("--set=encoder.batch_norm=batch",)),
 }
 """Minutes and further flags. The first two are the defaults; the other ten are what people may try."""
@@ -190,7 +191,8 @@ def main() -> None:
             key = f"{place}: {case} {minutes:g} {seed}"
             if key in results:
                 continue
-            found = run(photos, given.limit, given.weights, case, minutes, seed)
+            with freed_memory_kept():
+                found = run(photos, given.limit, given.weights, case, minutes, seed)
             results[key] = {"case": case, "minutes": minutes, "seed": seed, **found, "machine": header()}
             print(f"{key}: {100 * found['start']['knn']:.1f} -> {100 * found['knn']:.1f} %", flush=True)
             write_text(RESULTS, json.dumps(results, indent=1) + "\n")

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 import timm
 import torch
+import yaml
 from PIL import Image
 
 from stopgrad.errors import UsageError
@@ -217,7 +218,6 @@ def test_an_encoder_that_starts_from_weights_is_its_own_teacher(tmp_path, photog
     assert settings.is_own_teacher
     assert (settings.method, settings.encoder.batch_norm) == ("distil", "fixed")
     assert (settings.target.name, settings.target.weights) == ("timm/test_resnet", weights)
-    assert not resolve({**given, "method": "byol"}).is_own_teacher
     other = {"name": "timm/test_vit", "weights": weights, "size": SIZE}
     assert not resolve({**given, "target": other, "projector": {"out": 64}}).is_own_teacher
     assert resolve({**given, "recipe": "photographs"}).optimizer.name == "muon"
@@ -225,6 +225,19 @@ def test_an_encoder_that_starts_from_weights_is_its_own_teacher(tmp_path, photog
     assert summary["start"]["knn"] is not None
     assert summary["teacher"] is None  # the start stands for it
     assert summary["loss"] < -0.5  # of -1..1, with random weights about 0
+
+
+@pytest.mark.parametrize("method", ["byol", "simsiam", "directpred", "isoloss"])
+def test_a_method_gets_its_start_as_a_teacher_unless_the_user_chooses_otherwise(method, photographs):
+    scratch = {"method": method, "data": {"name": str(photographs)}, "device": "cpu"}
+    given = {**scratch, "encoder": {"name": "timm/test_resnet", "weights": "elsewhere.pth"}}
+    assert resolve(given).is_own_teacher
+    assert resolve({**scratch, "recipe": "continue"}).teacher is None  # it would have random weights
+    assert resolve({**given, "teacher": None}).optimizer.lr < resolve(given).optimizer.lr
+    for choice in ({"teacher": None}, {"target": "teacher"}):
+        settings = resolve({**given, **choice})
+        assert settings.teacher is None
+        assert resolve(yaml.safe_load(settings.to_yaml())) == settings
 
 
 def test_a_method_with_its_start_as_the_teacher_begins_near_the_teachers_targets(

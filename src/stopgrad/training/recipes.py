@@ -84,6 +84,10 @@ TAUGHT_IMAGES = 30_000
 """From how many images IsoLoss learns only `PATCHES` at first, at least; an image counts once per epoch."""
 
 
+WITH_OWN_TEACHER = ("byol", "simsiam", "directpred", "isoloss")
+"""Methods that get published starting weights as an additional teacher."""
+
+
 def photographs(
     data: DataSettings,
     device: str,
@@ -92,6 +96,7 @@ def photographs(
     batch_size: int | None = None,
     encoder: str | None = None,
     started: bool = False,
+    own_teacher: bool = False,
     stop_when_flat: bool = False,
 ) -> dict[str, Any]:
     """Return default settings for users' own images, based on their number, their size, and the device.
@@ -106,6 +111,7 @@ def photographs(
         view_size, epochs, batch_size, encoder: values chosen by the user, the last one by its name; the other
             settings are adapted to them.
         started: whether the encoder starts from pretrained weights.
+        own_teacher: whether these weights are also its teacher.
         stop_when_flat: whether the run may end early. It is then evaluated more often.
     """
     found, cpu = survey(data), device == "cpu"
@@ -117,16 +123,21 @@ def photographs(
     evaluations = 10 if stop_when_flat else 4
     shrinks = cpu and side > size
     seen = max(size * 3 // 2, TEACHER_SIZE)  # the teacher needs details that the encoder does not see
-    distil: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
+    taught: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
     optimizer = {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05}
     encoder = encoder or ("resnet-s" if cpu else "resnet18")
     if started:
         # a pretrained transformer collapses at the rates that suit convolutional networks
-        lr, distil_lr = (1e-5, 1e-5) if patch_size(encoder) else (1e-4, 1e-3)
+        lr, taught_lr = (1e-5, 1e-5) if patch_size(encoder) else (1e-4, 1e-3)
         optimizer = {"name": "adamw", "lr": lr, "weight_decay": 0.05}
-        distil |= {"projector": {"hidden": ()}, "optimizer": {"lr": distil_lr}}
+        # on a CPU, small batches give more steps in about the same time
+        taught |= {"optimizer": {"lr": taught_lr}, "batch_size": min(batch, 32) if cpu else batch}
     projector = {"kind": "none", "out": 256} if encoder in SMALL else {"hidden": ()}
-    methods = {PATCHES: {"views": "mild", "projector": projector}, "distil": distil}
+    methods = {PATCHES: {"views": "mild", "projector": projector}, "distil": taught}
+    if started:
+        methods["distil"] = {**taught, "projector": {"hidden": ()}}
+    if own_teacher:
+        methods |= {name: {**taught, "teacher": {}} for name in WITH_OWN_TEACHER}
     if cpu and not started:
         alone = min(0.9, max(0.4, TAUGHT_IMAGES / (passes * found.images)))
         teacher = {"name": PATCHES, "alone": round(alone, 2)}

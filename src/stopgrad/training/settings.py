@@ -222,9 +222,10 @@ def _resolve(changes: Mapping[str, Any]) -> RunSettings:
     data, encoder = (changes.get(key) or {} for key in ("data", "encoder"))
     name = str(data.get("name", "digits")) if isinstance(data, Mapping) else "digits"
     weights = encoder.get("weights") if isinstance(encoder, Mapping) else None
-    device = _device(changes)
+    device, own_teacher = _device(changes), False
     if isinstance(weights, str) and isinstance(model := encoder.get("name"), str | None):
-        changes = merge(defaults_with(weights, model, device), changes)
+        of_weights = defaults_with(weights, model, device)
+        changes, own_teacher = merge(of_weights, changes), of_weights["method"] == "distil"
     method = changes.get("method", usual_method(name, device))
     if not isinstance(method, str):
         raise UsageError(f"method: a name is needed, got {_short(method)}. Known: {', '.join(CATALOG)}")
@@ -239,7 +240,8 @@ def _resolve(changes: Mapping[str, Any]) -> RunSettings:
     chosen: dict[str, Any] = {key: getattr(checked, key) for key in sizes if key in changes}
     if isinstance(encoder, Mapping) and "name" in encoder:
         chosen["encoder"] = checked.encoder.name
-    chosen["started"] = recipe == CONTINUE
+    if recipe == CONTINUE:
+        chosen |= {"started": True, "own_teacher": own_teacher and changes.get("teacher", {}) is not None}
     return _complete(changes, method, photographs(checked.data, resolve_device(checked.device), **chosen))
 
 
@@ -253,6 +255,8 @@ def _complete(changes: Mapping[str, Any], method: str, recipe: Mapping[str, Any]
     """Return ``changes`` completed with defaults from a recipe and the catalogue."""
     defaults = dict(recipe)
     own = defaults.pop("methods", {}).get(method, {})
+    if _kind(changes, {}, "target") == "teacher":  # the user's teacher replaces that of the recipe
+        own = {**own, "teacher": None}
     of_kind = {axis: defaults.pop(axis) for axis in KINDS if axis in defaults}
     merged = merge(_parts(method), {"projector": lookup(method).projector.model_dump()})
     merged = merge(merged, defaults)
