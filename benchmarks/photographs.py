@@ -6,9 +6,7 @@ The folders hold JPEGs, a subfolder a class: the 50,000 training images of CIFAR
 (https://www.cs.toronto.edu/~kriz/cifar.html) and those of Imagenette (https://github.com/fastai/imagenette).
 What the figures are read on is held out of them. Each row is one run of `stopgrad pretrain` with the defaults
 for photographs, but for what it names. What is finished stands in benchmarks/results/photographs.json and is
-not run again, so that the command may be stopped and given again. About an hour on two cores. Results of
-an earlier version of the defaults are marked with ``earlier`` there: they stand on the page with a star until
-they have been measured again.
+not run again, so that the command may be stopped and given again. About an hour on two cores.
 
 FILE holds the weights of EfficientNet-Lite0 as timm saves them. Rows that need it are left out without it.
 
@@ -133,16 +131,20 @@ TABLES = (
         {
             name: {"imagenette": {**STARTED, **changes}}
             for name, changes in {
-                "its own teacher, 128, the default": {"batch_size": 128},
-                "its own teacher, 32": {},
+                "its own teacher, 128": {"batch_size": 128},
+                "its own teacher, 32, the default": {},
                 "its own teacher, 64, Muon with `lr=0.003`": {
                     "batch_size": 64, "optimizer": {"name": "muon", "momentum": 0.95}, "lr": 0.003,
                 },
-                "`isoloss`, 32": {"method": "isoloss", "teacher": None, "views": "simclr-32", "lr": 1e-4},
-                "`isoloss` and its own teacher, 32, `views=mild`, `lr=0.001`": {
+                "`isoloss` without a teacher, 32, `views=simclr-32`, `lr=0.0001`": {
+                    "method": "isoloss", "teacher": None, "views": "simclr-32", "lr": 1e-4,
+                    "data": {"limit": 3000, "image_size": 96},
+                },
+                "`isoloss` and its own teacher, 32": {
                     "method": "isoloss", "teacher": {"alone": 0.4}, "views": "mild", "lr": 1e-3,
                     "data": {"limit": 3000, "image_size": 128},
                 },
+                **{f"`{name}` and its own teacher, 32": {"method": name} for name in METHODS[:3]},
             }.items()
         },
     ),
@@ -217,8 +219,7 @@ def _drawn(table: Table, results: Mapping[str, dict[str, Any]]) -> str:
 
 
 def _cell(found: Mapping[str, Any]) -> str:
-    star = " *" if found.get("earlier") else ""
-    return f"{100 * found['knn']:.1f} % ({100 * found['learned']['knn_gain']:+.1f}){star}"
+    return f"{100 * found['knn']:.1f} % ({100 * found['learned']['knn_gain']:+.1f})"
 
 
 def missing(results: Mapping[str, Any]) -> Iterator[tuple[str, Changes]]:
@@ -226,7 +227,7 @@ def missing(results: Mapping[str, Any]) -> Iterator[tuple[str, Changes]]:
     for table in TABLES:
         for row in table.rows.values():
             for data, changes in row.items():
-                if results.get(key(data, changes), {"earlier": True}).get("earlier"):
+                if key(data, changes) not in results:
                     yield data, changes
 
 
