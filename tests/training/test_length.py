@@ -108,6 +108,18 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
     same_state(whole.folder.checkpoint, RunFolder(tmp_path / "cut").checkpoint)
 
 
+def test_an_epoch_that_was_shortened_after_a_slow_start_becomes_whole_again(
+    tiny, tmp_path, monkeypatch, quick
+):
+    fitting = itertools.chain([25], itertools.repeat(1000))  # steps, at each check
+    monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
+    monkeypatch.setattr(TimeLimit, "steps", lambda *_: next(fitting))
+    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+    settings = tiny(method="byol", epochs=1, batch_size=4, data={"limit": 256})
+    run(settings, tmp_path / "run", show_progress=False, seconds=100)
+    assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 64]
+
+
 def test_a_run_that_ends_early_resumes_to_the_same_bits(
     tiny, tmp_path, monkeypatch, quick, same_state, copied_at
 ):

@@ -143,7 +143,7 @@ class Trainer:
                 due = time.perf_counter() - saved_at > 60 * self.settings.checkpoint_minutes
                 ended = self.epoch_ended
                 if not ended and self.state.step % LOG_EVERY == 0:
-                    self._shorten_last_epoch()
+                    self._adapt_last_epoch()
                 if ended:
                     self.end_epoch()
                 elif checks and self._anybody(asked or due):
@@ -248,10 +248,11 @@ class Trainer:
         else:
             self._end_at(self._last_step_in_time(), "to keep to the time limit")
 
-    def _shorten_last_epoch(self) -> None:
+    def _adapt_last_epoch(self) -> None:
         """Keep to the time limit within the last epoch, which is the only one of a short run."""
-        if self.total <= math.ceil(self.epoch) * len(self.batches):
-            self._end_at(min(self.total, self._last_step_in_time()), "to keep to the time limit")
+        whole = math.ceil(self.epoch) * len(self.batches)
+        if self.total <= whole:
+            self._end_at(min(whole, self._last_step_in_time()), "to keep to the time limit")
 
     def _last_step_in_time(self) -> int:
         """Return the length of the run in steps that fits the time limit. It is the same on all ranks."""
