@@ -63,7 +63,7 @@ PICTURES = {
     "spectrum": lambda: spectra.spectrum(ALL, "z"),
     "eigenvalues": lambda: draw_eigenvalues(eigen_course(), "p"),
     "eigenvalues of F": lambda: draw_eigenvalues(eigen_course(relative=True), "s"),
-    "accuracy": lambda: curves.accuracy(ALL, 0.6),
+    "accuracy": lambda: curves.accuracy(ALL),
     "quality": lambda: curves.quality(ALL),
     "learning_rate": lambda: curves.learning_rate(step_rows()),
     "throughput": lambda: curves.throughput(step_rows()),
@@ -140,11 +140,12 @@ def test_spectrum_is_log10_of_the_shares_down_to_a_floor():
     assert heat.z[3, 0] == spectra.SPECTRUM_FLOOR == heat.zmin
 
 
-def test_accuracy_is_in_percent_beside_the_untrained_encoder():
-    figure = curves.accuracy(ALL, 0.564)
+def test_accuracy_is_in_percent_beside_the_same_measure_before_training():
+    figure = curves.accuracy(ALL)
     np.testing.assert_allclose(figure.data[0].y, [50, 60, 70, 80], rtol=1e-6)
-    assert figure.layout.shapes[0].y0 == pytest.approx(56.4)
-    assert not curves.accuracy([{"epoch": 0}], 0.564).data
+    assert figure.layout.shapes[0].y0 == pytest.approx(50)
+    assert not curves.accuracy(ALL[1:]).layout.shapes
+    assert not curves.accuracy([{"epoch": 0}]).data
 
 
 def test_map_shows_every_point_once_in_natural_order_of_classes():

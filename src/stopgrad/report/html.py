@@ -73,7 +73,6 @@ def _reasons(run: Run) -> str:
 
 def _charts(run: Run, eigenvalues: str) -> list[str]:
     epochs, columns = thin(run.epochs, MOST_STEPS), thin(run.epochs, MOST_COLUMNS)
-    name, before = run.before
     reasons = [] if run.diagnosis is None else [asdict(item) for item in run.diagnosis.evidence]
     measures = {
         key: panel(one.heading, curves.measure(epochs, key, reasons), one.reading)
@@ -88,9 +87,10 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
         panel("Loss", curves.loss(_steps(run, "loss"), epochs), f"The training loss by epoch.{thinned}"),
         panel(
             "Accuracy",
-            curves.accuracy(epochs, before.get("knn"), name),
-            "On validation images, after each epoch. The verdict does not use it: a collapsed encoder can "
-            "still be better than chance.",
+            curves.accuracy(epochs),
+            "On validation images, during the training. To save time, neighbours are searched in fewer "
+            "images than at the end, so the accuracy is lower. The verdict does not use it: a collapsed "
+            "encoder can still be better than chance.",
             "No accuracy was measured: the images have no labels.",
         ),
         panel(

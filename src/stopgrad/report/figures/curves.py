@@ -117,16 +117,17 @@ def decomposition(epochs: Sequence[JsonObject], evidence: Sequence[JsonObject] =
     return figure
 
 
-def accuracy(
-    epochs: Sequence[JsonObject], before: float | None = None, name: str = "untrained encoder"
-) -> Figure:
-    """Draw the accuracy of kNN and online probe in percent. ``before`` is the kNN accuracy of ``name``."""
+def accuracy(epochs: Sequence[JsonObject]) -> Figure:
+    """Draw the accuracy of kNN and online probe in percent, and a line at the kNN accuracy of epoch 0.
+
+    The summary's accuracies cannot be compared with these, because its kNN searches in more images.
+    """
     figure = empty_figure("epoch", "accuracy (%)")
     for key, label, colour in (("knn", "kNN", ACCENT), ("online_probe", "online linear probe", PROBE)):
         line(figure, epochs, [key], label, colour, scale=100, hover="%{y:.1f} %")
-    if figure.data and math.isfinite(as_number(before)):
-        level = 100 * as_number(before)
-        figure.add_hline(level, line=REFERENCE_LINE, annotation_text=f"kNN of {name} {level:.1f} %")
+    level = 100 * as_number(next((row.get("knn") for row in epochs if row.get("epoch") == 0), None))
+    if math.isfinite(level):
+        figure.add_hline(level, line=REFERENCE_LINE, annotation_text=f"kNN before training {level:.1f} %")
     return figure
 
 
