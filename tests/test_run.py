@@ -98,6 +98,22 @@ def test_without_labels_the_quality_chooses_what_is_exported(verdict, expected):
     assert results._best(dict.fromkeys(qualities), qualities, verdict, bare, None, None) == expected
 
 
+@pytest.mark.parametrize(("true_gain", "least", "most"), [(-0.01, 0, 0.05), (0.03, 0.95, 1)])
+def test_luck_on_the_validation_images_seldom_replaces_the_start(true_gain, least, most):
+    """The two encoders disagree on a tenth of 1,000 images, so a gain is known to one point.
+
+    The higher accuracy alone would choose an encoder that is one point worse in a sixth of the runs.
+    """
+    labelled, generator = SimpleNamespace(val=SimpleNamespace(labels=())), torch.Generator().manual_seed(0)
+    chosen = []
+    for drawn in torch.rand(300, 1000, generator=generator):
+        won = drawn < 0.05 + true_gain / 2
+        hits = {"trained": won | (drawn >= 0.1), "start": ~won}
+        probed = {name: SimpleNamespace(val_hits=lambda *_, own=own: own) for name, own in hits.items()}
+        chosen.append(results._best(probed, {}, "healthy", labelled, None, None))
+    assert least <= chosen.count("trained") / len(chosen) <= most
+
+
 def test_a_folder_without_a_run_is_refused(tmp_path):
     with pytest.raises(UsageError, match="not a run folder"):
         Run(tmp_path)

@@ -9,6 +9,7 @@ from torch import nn
 
 from stopgrad.data.sources import ArrayPart
 from stopgrad.diagnostics.submodules import mode
+from stopgrad.evaluation import measures
 from stopgrad.evaluation.measures import Embedder, measure_learner
 from stopgrad.evaluation.modes import KEPT, has_modes, last_linear, measure_modes
 from stopgrad.theory.flow import Flow
@@ -156,3 +157,17 @@ def test_what_is_not_finite_gives_nothing_and_what_is_zero_no_ratio():
     assert still["s"] == [0, 0]
     assert np.isnan(still["shared"]).all()
     assert isinstance(learner.predictor, nn.Module)
+
+
+@pytest.mark.parametrize(("batch_norm", "passes"), [("batch", 6), ("fixed", 3)])
+def test_features_are_computed_once_if_the_mode_does_not_change_them(batch_norm, passes, monkeypatch):
+    learner, *rest = learner_and_views("directpred", encoder={"batch_norm": batch_norm})
+    seen = []
+    learner.encoder.register_forward_hook(lambda _, __, h: seen.append(len(h)))
+    found = measure_learner(learner, *rest)
+    assert sum(seen) // 64 == passes
+    monkeypatch.setattr(measures, "same_in_both_modes", lambda *_: False)
+    twice = measure_learner(learner, *rest)
+    assert (found.nodes, found.modes) == (twice.nodes, twice.modes)
+    assert found.nodes["z"] != found.nodes["z_train"]  # the projector has a batch normalisation of its own
+    assert torch.equal(found.quality, twice.quality)

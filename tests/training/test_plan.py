@@ -2,13 +2,19 @@
 
 from dataclasses import replace
 
+import numpy as np
 import pytest
+import torch
 from hypothesis import given
 from hypothesis import strategies as st
+from PIL import Image
 
 from stopgrad import jobs
+from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.errors import UsageError
+from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.run import RunFolder
+from stopgrad.training import pretrain
 from stopgrad.training.checkpoint import load_checkpoint
 from stopgrad.training.plan import PAIR, TARGET, Pace, Plan, seconds_of
 from stopgrad.training.settings import resolve
@@ -27,6 +33,34 @@ def test_a_teacher_looks_at_every_image_once():
     found = taught.evaluation - alone.evaluation
     assert found == pytest.approx(5000 * 2e-3 + 50_000 * 5000 * PAIR)
     assert taught.seconds - alone.seconds == pytest.approx(found + 50_000 * 2e-3)
+
+
+@pytest.mark.parametrize("labelled", [True, False], ids=["labels", "no labels"])
+@pytest.mark.parametrize("started", [True, False], ids=["weights", "random"])
+def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, tmp_path, monkeypatch):
+    """For a large pretrained network, these take more time than a short training."""
+    for i, pixels in enumerate(np.random.default_rng(0).integers(256, size=(400, 8, 8, 3), dtype=np.uint8)):
+        (folder := tmp_path / "photos" / str(i % 2 * labelled)).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(pixels).save(folder / f"{i}.png")
+    encoder = {"name": "convnet-s", "first_layer": "random"}
+    if started:
+        torch.save(build_encoder(EncoderSettings(), 3, 8).body.state_dict(), tmp_path / "weights.pth")
+        encoder["weights"] = str(tmp_path / "weights.pth")
+    data = {"name": str(tmp_path / "photos")}
+    settings = resolve({"method": "simclr", "data": data, "encoder": encoder, "epochs": 1})
+    planned = pretrain.plan(settings)
+    counted, forward = [], Encoder.forward
+
+    def counting(self, images):
+        counted.append(0 if torch.is_grad_enabled() else len(images))
+        return forward(self, images)
+
+    monkeypatch.setattr(Encoder, "forward", counting)
+    pretrain.run(settings, tmp_path / "run", show_progress=False)
+    slow, free = (replace(planned, pace=replace(planned.pace, image=seconds)) for seconds in (1, 0))
+    by_monitor = min(EVALUATED, settings.batch_size)
+    # a few single images more are embedded to try the network
+    assert 0 <= sum(counted) - by_monitor - round(slow.seconds - free.seconds) < 30
 
 
 @given(

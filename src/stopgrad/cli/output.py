@@ -1,5 +1,6 @@
 """Functions for output, and options that several commands share."""
 
+import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Annotated, Any
@@ -34,7 +35,11 @@ def at_work(quiet: bool = False) -> Iterator[Any]:
 
     with display(not quiet):
         with phase("Starting", kept=False):
-            from stopgrad import jobs
+            gc.disable()  # torch creates many objects that stay, so searching them for garbage is in vain
+            try:
+                from stopgrad import jobs
+            finally:
+                gc.enable()
         yield jobs
 
 

@@ -137,6 +137,14 @@ class Embedder:
         )
         return Embedding(*first), Embedding(*second)
 
+    @torch.no_grad()
+    def project(self, learner: Learner, h: Tensor) -> Embedding:
+        """Return what `embed` gives for images whose features ``h`` (N, Dh) are known, in every process."""
+        with self.autocast():
+            z = [learner.projector(batch.to(self.device)) for batch in h.split(self.batch_size)]
+            p = [learner.predictor(batch) for batch in z]
+        return Embedding(h, *(torch.cat(batches).float().cpu() for batches in (z, p)))
+
     def _shown(self, part: Part) -> Iterator[Tensor]:
         """Yield the images of this process's share in batches."""
         own, workers = self._own(len(part)), self.workers
@@ -257,11 +265,25 @@ def measure_learner(learner: Learner, embedder: Embedder, part: ArrayPart, views
         rows["z_train"] = measure(plain.z, first.z, second.z)
         rows["p_train"] = measure(plain.p, first.p, second.p)
     with mode(learner, training=False):
-        plain, (first, second) = embedder.embed(learner, part), embedder.embed_views(learner, both)
+        if same_in_both_modes(learner, embedder, part):
+            plain, first, second = (embedder.project(learner, known.h) for known in (plain, first, second))
+        else:
+            plain, (first, second) = embedder.embed(learner, part), embedder.embed_views(learner, both)
         rows["h"] = measure(plain.h, first.h, second.h)
         rows["z"] = measure(plain.z, first.z, second.z)
         rows["p"] = measure(plain.p, first.p, second.p)
     return Measured(plain, rows, modes, diagnostics.quality_by_image(first.h, second.h))
+
+
+def same_in_both_modes(learner: Learner, embedder: Embedder, part: ArrayPart) -> bool:
+    """Whether the encoder gives the same features in training and in evaluation mode, tried on two images.
+
+    A transformer without dropout does, and so does an encoder whose batch normalisation is fixed.
+    """
+    alone, two = replace(embedder, shares=ALONE), part.take(torch.arange(min(2, len(part))))
+    with mode(learner, training=True):
+        trained = alone.embed(learner, two).h
+    return torch.equal(trained, alone.embed_evaluating(learner, two).h)
 
 
 def view_quality(learner: Learner, embedder: Embedder, part: ArrayPart, views: Views) -> Tensor:

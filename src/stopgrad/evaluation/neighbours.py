@@ -108,5 +108,6 @@ def embedding_map(vectors: Floats, limit: int = 1000, seed: int = 0) -> Embeddin
         points = np.pad(leading[:, :2], ((0, 0), (0, max(0, 2 - width))))
         return EmbeddingMap(index, points.astype(np.float32), "PCA")
     perplexity = min(PERPLEXITY, (len(rows) - 1) / 3)
-    tsne = TSNE(perplexity=perplexity, init="pca", learning_rate="auto", max_iter=500, random_state=seed)
+    # a wider angle than scikit-learn's takes less time, and the map keeps the neighbours as well
+    tsne = TSNE(perplexity=perplexity, init="pca", max_iter=500, angle=0.8, random_state=seed)
     return EmbeddingMap(index, tsne.fit_transform(leading).astype(np.float32), "t-SNE")

@@ -80,7 +80,7 @@ def answer(run: Run) -> Answer:
     if better is True:
         return Answer("good", NO_FAULT, "The encoder has learned from your images.", learned)
     if run.summary.get("exported") == "start":
-        return Answer("open", NO_FAULT, "But training did not improve the encoder.", learned)
+        return Answer("open", NO_FAULT, "But training did not clearly improve the encoder.", learned)
     if better is False:
         return Answer("open", NO_FAULT, "But the encoder is no better than before training.", learned)
     if finite(run.summary.get("quality")):
@@ -135,7 +135,8 @@ def _learned(run: Run) -> str:
     """Describe in a few sentences what was learned, and which weights were exported."""
     exported = run.summary.get("exported")
     if exported == "start":
-        return f"{_gained(run)} Training did not improve the encoder, so the starting weights were exported."
+        kept = "Training did not clearly improve the encoder, so the starting weights were exported."
+        return f"{_gained(run)} {kept}"
     if exported == "best" and run.best_epoch is not None:
         epoch = run.best_epoch["epoch"]
         return f"{_gained(run)} It was best after epoch {epoch}, so the weights of that epoch were exported."

@@ -13,12 +13,12 @@ from stopgrad.errors import UsageError
 from stopgrad.progress import clock
 from stopgrad.training.settings import RunSettings
 
-REST = 8.0
+REST = 5.0
 """Time per encoder that does not depend on the number of images: linear probes, files, the report."""
 PAIR = 1.5e-8
 """Time to compare two vectors in the search for neighbours."""
-LOOKS = 7
-"""How often an evaluation embeds each of its images: unchanged and in two views, in both modes."""
+SHOWN = 5000
+"""Maximum number of test images in `evaluation.npz`."""
 SEVERAL = 8
 """Number of epochs from which a plan has only whole epochs on all images."""
 TARGET = 0.95
@@ -33,11 +33,14 @@ class Pace:
         step: time of one optimiser step.
         image: time to embed one image.
         teacher: time for the teacher to embed one image, 0 without a teacher.
+        modes: in how many modes an evaluation embeds its images: 2, or 1 if the encoder gives the same
+            features in training and in evaluation mode.
     """
 
     step: float
     image: float
     teacher: float = 0.0
+    modes: int = 2
 
 
 @dataclass(frozen=True)
@@ -67,6 +70,7 @@ class Plan:
 
     ``images``, ``held_out`` and ``weights`` are the numbers of training images, of images for evaluation, and
     of trained weights. ``spent`` is the time from the start of the command until the images are loaded.
+    ``labelled`` says whether the images have labels; without them no neighbours are searched.
     """
 
     settings: RunSettings
@@ -75,6 +79,7 @@ class Plan:
     weights: int
     pace: Pace
     spent: float
+    labelled: bool = True
 
     @property
     def steps(self) -> int:
@@ -87,9 +92,15 @@ class Plan:
         return self.images * self.pace.teacher
 
     @property
+    def sample(self) -> float:
+        """Time to embed the images of an evaluation once. They are of the validation or the test part."""
+        return min(self.settings.evaluation.images, self.held_out / 2) * self.pace.image
+
+    @property
     def look(self) -> float:
-        """Time of one evaluation between two epochs."""
-        return LOOKS * min(self.settings.evaluation.images, self.held_out) * self.pace.image
+        """Time of one evaluation: unchanged images and two views in each mode, and images with labels."""
+        bank = self.labelled * min(self.settings.evaluation.images, self.images) * self.pace.image
+        return 3 * self.pace.modes * self.sample + bank
 
     @property
     def epoch(self) -> float:
@@ -109,23 +120,29 @@ class Plan:
     @property
     def evaluates_teacher(self) -> bool:
         """Whether a teacher is evaluated in addition to these encoders."""
-        return self.pace.teacher > 0 and not self.settings.is_own_teacher
+        return self.labelled and self.pace.teacher > 0 and not self.settings.is_own_teacher
 
     @property
     def embedding(self) -> float:
         """Time to embed one training image at the end. The teacher's share is part of `asking`."""
-        return self.encoders * self.pace.image
+        return self.labelled * self.encoders * self.pace.image
 
     @property
     def rest(self) -> float:
         """Time after the last epoch that does not depend on the number of training images."""
-        each = self.embedding + self.evaluates_teacher * self.pace.teacher
-        return self.encoders * REST + self.held_out * each
+        # on test images, the trained encoder is measured as in `look`, and the others in one mode
+        passes = 3 * (self.pace.modes + self.encoders - 1)
+        if self.labelled:
+            held_out = self.held_out * (self.embedding + self.evaluates_teacher * self.pace.teacher)
+        else:
+            held_out = min(SHOWN, self.held_out / 2) * self.pace.image
+            passes += 2 * self.encoders * self.settings.has_start  # validation images choose among them
+        return self.encoders * REST + passes * self.sample + held_out
 
     @property
     def comparing(self) -> float:
         """Time to compare one training image with all held-out images, for all encoders and the teacher."""
-        return (self.encoders + self.evaluates_teacher) * self.held_out * PAIR
+        return self.labelled * (self.encoders + self.evaluates_teacher) * self.held_out * PAIR
 
     @property
     def evaluation(self) -> float:
@@ -136,7 +153,7 @@ class Plan:
     @property
     def seconds(self) -> float:
         """Time of the whole command."""
-        return self.spent + self.asking + self.training + self.evaluation
+        return self.spent + self.asking + self.look + self.training + self.evaluation
 
     def limit(self, seconds: float, started: float) -> TimeLimit:
         """Return when the training has to end, if the whole command takes ``seconds`` from ``started`` on."""
@@ -150,7 +167,7 @@ class Plan:
         Raises:
             UsageError: if not even a short training fits.
         """
-        left = TARGET * seconds - self.spent
+        left = TARGET * seconds - self.spent - self.look  # the encoder is evaluated before the training too
         exact = (left - self.asking - self.evaluation) / self.epoch
         fewest = 1 if self.settings.has_start else 3  # a shorter run uses fewer images instead
         if exact >= fewest:
@@ -167,7 +184,7 @@ class Plan:
             images = max(room / (each + look), (room - labelled * embedded) / (each + self.pace.teacher))
             if images >= batch:
                 return {"epochs": epochs, "data": {"limit": min(int(images / batch) * batch, self.images)}}
-        around = self.spent + self.rest + self.look
+        around = self.spent + self.rest + 2 * self.look
         minutes = math.ceil((around + self.pace.step + batch * look) / TARGET / 30) / 2
         raise UsageError(
             f"--time {clock(seconds)}: too short; loading the images, evaluation and report alone take "
@@ -203,7 +220,7 @@ class Plan:
             "batch_size": own.batch_size,
             "images_per_second": own.batch_size / self.pace.step,
             "seconds": {
-                "start": self.spent + self.asking,
+                "start": self.spent + self.asking + self.look,
                 "training": self.training,
                 "evaluation": self.evaluation,
                 "all": self.seconds,

@@ -114,7 +114,7 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
     with display() as shown:
         loading = LOADING * (found.images + found.held_out)
         spent = fabric.broadcast(time.monotonic() - shown.started + loading)
-    planned = Plan(settings, found.images, found.held_out, weights, pace, spent)
+    planned = Plan(settings, found.images, found.held_out, weights, pace, spent, found.classes is not None)
     if seconds is not None:
         changes = fabric.broadcast(planned.fitted(seconds))
         settings = complete(again(changes) if again else apply_changes(settings, changes))

@@ -18,9 +18,11 @@ from torch import Tensor
 from stopgrad import diagnostics
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import ArrayPart, Dataset
+from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.doctor import examine
+from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.intervals import gain, interval_of_mean
 from stopgrad.evaluation.measures import Embedder, Embedding, materialise, measure_learner, view_quality
 from stopgrad.evaluation.shares import ALONE
@@ -30,14 +32,13 @@ from stopgrad.method import Learner
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.training.plan import SHOWN
 from stopgrad.training.probes import LINEAR, Probed, figures_of, probe_learners, probe_teacher
 from stopgrad.training.rescue import read_rescues
 from stopgrad.training.settings import EvaluationSettings, RunSettings
 
 Candidate = Literal["trained", "best", "start", "untrained"]
 """Which weights an encoder has: those after training, after the best epoch, at the start, or random ones."""
-SHOWN = 5000
-"""Maximum number of test images in `evaluation.npz`."""
 THUMBNAIL = 48
 SURE = 0.5
 """Gain in quality, in bits, above which an encoder has learned. All trainings in benchmarks/quality.py with
@@ -95,7 +96,7 @@ def evaluate_run(
     found = examine(run.readings_with(ended), run.facts).to_dict()
     exported = _best(probed, judged, found["verdict"], dataset, own, device)
     pictures = materialise(dataset.test, SHOWN, embedder.size)
-    embedding = replace(embedder, shares=ALONE).embed_evaluating(learners[exported], pictures)
+    embedding = _embedding(learners[exported], probed[exported], replace(embedder, shares=ALONE), pictures)
     finite = bool(torch.isfinite(embedding.h).all())
     names = [*learners, "teacher"] if taught else [*learners]
     figures = dict(zip(names, figures_of([*vectors, *taught], dataset, own, device), strict=True))
@@ -146,13 +147,22 @@ def _qualities(
     return {name: view_quality(one, embedder, part, views) for name, one in learners.items()}
 
 
+def _embedding(learner: Learner, probed: Probed | None, embedder: Embedder, pictures: ArrayPart) -> Embedding:
+    """Embed the test images that `materialise` has chosen. With labels, their features are known already."""
+    with mode(learner, training=False):
+        if probed is None:
+            return embedder.embed(learner, pictures)
+        return embedder.project(learner, probed.test[fixed_permutation(len(probed.test))[: len(pictures)]])
+
+
 def _best(
     probed: Mapping[Candidate, Probed | None], qualities: Mapping[Candidate, Tensor], verdict: str,
     dataset: Dataset, settings: EvaluationSettings, device: torch.device,
 ) -> Candidate:  # fmt: skip
     """Choose the encoder to export: the trained one, unless an earlier one is better.
 
-    The choice is made by kNN on validation images, without test images. Without labels, it is made by the
+    The choice is made by kNN on validation images, without test images. A small lead can be luck, so the
+    start is kept unless the lead is more than one standard error. Without labels, the choice is made by the
     quality (``qualities``, of validation images too), and a failed training is never chosen.
     """
     known = {name: one for name, one in probed.items() if one is not None and name != "untrained"}
@@ -163,8 +173,12 @@ def _best(
             return "start"
         return max(qualities, key=lambda name: float(qualities[name].nan_to_num(-math.inf).mean()))
     with phase("Comparing with the start"):
-        right = {name: int(one.val_hits(dataset, settings, device).sum()) for name, one in known.items()}
-    return max(right, key=right.__getitem__)  # the first one if several are equal
+        hits = {name: one.val_hits(dataset, settings, device) for name, one in known.items()}
+    best = max(hits, key=lambda name: int(hits[name].sum()))  # the first one if several are equal
+    if "start" not in hits:
+        return best
+    lead = hits[best].int() - hits["start"].int()  # by image: 1, 0 or -1
+    return best if lead.sum() > lead.abs().sum().sqrt() else "start"
 
 
 def _throughput(run: Run) -> float:

@@ -18,7 +18,7 @@ from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.preflight import preflight
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.knn import knn_accuracy
-from stopgrad.evaluation.measures import Embedder, materialise, measure_learner
+from stopgrad.evaluation.measures import Embedder, materialise, measure_learner, same_in_both_modes
 from stopgrad.files import write_text
 from stopgrad.method import Learner, Method, SiameseLearner
 from stopgrad.networks.depthwise import speed_up_depthwise
@@ -107,10 +107,14 @@ class Session:
         began, part = time.perf_counter(), self.dataset.val
         self.embedder.embed_evaluating(self._evaluated(), part)
         embedded = time.perf_counter()
+        times = [embedded - began, 0.0]
         if self._teacher is not None:
             self._taught(self._teacher, part)
-        times = (embedded - began, time.perf_counter() - embedded)
-        return Pace(*self.fabric.broadcast((step, *(seconds / len(part) for seconds in times)))), weights
+            times[1] = time.perf_counter() - embedded
+        image, teacher = (seconds / len(part) for seconds in times)
+        two = materialise(part, 2, self.settings.view_size)
+        modes = 1 if same_in_both_modes(self._evaluated(), self.embedder, two) else 2
+        return Pace(*self.fabric.broadcast((step, image, teacher, modes))), weights
 
     def trainer(self, folder: RunFolder | None, checkpoint: dict[str, Any] | None) -> Trainer:
         """Create the training loop at the step of the checkpoint, and set up the run folder.
