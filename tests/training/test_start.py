@@ -1,5 +1,6 @@
 """Runs that start from weights: of another run, or of other libraries."""
 
+import json
 import shutil
 
 import numpy as np
@@ -9,9 +10,10 @@ import torch
 import torchvision
 from PIL import Image
 
-from stopgrad.data.sources import load_folder_part
+from stopgrad.data.sources import load_dataset, load_folder_part
 from stopgrad.errors import UsageError
 from stopgrad.jobs import export, load_encoder
+from stopgrad.progress import Phase
 from stopgrad.report.answer import answer, next_steps
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.build import load_run
@@ -129,6 +131,17 @@ def test_defaults_follow_the_weights(tmp_path, photographs):
     assert in_patches_of_14.optimizer.lr < own.optimizer.lr / 10
 
 
+@pytest.mark.parametrize("name", ["vit_small_patch14_dinov2", "resnet18"])
+def test_the_defaults_are_the_same_if_only_the_weights_name_the_network(name, tmp_path, photographs):
+    (tmp_path / "config.json").write_text(json.dumps({"architecture": name}))
+    (tmp_path / "model.safetensors").touch()
+    unnamed, named = (
+        resolve({"data": {"name": str(photographs)}, "encoder": {"weights": str(tmp_path), **given}})
+        for given in ({}, {"name": f"timm/{name}"})
+    )
+    assert unnamed == named
+
+
 def test_wrong_weights_are_refused_before_anything_is_loaded(tiny, tmp_path, monkeypatch):
     torch.save(timm.create_model("resnet10t").state_dict(), tmp_path / "a.pth")
     monkeypatch.setattr("stopgrad.training.session.load_dataset", lambda *a: pytest.fail("images loaded"))
@@ -158,11 +171,28 @@ def test_where_nothing_beats_the_start_it_is_exported(tiny, trained, tmp_path):
     assert summary["exported"] == "start"
     assert summary["untrained"] is None
     assert summary["start"]["knn"] == Run(trained).summary["knn"]
+    saved, loaded = np.load(RunFolder(out).evaluation), load_run(out)
+    test = load_dataset(settings.data).test
+    rows = torch.tensor([list(test.ids).index(name) for name in saved["ids"][:20]])
+    anew = loaded.embedder.embed_evaluating(loaded.learner, test.take(rows))
+    for name in "hz":  # the report shows the exported encoder's vectors, each beside its own image
+        np.testing.assert_allclose(saved[name][:20], getattr(anew, name), atol=1e-4)
     for path in (out, out / "exported"):
         for key, w in load_encoder(path).named_parameters():
             assert torch.equal(w, start[key]), key
     assert "the starting weights were exported" in answer(Run(out)).learned
     assert "--lr 3 " in next_steps(Run(out))[0].command or answer(Run(out)).tone == "bad"
+
+
+def test_the_progress_shows_the_start_beside_each_later_accuracy(tiny, trained, tmp_path, monkeypatch, quick):
+    shown = []
+    monkeypatch.setattr(Phase, "show", lambda _, figures: shown.append(figures))
+    run(tiny(method="simclr", encoder={"weights": str(trained)}, **SHORT), tmp_path, show_progress=False)
+    start, *later = Run(tmp_path).epochs
+    assert later
+    for row in later:
+        assert any(f"kNN {row['knn']:.3f} (start {start['knn']:.3f})" in line for line in shown)
+    assert f"(start {start['quality']:.1f})" in shown[-1]
 
 
 def test_of_all_epochs_the_best_is_exported(tiny, trained, tmp_path, monkeypatch):

@@ -21,6 +21,7 @@ class Progress:
         self._phase: Phase | None = None
         self._images, self._since = 0, time.perf_counter()
         self._known: dict[str, Any] = {}
+        self._start: Mapping[str, Any] = {}
 
     @contextmanager
     def shown(self) -> Iterator[None]:
@@ -40,12 +41,20 @@ class Progress:
         if self._phase is not None:
             self._phase.advance()
 
+    def compare_with(self, row: Mapping[str, Any]) -> None:
+        """Show the kNN accuracy and the quality of this row, the starting weights', beside all later ones."""
+        self._start = {name: row[name] for name in ("knn", "quality") if row.get(name) is not None}
+
     def show(self, row: Mapping[str, Any]) -> None:
         """Show the figures of a row of the log. Figures that are not in the row stay unchanged."""
         self._known |= {name: row[name] for name in FIGURES if row.get(name) is not None}
         if self._phase is not None:
-            known = [form.format(self._known[name]) for name, form in FIGURES.items() if name in self._known]
-            self._phase.show("  ".join(known))
+            self._phase.show("  ".join(self._text(name) for name in FIGURES if name in self._known))
+
+    def _text(self, name: str) -> str:
+        words, form = FIGURES[name]
+        start = f" (start {self._start[name]:{form}})" if name in self._start else ""
+        return words.format(f"{self._known[name]:{form}}") + start
 
     def measure_rate(self) -> float:
         """Images per second since the last call."""
@@ -60,10 +69,11 @@ class Progress:
 
 
 FIGURES = {
-    "loss": "loss {:.3f}",
-    "std": "std {:.2f}",
-    "effective_rank": "rank {:.1f}",
-    "knn": "kNN {:.3f}",
-    "quality": "quality {:.1f}",
-    "images_per_second": "{:,.0f} images/s",
+    "loss": ("loss {}", ".3f"),
+    "std": ("std {}", ".2f"),
+    "effective_rank": ("rank {}", ".1f"),
+    "knn": ("kNN {}", ".3f"),
+    "quality": ("quality {}", ".1f"),
+    "images_per_second": ("{} images/s", ",.0f"),
 }
+"""The words of each figure, and the format of its number."""

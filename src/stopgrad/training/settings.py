@@ -238,7 +238,7 @@ def _resolve(changes: Mapping[str, Any]) -> RunSettings:
         return checked  # such as the config.yaml of a run
     sizes = ("view_size", "epochs", "batch_size", "stop_when_flat")
     chosen: dict[str, Any] = {key: getattr(checked, key) for key in sizes if key in changes}
-    if isinstance(encoder, Mapping) and "name" in encoder:
+    if "name" in changes.get("encoder", {}):  # given by the user, or by the weights
         chosen["encoder"] = checked.encoder.name
     if recipe == CONTINUE:
         chosen |= {"started": True, "own_teacher": own_teacher and changes.get("teacher", {}) is not None}

@@ -380,8 +380,8 @@ class Trainer:
         if self.metrics is None:
             return
         self.metrics.write(row)
-        if self.settings.has_start and 0 < self.state.step < self.total:
-            self._keep_best(epoch)
+        if self.settings.has_start and self.state.step > 0:
+            self._compare_with_start(epoch)
         self.progress.show({**row, **row.get("z", {})})
         self.progress.skip_time()
 
@@ -399,11 +399,13 @@ class Trainer:
         self.monitor.readings[-1].scalars.update(fall)
         return row
 
-    def _keep_best(self, epoch: float) -> None:
-        """Save the weights if this epoch is the best so far."""
+    def _compare_with_start(self, epoch: float) -> None:
+        """Show the start's figures beside this epoch's, and save its weights if it is the best so far."""
         assert self.folder is not None
-        best = Run(self.folder.path).best_epoch
-        if best is not None and best["epoch"] == epoch:
+        run = Run(self.folder.path)
+        self.progress.compare_with(run.epochs[0])
+        best = run.best_epoch
+        if best is not None and best["epoch"] == epoch and self.state.step < self.total:
             save_start(self.state.bare_learner, self.folder.best)
 
     def _check_finite(self) -> None:
