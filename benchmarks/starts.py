@@ -36,6 +36,7 @@ import stopgrad as sg
 from byol_epoch.table import header
 from speedrun import NAMES, Photographs, accuracies_of, by_place, markdown, place_of
 from stopgrad.data.sources import load_folder_part
+from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.files import write_text
 from stopgrad.networks.encoders import Encoder
 from stopgrad.run import Run
@@ -78,7 +79,7 @@ def run(
         command = [sys.executable, "-m", "stopgrad", "pretrain", "--quiet", *own, *flags, *CASES[case][1]]
         subprocess.run(command, check=True)
         took = (time.perf_counter() - began) / 60
-        summary = Run(Path(place) / "run").summary
+        summary, epochs = (done := Run(Path(place) / "run")).summary, done.epochs
         student = _student(Path(place) / "run", photos) if case == STUDENT else {}
         theory = {"strengths": starts_theory.measure(Path(place) / "run")} if case == OWN else {}
     kept = ("knn", "linear_probe")
@@ -87,6 +88,8 @@ def run(
         "start": {name: summary["start"][name] for name in kept},
         "took": took,
         "trained": summary["trained"]["knn"],
+        "verdict": summary["verdict"],
+        "quality": [row["quality"] for row in (epochs[0], epochs[-1])],
         **student,
         **theory,
     }
@@ -129,7 +132,8 @@ Machines:
 def _table(results: Iterable[dict[str, Any]]) -> str:
     """What was measured in one place: a row for each case and time, and notes on some of them."""
     rows: dict[tuple[str, float], list[dict[str, Any]]] = {}
-    for row in sorted(results, key=lambda row: (list(CASES).index(row["case"]), row["minutes"])):
+    results = sorted(results, key=lambda row: (list(CASES).index(row["case"]), row["minutes"]))
+    for row in results:
         rows.setdefault((row["case"], row["minutes"]), []).append(row)
     columns = ["start or teacher: kNN", "linear", "exported: kNN", "linear", "smallest gain in kNN"]
     lines, notes = [["what", "minutes", *columns, "exported is", "n"]], []
@@ -152,7 +156,22 @@ def _table(results: Iterable[dict[str, Any]]) -> str:
             )
         if strengths := [row["strengths"] for row in found if "strengths" in row]:
             notes.append(f"The theory, against the runs of {minutes:g} minutes:\n\n{_theory(strengths)}")
+    if known := [row for row in results if "quality" in row and row["case"] != STUDENT]:
+        notes.append(
+            f"The last weights, and whether they would be exported without labels:\n\n{_last(known)}"
+        )
     return "\n".join([markdown(lines), *notes])
+
+
+def _last(runs: Sequence[dict[str, Any]]) -> str:
+    """A row for each run. Without labels, the quality on validation images and the verdict decide."""
+    lines = [["what", "seed", "minutes taken", "gain in kNN", "gain in quality, bits", "verdict", "chosen"]]
+    for row in runs:
+        gain, (before, after) = 100 * (row["trained"] - row["start"]["knn"]), row["quality"]
+        chosen = "last" if after > before and row["verdict"] in COMPARABLE else "start"
+        figures = [f"{row['took']:.1f}", f"{gain:+.1f}", f"{after - before:+.2f}"]
+        lines.append([row["case"], str(row["seed"]), *figures, row["verdict"], chosen])
+    return markdown(lines)
 
 
 def _theory(runs: Sequence[starts_theory.Strengths]) -> str:
