@@ -140,8 +140,9 @@ class Embedder:
     @torch.no_grad()
     def project(self, learner: Learner, h: Tensor) -> Embedding:
         """Return what `embed` gives for images whose features ``h`` (N, Dh) are known, in every process."""
+        dtype = next(learner.parameters()).dtype
         with self.autocast():
-            z = [learner.projector(batch.to(self.device)) for batch in h.split(self.batch_size)]
+            z = [learner.projector(batch.to(self.device, dtype)) for batch in h.split(self.batch_size)]
             p = [learner.predictor(batch) for batch in z]
         return Embedding(h, *(torch.cat(batches).float().cpu() for batches in (z, p)))
 
