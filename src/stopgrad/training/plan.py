@@ -13,7 +13,7 @@ from stopgrad.errors import UsageError
 from stopgrad.progress import clock
 from stopgrad.training.settings import RunSettings
 
-REST = 5.0
+REST = 8.0
 """Time per encoder that does not depend on the number of images: linear probes, files, the report."""
 PAIR = 1.5e-8
 """Time to compare two vectors in the search for neighbours."""
