@@ -52,13 +52,15 @@ def test_what_was_learned_stands_beside_no_fault_found(knn, tone, tmp_path):
 
 def test_a_run_from_weights_is_set_beside_its_start(tmp_path):
     lost = {"knn": 0.3, "start": {"knn": 0.4}, "untrained": None, "learned": learned(False, -0.1)}
-    run = run_of(tmp_path, **lost, exported="start")
+    run = run_of(tmp_path, **lost | {"knn": 0.4}, trained={"knn": 0.3}, exported="start")
     said = answer(run)
-    assert "10.0 points less than the start had" in said.learned
-    assert "were exported" in said.learned
+    assert "were exported. The weights after the training reached 30.0 %" in said.learned
+    assert "points" not in said.learned  # the start is not compared with itself
     assert ("the start", 0.4) in accuracies(run)
     assert "--lr" in next_steps(run)[0].command
-    assert "exported" not in answer(run_of(tmp_path, **lost, exported="trained")).learned
+    said = answer(run_of(tmp_path, **lost, exported="trained"))
+    assert "10.0 points less than the start had" in said.learned
+    assert "exported" not in said.learned
 
 
 def test_a_run_that_made_its_starting_weights_worse_says_that_these_were_exported(tmp_path, monkeypatch):

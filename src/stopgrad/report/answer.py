@@ -136,7 +136,9 @@ def _learned(run: Run) -> str:
     exported = run.summary.get("exported")
     if exported == "start":
         kept = "Training did not clearly improve the encoder, so the starting weights were exported."
-        return f"{_gained(run)} {kept}"
+        last = _part(run.summary, "trained").get("knn")
+        reached = f" The weights after the training reached {100 * last:.1f} %." if finite(last) else ""
+        return f"{_gained(run)} {kept}{reached}"
     if exported == "best" and run.best_epoch is not None:
         epoch = run.best_epoch["epoch"]
         return f"{_gained(run)} It was best after epoch {epoch}, so the weights of that epoch were exported."
@@ -157,6 +159,8 @@ def _gained(run: Run) -> str:
     says = (
         f"For {100 * now:.1f} % of the test images, most of the nearest training images show the same class"
     )
+    if summary.get("exported") == "start":
+        return f"{says}."
     if not finite(before):
         return f"{says}. The untrained encoder was not measured (evaluation.control is off)."
     gain, ends = 100 * (now - before), _part(summary, "learned").get("interval")
