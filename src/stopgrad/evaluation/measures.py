@@ -279,12 +279,13 @@ def measure_learner(learner: Learner, embedder: Embedder, part: ArrayPart, views
 def same_in_both_modes(learner: Learner, embedder: Embedder, part: ArrayPart) -> bool:
     """Whether the encoder gives the same features in training and in evaluation mode, tried on two images.
 
-    A transformer without dropout does, and so does an encoder whose batch normalisation is fixed.
+    A transformer without dropout does, and so does an encoder whose batch normalisation is fixed. All
+    processes must call it together, and all get the same answer.
     """
-    alone, two = replace(embedder, shares=ALONE), part.take(torch.arange(min(2, len(part))))
+    two = part.take(torch.arange(min(2, len(part))))
     with mode(learner, training=True):
-        trained = alone.embed(learner, two).h
-    return torch.equal(trained, alone.embed_evaluating(learner, two).h)
+        trained = embedder.embed(learner, two).h
+    return torch.equal(trained, embedder.embed_evaluating(learner, two).h)
 
 
 def view_quality(learner: Learner, embedder: Embedder, part: ArrayPart, views: Views) -> Tensor:
