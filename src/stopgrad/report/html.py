@@ -88,9 +88,9 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
         panel(
             "Accuracy",
             curves.accuracy(epochs),
-            "On validation images, during the training. To save time, neighbours are searched in fewer "
-            "images than at the end, so the accuracy is lower. The verdict does not use it: a collapsed "
-            "encoder can still be better than chance.",
+            "On validation images, during the training. To save time, neighbours are searched in only some "
+            "of the training images, so the final accuracy is usually higher. The verdict does not use it: "
+            "a collapsed encoder can still be better than chance.",
             "No accuracy was measured: the images have no labels.",
         ),
         panel(
