@@ -91,6 +91,8 @@ nav:
       - The main job: results/main-job.md
       - The ledger of claims: results/ledger.md
       - Accuracy for time: benchmarks/speedrun.md
+      - From pretrained weights: benchmarks/starts.md
+      - Other ways to continue: benchmarks/fine_tuning.md
       - The doctor's benchmark: benchmarks/doctor.md
       - Judging runs without labels: benchmarks/quality.md
       - Rescues: benchmarks/rescue.md
