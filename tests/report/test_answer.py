@@ -87,6 +87,9 @@ def test_without_labels_it_is_said_how_to_know_more(tmp_path):
     assert "4.2 bits" in answer(judged).learned
     assert "untrained encoder: 1.5 bits" in answer(judged).learned
     assert any("stopgrad probe" in step.command for step in next_steps(run))
+    figures = {"quality": 4.25, "start": {"quality": 4.25}, "trained": {"quality": 3.0}}
+    kept = run_of(tmp_path, knn=None, **figures, exported="start")
+    assert "(the weights after the training: 3.0 bits)" in answer(kept).learned
 
 
 def test_a_run_of_an_older_version_is_compared_as_far_as_it_goes(tmp_path):

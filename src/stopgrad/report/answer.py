@@ -176,6 +176,8 @@ def _quality(run: Run) -> str:
     if not finite(now):
         return ""
     before = figures.get("quality")
+    if run.summary.get("exported") == "start":
+        name, before = "the weights after the training", _part(run.summary, "trained").get("quality")
     compared = f" ({name}: {before:.1f} bits)" if finite(before) else ""
     return f"From one view of an image, the encoder tells {now:.1f} bits about which image it is{compared}. "
 
