@@ -99,6 +99,22 @@ def test_the_teacher_stays_as_it_is_and_a_resumed_run_needs_no_file(
         assert torch.equal(own[key], torch.zeros_like(w) if key.endswith("num_batches_tracked") else w), key
 
 
+@pytest.mark.parametrize("method", ["distil", "byol"])
+def test_a_teacher_that_does_not_change_is_no_fault(method, tmp_path, photographs, teacher, quick):
+    settings = resolve({
+        "method": method, "data": {"name": str(photographs)}, "view_size": SIZE, "device": "cpu",
+        "encoder": {"name": "timm/test_resnet", "weights": str(tmp_path / "teacher.pth")},
+        "batch_size": 4, "epochs": 2, "evaluation": {"images": 8}, "precision": "fp32",
+    })  # fmt: skip
+    session = Session.open(settings, make_fabric("cpu", "fp32"), read_start(settings))
+    assert session.check_first_batch() == []
+    run(settings, tmp_path / "run", show_progress=False)
+    readings = Run(tmp_path / "run").monitored
+    moved = [reading.scalars["target_moved"] for reading in readings if "target_moved" in reading.scalars]
+    assert bool(moved) == (method == "byol")  # only its own target has to move
+    assert all(value > 0 for value in moved)
+
+
 @pytest.mark.parametrize("labelled", [None, 9])
 def test_the_teacher_is_evaluated_without_seeing_a_training_image_again(labelled, distil, teacher):
     own = distil().evaluation.but(labelled=labelled)
