@@ -5,9 +5,10 @@
 
 FOLDER holds photographs in `train` and `test`, a subfolder a class, such as those of CIFAR-10
 (https://www.cs.toronto.edu/~kriz/cifar.html). FILE holds the weights of EfficientNet-Lite0 as timm saves
-them. `--limit 3000` trains on only so many photographs.
+them. `--limit 3000` trains on at most so many photographs. `--epochs 1` replaces the time limit, so that all
+cases see the same photographs, however fast the machine is.
 
-Each row is one run of `stopgrad pretrain --time`, from the start of Python to the exported encoder. It is
+Each row is one run of `stopgrad pretrain`, from the start of Python to the exported encoder. It is
 compared with the weights that it started from, or with its teacher, as they are. Accuracies are those of the
 run's summary, on the test images, which searches in at most 10,000 training images. After its run, the small
 student is also measured as in `speedrun.py`, which searches in all, and its speed is compared with its
@@ -46,6 +47,8 @@ from stopgrad.training.memory import freed_memory_kept
 RESULTS = Path(__file__).parent / "results/starts.json"
 NETWORK = "timm/tf_efficientnet_lite0"
 OWN, STUDENT = "its own teacher", "a small student"
+WORSE = 0.5
+"""Points of accuracy by which an exported encoder may be worse than its start."""
 
 CASES: dict[str, tuple[float, Sequence[str]]] = {
     OWN: (60, ()),
@@ -65,16 +68,16 @@ CASES: dict[str, tuple[float, Sequence[str]]] = {
 
 
 def run(
-    photos: Photographs, limit: int | None, weights: Path, case: str, minutes: float, seed: int
+    photos: Photographs, limit: int | None, weights: Path, case: str, length: str, seed: int
 ) -> dict[str, Any]:
-    """The figures of a run that is made now."""
+    """The figures of a run that is made now. ``length`` is the flag that says how long it trains."""
     flags = [f"--model={NETWORK}", f"--weights={weights}"]
     if case == STUDENT:
         flags = [f"--set=target.name={NETWORK}", f"--set=target.weights={weights}"]
     if limit is not None:
         flags.append(f"--set=data.limit={limit}")
     with tempfile.TemporaryDirectory() as place:
-        own = [f"--data={photos.folder}", f"--time={minutes}m", f"--seed={seed}", f"--out={place}/run"]
+        own = [f"--data={photos.folder}", length, f"--seed={seed}", f"--out={place}/run"]
         began = time.perf_counter()
         command = [sys.executable, "-m", "stopgrad", "pretrain", "--quiet", *own, *flags, *CASES[case][1]]
         subprocess.run(command, check=True)
@@ -131,13 +134,13 @@ Machines:
 
 def _table(results: Iterable[dict[str, Any]]) -> str:
     """What was measured in one place: a row for each case and time, and notes on some of them."""
-    rows: dict[tuple[str, float], list[dict[str, Any]]] = {}
-    results = sorted(results, key=lambda row: (list(CASES).index(row["case"]), row["minutes"]))
+    rows: dict[tuple[str, str], list[dict[str, Any]]] = {}
+    results = sorted(results, key=lambda row: (list(CASES).index(row["case"]), row["length"], row["seed"]))
     for row in results:
-        rows.setdefault((row["case"], row["minutes"]), []).append(row)
+        rows.setdefault((row["case"], f"`{row['length']}`"), []).append(row)
     columns = ["start or teacher: kNN", "linear", "exported: kNN", "linear", "smallest gain in kNN"]
-    lines, notes = [["what", "minutes", *columns, "exported is", "n"]], []
-    for (case, minutes), found in rows.items():
+    lines, notes = [["what", "length", *columns, "exported is", "n"]], []
+    for (case, length), found in rows.items():
         figures = [
             _cell([100 * part[name] for part in parts])
             for parts in ([row["start"] for row in found], found)
@@ -145,22 +148,35 @@ def _table(results: Iterable[dict[str, Any]]) -> str:
         ]
         gain = min(100 * (row["knn"] - row["start"]["knn"]) for row in found)
         exported = ", ".join(sorted({row["exported"] for row in found}))
-        lines.append([case, f"{minutes:g}", *figures, f"{gain:+.1f}", exported, str(len(found))])
+        lines.append([case, length, *figures, f"{gain:+.1f}", exported, str(len(found))])
         if case == STUDENT:
             faster = [turn for row in found for turn in row["faster"]]
             notes.append(
-                f"After {minutes:g} minutes, the student's kNN among all training images is "
+                f"With {length}, the student's kNN among all training images is "
                 f"{_cell([100 * row['knn_among_all'] for row in found])} %.\nIt is {median(faster):.1f} "
                 f"times as fast as its teacher (median of {len(faster)} turns, from {min(faster):.1f} to "
                 f"{max(faster):.1f}).\n"
             )
         if strengths := [row["strengths"] for row in found if "strengths" in row]:
-            notes.append(f"The theory, against the runs of {minutes:g} minutes:\n\n{_theory(strengths)}")
-    if known := [row for row in results if "quality" in row and row["case"] != STUDENT]:
+            notes.append(f"The theory, against the runs with {length}:\n\n{_theory(strengths)}")
+    if tried := [row for row in results if row["case"] not in (OWN, STUDENT)]:
+        notes.append(_never_worse(tried))
         notes.append(
-            f"The last weights, and whether they would be exported without labels:\n\n{_last(known)}"
+            f"The last weights, and whether they would be exported without labels:\n\n{_last(tried)}"
         )
     return "\n".join([markdown(lines), *notes])
+
+
+def _never_worse(runs: Sequence[dict[str, Any]]) -> str:
+    """Say whether an exported encoder was more than `WORSE` below its start, by either accuracy."""
+    knn, linear = (
+        min(100 * (row[name] - row["start"][name]) for row in runs) for name in ("knn", "linear_probe")
+    )
+    return (
+        f"No exported encoder is more than {WORSE} points below its start: this "
+        f"{'holds' if min(knn, linear) >= -WORSE else 'does not hold'} in these {len(runs)} runs.\n"
+        f"The smallest gain is {knn:+.1f} points of kNN, and {linear:+.1f} with the linear probe.\n"
+    )
 
 
 def _last(runs: Sequence[dict[str, Any]]) -> str:
@@ -196,7 +212,9 @@ def main() -> None:
     parser.add_argument("--data", type=Path, required=True, help="folder with `train` and `test`")
     parser.add_argument("--weights", type=Path, required=True, help="file of EfficientNet-Lite0's weights")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
-    parser.add_argument("--minutes", type=float, help="for all cases, in place of their own")
+    lengths = parser.add_mutually_exclusive_group()
+    lengths.add_argument("--minutes", type=float, help="for all cases, in place of their own")
+    lengths.add_argument("--epochs", type=int, help="for all cases, in place of a time limit")
     parser.add_argument("--limit", type=int, help="train on at most so many photographs")
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--write", action="store_true", help="write the page")
@@ -207,12 +225,13 @@ def main() -> None:
     for seed in range(given.seeds):
         for case in given.cases:
             minutes = given.minutes or CASES[case][0]
-            key = f"{place}: {case} {minutes:g} {seed}"
+            length = f"--epochs={given.epochs}" if given.epochs else f"--time={minutes:g}m"
+            key = f"{place}: {case} {length} {seed}"
             if key in results:
                 continue
             with freed_memory_kept():
-                found = run(photos, given.limit, given.weights, case, minutes, seed)
-            results[key] = {"case": case, "minutes": minutes, "seed": seed, **found, "machine": header()}
+                found = run(photos, given.limit, given.weights, case, length, seed)
+            results[key] = {"case": case, "length": length, "seed": seed, **found, "machine": header()}
             print(f"{key}: {100 * found['start']['knn']:.1f} -> {100 * found['knn']:.1f} %", flush=True)
             write_text(RESULTS, json.dumps(results, indent=1) + "\n")
     if given.write:
