@@ -162,8 +162,8 @@ def _best(
     """Choose the encoder to export: the trained one, unless an earlier one is better.
 
     The choice is made by kNN on validation images, without test images. A small lead can be luck, so the
-    start is kept unless the lead is more than one standard error. Without labels, the choice is made by the
-    quality (``qualities``, of validation images too), and a failed training is never chosen.
+    start is kept unless the whole 95 % interval of the lead lies above 0. Without labels, the choice is made
+    by the quality (``qualities``, of validation images too), and a failed training is never chosen.
     """
     known = {name: one for name, one in probed.items() if one is not None and name != "untrained"}
     if "start" not in probed:
@@ -177,8 +177,7 @@ def _best(
     best = max(hits, key=lambda name: int(hits[name].sum()))  # the first one if several are equal
     if "start" not in hits:
         return best
-    lead = hits[best].int() - hits["start"].int()  # by image: 1, 0 or -1
-    return best if lead.sum() > lead.abs().sum().sqrt() else "start"
+    return best if gain(hits["start"], hits[best]).low > 0 else "start"
 
 
 def _throughput(run: Run) -> float:
