@@ -125,6 +125,11 @@ def page(results: Mapping[str, dict[str, Any]]) -> str:
 `python benchmarks/starts.py --write`, whose first lines say how it is measured. Accuracy on test images
 in %, mean and standard deviation over n seeds. Without another method, the encoder is its own teacher.
 
+\\* So many of the runs were made with an earlier rule, which kept the start less often. Today's rule changes
+nothing else, so it would export the same weights in these runs, or the start. We changed the rule after one
+run had exported an encoder 1.2 points below its start: SimCLR on CIFAR-10 with seed 2. That run was repeated,
+and the tables have the repetition.
+
 {tables}
 Machines:
 
@@ -148,7 +153,9 @@ def _table(results: Iterable[dict[str, Any]]) -> str:
         ]
         gain = min(100 * (row["knn"] - row["start"]["knn"]) for row in found)
         exported = ", ".join(sorted({row["exported"] for row in found}))
-        lines.append([case, length, *figures, f"{gain:+.1f}", exported, str(len(found))])
+        older = sum(row.get("earlier_rule", False) for row in found)
+        count = f"{len(found)} ({older} \\*)" if older else str(len(found))
+        lines.append([case, length, *figures, f"{gain:+.1f}", exported, count])
         if case == STUDENT:
             faster = [turn for row in found for turn in row["faster"]]
             notes.append(
