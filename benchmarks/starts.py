@@ -125,10 +125,10 @@ def page(results: Mapping[str, dict[str, Any]]) -> str:
 `python benchmarks/starts.py --write`, whose first lines say how it is measured. Accuracy on test images
 in %, mean and standard deviation over n seeds. Without another method, the encoder is its own teacher.
 
-\\* So many of the runs were made with an earlier rule, which kept the start less often. Today's rule changes
-nothing else, so it would export the same weights in these runs, or the start. We changed the rule after one
-run had exported an encoder 1.2 points below its start: SimCLR on CIFAR-10 with seed 2. That run was repeated,
-and the tables have the repetition.
+A run exports its trained weights only if they are clearly better than its start. We made this rule stricter
+after one run had exported an encoder 1.2 points below its start: SimCLR on CIFAR-10 with seed 2. The tables
+show that run as it was repeated with today's rule. The column "old rule" counts the runs that were not
+repeated. Today they would export either the same weights or the start.
 
 {tables}
 Machines:
@@ -138,13 +138,13 @@ Machines:
 
 
 def _table(results: Iterable[dict[str, Any]]) -> str:
-    """What was measured in one place: a row for each case and time, and notes on some of them."""
+    """What was measured in one place: a row for each case and length, and notes on some of them."""
     rows: dict[tuple[str, str], list[dict[str, Any]]] = {}
     results = sorted(results, key=lambda row: (list(CASES).index(row["case"]), row["length"], row["seed"]))
     for row in results:
         rows.setdefault((row["case"], f"`{row['length']}`"), []).append(row)
     columns = ["start or teacher: kNN", "linear", "exported: kNN", "linear", "smallest gain in kNN"]
-    lines, notes = [["what", "length", *columns, "exported is", "n"]], []
+    lines, notes = [["what", "length", *columns, "exported is", "n", "old rule"]], []
     for (case, length), found in rows.items():
         figures = [
             _cell([100 * part[name] for part in parts])
@@ -154,8 +154,7 @@ def _table(results: Iterable[dict[str, Any]]) -> str:
         gain = min(100 * (row["knn"] - row["start"]["knn"]) for row in found)
         exported = ", ".join(sorted({row["exported"] for row in found}))
         older = sum(row.get("earlier_rule", False) for row in found)
-        count = f"{len(found)} ({older} \\*)" if older else str(len(found))
-        lines.append([case, length, *figures, f"{gain:+.1f}", exported, count])
+        lines.append([case, length, *figures, f"{gain:+.1f}", exported, str(len(found)), str(older)])
         if case == STUDENT:
             faster = [turn for row in found for turn in row["faster"]]
             notes.append(

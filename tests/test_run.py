@@ -98,11 +98,14 @@ def test_without_labels_the_quality_chooses_what_is_exported(verdict, expected):
     assert results._best(dict.fromkeys(qualities), qualities, verdict, bare, None, None) == expected
 
 
-@pytest.mark.parametrize(("true_gain", "least", "most"), [(-0.005, 0, 0.02), (0.04, 0.95, 1)])
+@pytest.mark.parametrize(
+    ("true_gain", "least", "most"), [(-0.01, 0, 0.05), (-0.005, 0, 0.02), (0.03, 0.8, 1), (0.04, 0.95, 1)]
+)
 def test_luck_on_the_validation_images_seldom_replaces_the_start(true_gain, least, most):
     """The two encoders disagree on a tenth of 1,000 images, so a gain has a standard error of one point.
 
-    An encoder that is half a point worse leads by more than that in 7 % of the runs.
+    An encoder that is half a point worse leads by more than that in 7 % of the runs. The stricter rule has
+    a cost: it finds a gain of three points in only 85 % of the runs.
     """
     labelled, generator = SimpleNamespace(val=SimpleNamespace(labels=())), torch.Generator().manual_seed(0)
     chosen = []
