@@ -22,7 +22,7 @@ from stopgrad.training.optimizer import build_optimizer, set_learning_rate
 from stopgrad.training.settings import RunSettings, resolve
 
 EXAMPLES = Path(__file__).parents[1] / "examples"
-STEPS, PER_EPOCH = 12, 4  # an epoch of warm-up, two of the cosine
+STEPS, PER_EPOCH = 12, 6  # an epoch of warm-up, one of the cosine
 
 
 def load(name: str) -> ModuleType:

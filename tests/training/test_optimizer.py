@@ -98,6 +98,15 @@ def test_schedule_warms_up_linearly_and_ends_at_its_final_share():
     assert ScheduleSettings(name="constant").factor(50, 100, 10) == 1
 
 
+@pytest.mark.parametrize("steps", [1, 2, 8, 24, 64])
+def test_a_short_run_does_not_begin_at_the_highest_rate(steps):
+    """A tenth of such a run is less than six steps, and may be none at all."""
+    schedule = ScheduleSettings(warmup_epochs=0.1)
+    first = [schedule.factor(step, steps, steps) for step in range(min(steps, 6))]
+    assert first == pytest.approx([(step + 1) / 6 for step in range(len(first))])
+    assert ScheduleSettings(warmup_epochs=0).factor(0, steps, steps) == 1
+
+
 def test_constant_predictor_rate_and_no_silent_rescaling():
     settings = OptimizerSettings(lr=0.3, predictor={"lr_scale": 2.0, "constant_lr": True})
     optimizer = build_optimizer(settings, learner())

@@ -56,19 +56,25 @@ class OptimizerSettings(Frozen):
     """A separate learning rate or weight decay for the predictor."""
 
 
+WARMUP_STEPS = 6
+"""Fewest steps of a warm-up. Adam's first step moves every weight by the whole learning rate, however small
+its gradient is. At the highest rate, this one step damages pretrained weights."""
+
+
 class ScheduleSettings(Frozen):
     """The learning rate over the run, as a share of its highest value."""
 
     name: Literal["cosine", "constant"] = "cosine"
     """cosine: the learning rate falls slowly to its final value. constant: it stays the same."""
     warmup_epochs: float = Field(0, ge=0)
-    """Number of epochs at the start in which the learning rate rises from zero."""
+    """Number of epochs at the start in which the learning rate rises from zero. A warm-up has at least 6
+    steps; 0 turns it off."""
     final: float = Field(0.0, ge=0, le=1)
     """Learning rate at the end of the run, as a share of optimizer.lr (cosine only)."""
 
     def factor(self, step: float, steps: int, steps_per_epoch: int) -> float:
         """Return the learning rate at ``step`` (from 0) of ``steps``, as a share of its peak."""
-        warmup = round(self.warmup_epochs * steps_per_epoch)
+        warmup = max(round(self.warmup_epochs * steps_per_epoch), WARMUP_STEPS) if self.warmup_epochs else 0
         if step < warmup:
             return (step + 1) / warmup
         if self.name == "constant":
