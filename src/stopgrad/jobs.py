@@ -175,7 +175,7 @@ def embed(
     """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths and labels.
 
     Args:
-        run: run folder; the encoder of its last checkpoint is used.
+        run: a run folder, for the encoder that the run exported; or one of its checkpoints.
         out: file to write. After an error there is no partial file.
         data: a folder, whose images are all embedded, or the name of a data set; by default the run's data.
         data_dir: folder with the archive of a named data set.
@@ -214,7 +214,7 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
     """Write a run's encoder in a format for other programs, and check the files by reading them back.
 
     Args:
-        run: run folder; the encoder of its last checkpoint is exported.
+        run: a run folder, for the encoder that the run chose at its end; or one of its checkpoints.
         format: "safetensors" for `load_encoder`, and for timm and transformers if timm has the architecture;
             "timm", the same files, or an error if timm lacks the architecture; "torch" (a torch.export
             program) or "onnx".
@@ -243,7 +243,7 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
         vectors = encoder(encoder.transform("photo.jpg")[None])
 
     Args:
-        path: a run folder, for the encoder of its last checkpoint; or the folder or weights file that
+        path: a run folder, for the encoder that the run exported; or the folder or weights file that
             `export` wrote as "safetensors" or "timm".
 
     Raises:

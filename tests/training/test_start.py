@@ -180,6 +180,10 @@ def test_where_nothing_beats_the_start_it_is_exported(tiny, trained, tmp_path):
     for path in (out, out / "exported"):
         for key, w in load_encoder(path).named_parameters():
             assert torch.equal(w, start[key]), key
+    export(RunFolder(out).checkpoint, out=tmp_path / "last")  # the trained weights can still be had
+    assert not any(
+        torch.equal(w, start[key]) for key, w in load_encoder(tmp_path / "last").named_parameters()
+    )
     assert "the starting weights were exported" in answer(Run(out)).learned
     assert "--lr 3 " in next_steps(Run(out))[0].command or answer(Run(out)).tone == "bad"
 
