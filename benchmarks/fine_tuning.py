@@ -6,6 +6,7 @@ FOLDER holds the training photographs of Imagenette (https://github.com/fastai/i
 class. The networks are downloaded from Hugging Face. LoRA needs `pip install peft`.
 
 Each row trains a network for one epoch as its own teacher, with the defaults except for what the row names.
+Rows without the teacher keep its mild views and its batch size, and have their own default learning rate.
 The last weights are then measured by kNN on two tenths of the photographs, which were set aside. No test
 image is read.
 
@@ -16,7 +17,7 @@ benchmarks/results/fine_tuning.md.
 import argparse
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -50,12 +51,20 @@ class Change:
         layers: the learning rate of a layer, as a share of that of the next layer (Clark et al. 2020).
         pull: each step moves the weights by lr * pull of the way back to the start (Li et al. 2018).
         rank: only updates of this rank to the blocks' linear layers are trained (LoRA, Hu et al. 2022).
+        settings: other settings of the run.
     """
 
     lr: float | None = None
     layers: float | None = None
     pull: float | None = None
     rank: int | None = None
+    settings: Mapping[str, Any] = field(default_factory=dict)
+
+
+def _without_teacher(method: str, tau: float) -> Change:
+    """A method with only its own target, which keeps the share ``tau`` of its weights at each step."""
+    own = {"method": method, "teacher": None, "target": {"tau": tau}, "views": "mild", "batch_size": 32}
+    return Change(settings=own)
 
 
 NETWORKS: dict[str, tuple[int, dict[str, Change]]] = {
@@ -65,6 +74,10 @@ NETWORKS: dict[str, tuple[int, dict[str, Change]]] = {
         "rate 0.9 times that of the next layer": Change(layers=0.9),
         "the same, from 0.003 in the last layer": Change(lr=3e-3, layers=0.9),
         "decay of 20 towards the start": Change(pull=20),
+        "BYOL without the teacher, fixed target": _without_teacher("byol", 1.0),
+        "BYOL without the teacher, `tau=0.9`": _without_teacher("byol", 0.9),
+        "DirectPred without the teacher, fixed target": _without_teacher("directpred", 1.0),
+        "DirectPred without the teacher, `tau=0.9`": _without_teacher("directpred", 0.9),
     }),
     "facebook/dinov2-small": (768, {
         START: Change(lr=0),
@@ -94,7 +107,7 @@ def run(data: Path, network: str, images: int, change: Change) -> str:
     settings = complete(
         resolve({
             "data": {"name": str(data), "limit": images}, "encoder": {"weights": f"hf:{network}"},
-            "epochs": 1, "optimizer": {"lr": change.lr} if change.lr else {},
+            "epochs": 1, "optimizer": {"lr": change.lr} if change.lr else {}, **change.settings,
         })
     )  # fmt: skip
     session = SameTeacher.open(settings, launch(settings), read_start(settings))
