@@ -17,17 +17,19 @@ benchmarks/results/fine_tuning.md.
 import argparse
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import torch
+from sklearn.decomposition import PCA
 from timm.optim import param_groups_layer_decay
 from torch import Tensor, nn
 
 from speedrun import markdown
 from stopgrad.data.sources import Part
 from stopgrad.evaluation.intervals import gain
+from stopgrad.evaluation.measures import materialise
 from stopgrad.files import write_text
 from stopgrad.training.distributed import launch
 from stopgrad.training.memory import freed_memory_kept
@@ -51,6 +53,9 @@ class Change:
         layers: the learning rate of a layer, as a share of that of the next layer (Clark et al. 2020).
         pull: each step moves the weights by lr * pull of the way back to the start (Li et al. 2018).
         rank: only updates of this rank to the blocks' linear layers are trained (LoRA, Hu et al. 2022).
+        projector: its first weights. By default they are fitted to the teacher's vectors. "pca" gives the
+            principal components of the encoder's features.
+        wait: in so many first steps the encoder does not change, and only the projector is trained.
         settings: other settings of the run.
     """
 
@@ -58,13 +63,15 @@ class Change:
     layers: float | None = None
     pull: float | None = None
     rank: int | None = None
+    projector: Literal["random", "pca"] | None = None
+    wait: int = 0
     settings: Mapping[str, Any] = field(default_factory=dict)
 
 
-def _without_teacher(method: str, tau: float) -> Change:
+def _without_teacher(method: str, tau: float, **others: Any) -> Change:
     """A method with only its own target, which keeps the share ``tau`` of its weights at each step."""
     own = {"method": method, "teacher": None, "target": {"tau": tau}, "views": "mild", "batch_size": 32}
-    return Change(settings=own)
+    return Change(settings=own | others)
 
 
 NETWORKS: dict[str, tuple[int, dict[str, Change]]] = {
@@ -74,10 +81,15 @@ NETWORKS: dict[str, tuple[int, dict[str, Change]]] = {
         "rate 0.9 times that of the next layer": Change(layers=0.9),
         "the same, from 0.003 in the last layer": Change(lr=3e-3, layers=0.9),
         "decay of 20 towards the start": Change(pull=20),
+        "a random projector": Change(projector="random"),
+        "the same, trained alone for the first 20 of 93 steps": Change(projector="random", wait=20),
         "BYOL without the teacher, fixed target": _without_teacher("byol", 1.0),
         "BYOL without the teacher, `tau=0.9`": _without_teacher("byol", 0.9),
         "DirectPred without the teacher, fixed target": _without_teacher("directpred", 1.0),
         "DirectPred without the teacher, `tau=0.9`": _without_teacher("directpred", 0.9),
+        "DirectPred without the teacher, fixed target, PCA as the projector": replace(
+            _without_teacher("directpred", 1.0, projector={"hidden": ()}), projector="pca"
+        ),
     }),
     "facebook/dinov2-small": (768, {
         START: Change(lr=0),
@@ -125,12 +137,33 @@ def run(data: Path, network: str, images: int, change: Change) -> str:
             _lower_rates(trainer.state.optimizer, body, change.layers)
         if change.pull:
             _pull_to_start(trainer.state.optimizer, body, change.pull)
+        if change.projector == "random":
+            session.learner.projector[0].reset_parameters()
+        if change.projector == "pca":
+            _principal_projector(session)
+        if change.wait:
+            trainer.state.optimizer.register_step_pre_hook(
+                lambda *_: body.zero_grad() if trainer.state.step < change.wait else None
+            )
         for _ in trainer.steps():
             pass
     found = probe_learners([session.learner], session.embedder, dataset, settings.evaluation)[0]
     assert found is not None
     hits = torch.cat([found.val_hits(dataset, settings.evaluation), found.hits])
     return "".join(map(str, hits.int().tolist()))
+
+
+@torch.no_grad()
+def _principal_projector(session: Session) -> None:
+    """Set the linear projector, and its copy in the target, to the principal components of the features."""
+    learner, embedder = session.learner, session.embedder
+    features = embedder.outputs(learner.encoder, materialise(session.dataset.train, 1024, embedder.size))
+    (own,) = learner.projector
+    copy = [layer for layer in learner.target.modules() if isinstance(layer, nn.Linear)][-1]
+    pca = PCA(own.out_features, random_state=0).fit(features.float().numpy())
+    own.weight.copy_(torch.from_numpy(pca.components_))
+    own.bias.copy_(torch.from_numpy(-pca.components_ @ pca.mean_))
+    copy.load_state_dict(own.state_dict())
 
 
 def _lower_rates(optimizer: torch.optim.Optimizer, body: nn.Module, factor: float) -> None:
