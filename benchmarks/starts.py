@@ -126,9 +126,14 @@ def page(results: Mapping[str, dict[str, Any]]) -> str:
 in %, mean and standard deviation over n seeds. Without another method, the encoder is its own teacher.
 
 A run exports its trained weights only if they are clearly better than its start. We made this rule stricter
-after one run had exported an encoder 1.2 points below its start: SimCLR on CIFAR-10 with seed 2. The tables
-show that run as it was repeated with today's rule. The column "old rule" counts the runs that were not
-repeated. Today they would export either the same weights or the start.
+after one run had exported an encoder 1.2 points below its start: SimCLR on CIFAR-10 with seed 2.
+
+Some rows were not repeated after a change:
+
+- The rows of the AMD EPYC are older than the stricter rule. So are 11 runs in which even the old rule kept
+  the start: `--lr 0.01` and `encoder.batch_norm=batch` on CIFAR-10, and five of seed 0 on Imagenette.
+- With `--time=3m`, these five and all of seeds 1 and 2 are older than the shortest warm-up of 6 steps. It
+  changes runs of fewer than 55 steps, above all those with `--batch-size 256`.
 
 {tables}
 Machines:
@@ -144,7 +149,7 @@ def _table(results: Iterable[dict[str, Any]]) -> str:
     for row in results:
         rows.setdefault((row["case"], f"`{row['length']}`"), []).append(row)
     columns = ["start or teacher: kNN", "linear", "exported: kNN", "linear", "smallest gain in kNN"]
-    lines, notes = [["what", "length", *columns, "exported is", "n", "old rule"]], []
+    lines, notes = [["what", "length", *columns, "exported is", "n"]], []
     for (case, length), found in rows.items():
         figures = [
             _cell([100 * part[name] for part in parts])
@@ -153,8 +158,7 @@ def _table(results: Iterable[dict[str, Any]]) -> str:
         ]
         gain = min(100 * (row["knn"] - row["start"]["knn"]) for row in found)
         exported = ", ".join(sorted({row["exported"] for row in found}))
-        older = sum(row.get("earlier_rule", False) for row in found)
-        lines.append([case, length, *figures, f"{gain:+.1f}", exported, str(len(found)), str(older)])
+        lines.append([case, length, *figures, f"{gain:+.1f}", exported, str(len(found))])
         if case == STUDENT:
             faster = [turn for row in found for turn in row["faster"]]
             notes.append(
