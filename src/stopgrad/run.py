@@ -13,15 +13,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
-from stopgrad.diagnostics.doctor import examine
+from stopgrad.diagnostics.doctor import SETTLED_AFTER, examine
 from stopgrad.diagnostics.series import Series, evidence_series
 from stopgrad.errors import UsageError
 from stopgrad.files import JsonObject, json_lines
 
 FINAL = {"z": "z_train", "p": "p_train", "z_eval": "z", "p_eval": "p"}
 """Maps the nodes of a reading to their names in the summary. A reading's z and p are from training mode."""
-SETTLED_AFTER = 100
-"""Number of steps before which the quality is not judged, because it may fall at first in sound runs too."""
 
 
 class RunFolder:

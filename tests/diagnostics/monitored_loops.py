@@ -69,7 +69,7 @@ def joint(loss, fault="", steps=200):
     """A loss of two projections: SimCLR, Barlow Twins, VICReg."""
     torch.manual_seed(0)
     net = nn.ModuleDict({"backbone": mlp(WIDTH, HIDDEN, HIDDEN), "head": mlp(HIDDEN, HIDDEN, DIM)})
-    rate = 0.02 * (100 if fault == "rate" else 1)
+    rate = 0.02 * {"rate": 100, "tiny-rate": 1e-6}.get(fault, 1)
     optimizer = torch.optim.SGD(net.parameters(), lr=rate, momentum=0.9, weight_decay=1e-4)
     return watch(
         net,
@@ -97,6 +97,8 @@ def siamese(slow=False, fault="", steps=200, tau=lambda progress: 0.99, **names)
 
     def loss(step):
         x = views(step)
+        if fault == "shuffled":  # as from two loaders, each with its own order
+            x[1] = x[1].roll(1, 0)
         z = [net["head"](net["backbone"](v)) for v in x]
         p = [net["predictor"](v) for v in z]
         t = [target["slow_head"](target["slow_backbone"](v)) for v in x] if slow else z

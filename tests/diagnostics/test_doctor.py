@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from stopgrad.diagnostics import Reading, examine
 from stopgrad.diagnostics.diagnosis import VERDICTS
-from stopgrad.diagnostics.doctor import HUGE, RISEN, RULES, Readings
+from stopgrad.diagnostics.doctor import HUGE, RISEN, RULES, SETTLED_AFTER, Readings
 from stopgrad.diagnostics.remedies import FIXES
 from stopgrad.diagnostics.verdict import fingerprint
 
@@ -18,7 +18,7 @@ def run(steps=12, loss=lambda i: -0.5 - 0.02 * i, **changes):
     """Readings of a healthy run; a change is a function of the reading's number, by node__measure or name."""
     readings = []
     for i in range(steps):
-        nodes, scalars = {"z": dict(WELL), "p": dict(WELL)}, {"view_distance": 0.3, "batch": 64.0}
+        nodes, scalars = {"z": dict(WELL), "p": dict(WELL)}, {"view_distance": 0.3, "batch": 64.0, "lr": 0.1}
         for name, value in changes.items():
             node, _, measure = name.rpartition("__")
             (nodes.setdefault(node, dict(WELL)) if node else scalars)[measure] = value(i)
@@ -46,6 +46,8 @@ BROKEN = {
     "old-gradients": run(old_gradient=after(4, 1.0, 0.0)),
     "untrained-part": run(moved_predictor=after(4, 0.0, 0.1), moved_projector=lambda i: 0.1),
     "evaluation-mode": run(evaluation_mode=after(4, 1.0, 0.0)),
+    "unchanged-weights": run(14, moved_network=lambda i: 1e-5 * i),
+    "unrelated-views": run(14, view_correlation=lambda i: 0.0),
     "nothing-learned": run(quality_fall=after(4, 0.5, -1.0)),
 }
 
@@ -61,6 +63,7 @@ def test_every_failure_has_its_name_its_first_step_and_a_fix(verdict):
     found = examine(BROKEN[verdict])
     assert found.verdict == verdict
     others = {"nan-ahead": 60, "normalisation-leak": 50, "constant-loss": 80, "reversed-loss": 0}
+    others |= {"unchanged-weights": SETTLED_AFTER, "unrelated-views": SETTLED_AFTER}
     assert found.first_bad_step == others.get(verdict, 40)
     assert found.fixes
     assert found.evidence
@@ -113,6 +116,50 @@ def test_the_quality_counts_until_it_is_measured_again():
     verdicts = [examine(readings[: i + 1]).verdict for i in range(len(readings))]
     assert verdicts == ["healthy"] * 3 + ["nothing-learned"] * 5 + ["healthy"] * 4
     assert examine(readings[:7]).first_bad_step == readings[3].step
+
+
+def few_directions(i):
+    return 5.0 if i else 50.0
+
+
+NOT_LEARNING = {
+    "unchanged-weights": {"moved_network": lambda i: 1e-6 * i},
+    "unrelated-views": {"view_correlation": lambda i: 0.0},
+    "dimensional-collapse": {"z__effective_rank": few_directions, "largest_step": lambda i: 0.5},
+}
+
+
+@pytest.mark.parametrize("verdict", NOT_LEARNING)
+def test_a_run_need_not_learn_before_its_warm_up_has_ended(verdict):
+    readings = run(30, lr=lambda i: 0.01 * min(i, 20), **NOT_LEARNING[verdict])
+    assert examine(readings[:21]).verdict == "healthy"
+    found = examine(readings)
+    assert (found.verdict, found.first_bad_step) == (verdict, readings[21].step)
+    assert examine(run(30, lr=lambda i: math.nan, **NOT_LEARNING[verdict])).verdict == "healthy"
+
+
+@pytest.mark.parametrize(("rank", "step"), [
+    (few_directions, 0.02),
+    (lambda i: 30.0 if i else 200.0, 0.5),  # many directions are left
+    (lambda i: 5.0 if i else 12.0, 0.5),  # there were never many
+])  # fmt: skip
+def test_neither_a_falling_rank_nor_a_large_step_is_a_fault_by_itself(rank, step):
+    assert examine(run(30, z__effective_rank=rank, largest_step=lambda i: step)).verdict == "healthy"
+
+
+def test_a_rank_that_large_steps_have_lowered_needs_a_lower_rate():
+    found = examine(run(30, **NOT_LEARNING["dimensional-collapse"]))
+    assert found.fixes[0].change == "divide the learning rate by 3"
+
+
+def test_one_part_that_moves_is_enough():
+    assert examine(run(30, moved_encoder=lambda i: 1e-5, moved_projector=lambda i: 0.1)).verdict == "healthy"
+
+
+def test_with_unchanged_weights_a_higher_loss_is_chance():
+    higher = {"steps": 20, "loss": lambda i: 0.01 * (i > 0) + 0.001 * (i % 2)}
+    assert examine(run(**higher, moved_network=lambda i: 0.1)).verdict == "diverged"
+    assert examine(run(**higher, moved_network=lambda i: 1e-5)).verdict == "unchanged-weights"
 
 
 def test_a_rising_loss_is_divergence_and_a_falling_one_is_not():

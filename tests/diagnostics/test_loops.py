@@ -64,6 +64,15 @@ def test_without_a_predictor_too(loss, fault, verdict):
     assert joint(loss, fault, steps=41).verdict().verdict == verdict
 
 
+def test_a_loop_that_learns_nothing_is_named():
+    shuffled = siamese(fault="shuffled", steps=131).verdict()
+    assert shuffled.verdict == "unrelated-views"
+    assert "the same image" in shuffled.fixes[0].change
+    slow = joint(simclr, "tiny-rate", steps=131).verdict()
+    assert slow.verdict == "unchanged-weights"
+    assert slow.fixes[0].change == "multiply the learning rate by 10"
+
+
 def test_a_teacher_by_design_may_stand_still():
     assert siamese(slow=True, fault="target-forgotten", steps=41, target=()).verdict().verdict == "healthy"
 

@@ -220,6 +220,14 @@ def test_measures_are_those_of_the_functions():
     assert reading.scalars["view_distance"] == pytest.approx(float(diagnostics.alignment(z1, z2)))
 
 
+@pytest.mark.parametrize("shared", [0.0, 0.3, 0.9])
+def test_the_correlation_of_views_is_the_share_of_the_variance_that_they_have_in_common(shared):
+    """Although the rows lie in a narrow cone, another one for each view."""
+    image, *own = torch.randn(3, 256, 64, generator=torch.Generator().manual_seed(0))
+    z1, z2 = (shared**0.5 * image + (1 - shared) ** 0.5 * own[i] + 10 + torch.eye(64)[i] * 5 for i in (0, 1))
+    assert Monitor().step(z1, z2).scalars["view_correlation"] == pytest.approx(shared, abs=0.03)
+
+
 def test_the_budget_holds(monkeypatch):
     monitor, z, now = Monitor(budget=0.05), torch.randn(8, 4), [0.0]
     read = monitor._read

@@ -20,12 +20,14 @@ Verdict = Literal[
     "old-gradients",
     "untrained-part",
     "evaluation-mode",
+    "unchanged-weights",
+    "unrelated-views",
     "nothing-learned",
 ]
 VERDICTS: tuple[str, ...] = get_args(Verdict)
 COLLAPSES: tuple[Verdict, ...] = ("complete-collapse", "dimensional-collapse", "predictor-collapse")
 """The verdicts that mean a collapse."""
-COMPARABLE: tuple[Verdict, ...] = ("healthy", "nothing-learned")
+COMPARABLE: tuple[Verdict, ...] = ("healthy", "unchanged-weights", "nothing-learned")
 """The verdicts with which a run's quality without labels can be compared with that of others. With any other
 fault, the quality may be high although the vectors are of no use."""
 

@@ -9,6 +9,7 @@ The first bad step is the reading at which the failure began: from there to the 
 rule holds outnumber the others by most. So a single good reading after it does not change the result.
 
 The thresholds were chosen on one half of the runs of `benchmarks/doctor.py`, and tested once on the other.
+`UNRELATED`, `LOW_RANK` and `RANK_LEFT` were chosen on photographs, and not yet tested on other runs.
 """
 
 import math
@@ -22,7 +23,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict
-from stopgrad.diagnostics.remedies import cause_of, fixes_for
+from stopgrad.diagnostics.remedies import LARGE_SHARE, cause_of, fixes_for
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED, STD_COLLAPSED, Fingerprint, fingerprint, judge
 
 # Vectors are identical, up to rounding, if their squared distance after l2-normalisation is below this
@@ -61,6 +62,14 @@ QUALITY_LOST = 0.25
 # also move the views apart, but not directly. Without a predictor, it must be below -COMPARED: a loss that
 # does not compare the views has a pull of about 1 / sqrt(D) by chance, of either sign
 STRAIGHT, COMPARED = 0.99, 0.5
+# Whether a run learns is judged only after this many steps and after the warm-up: sound runs start slowly too
+SETTLED_AFTER = 100
+# The vectors of two views have nothing in common if their correlation is below this. It must be low because
+# deep networks start slowly: with SimSiam on CIFAR-10, a ResNet-50 had 0.06 to 0.22 at steps 100 to 150
+UNRELATED = 0.05
+# After a very large step, z has collapsed if its rank is below both LOW_RANK and RANK_LEFT times its first
+# value. A falling rank alone is no fault: on CIFAR-10, RAFT learned although its rank fell from 96 to 6
+LOW_RANK, RANK_LEFT = 10.0, 0.2
 # Measures that are certain, however near they are to their threshold
 CERTAIN = {
     "finite", "target_gradient", "target_moved", "view_distance", "zero_rows", "pull", "old_gradient",
@@ -216,7 +225,7 @@ def _rising(readings: Readings, i: int) -> list[Evidence]:
     start, now = float(losses.values[0]), float(losses.values[known - 1])
     if abs(now) > (limit := HUGE * (1 + abs(start))):
         return [Evidence("loss", "loss", now, limit, False, "the loss is extremely large")]
-    if known < 8:
+    if known < 8 or _hardly_moved(readings[i]):  # with the same weights, only the batches differ
         return []
     end = float(losses.values[known - known // 4 : known].sum()) / (known // 4)
     fallen = start - float(losses.lowest[known - 1])
@@ -261,10 +270,23 @@ def _reversed(readings: Sequence[Reading], i: int) -> list[Evidence]:
     return _below("pull", "loss", _sign_of(readings, i, "pull"), 0.0, says)
 
 
+def _moved(reading: Reading) -> dict[str, float]:
+    """Return how far the weights of each part have moved since the first reading, relative to their norm."""
+    scalars = reading.scalars.items()
+    return {name.removeprefix("moved_"): far for name, far in scalars if name.startswith("moved_")}
+
+
+def _hardly_moved(reading: Reading) -> list[Evidence]:
+    moved = _moved(reading)
+    if not moved or not all(far < FAR for far in moved.values()):
+        return []
+    most = max(moved, key=moved.__getitem__)
+    return _below("moved", most, moved[most], FAR, "the weights have hardly changed since the first reading")
+
+
 def _untrained(readings: Sequence[Reading], i: int) -> list[Evidence]:
     """Check whether the predictor, or a part that has a gradient, does not learn although others do."""
-    now = readings[i].scalars
-    moved = {name.removeprefix("moved_"): far for name, far in now.items() if name.startswith("moved_")}
+    now, moved = readings[i].scalars, _moved(readings[i])
     if not max(moved.values(), default=0.0) > FAR:
         return []
     return [
@@ -401,6 +423,37 @@ def _constant(readings: Sequence[Reading], i: int) -> list[Evidence]:
     return _below("loss_spread", "loss", spread, threshold, says)
 
 
+def _settled(readings: Sequence[Reading], i: int) -> bool:
+    """Whether a run should have learned something by now: after some steps, and after its warm-up."""
+    if i == 0 or (readings[i].step or 0) < SETTLED_AFTER:
+        return False
+    return readings[i].scalars.get("lr", MISSING) <= readings[i - 1].scalars.get("lr", MISSING)
+
+
+def _unchanged(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    return _hardly_moved(readings[i]) if _settled(readings, i) else []
+
+
+def _unrelated(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    if not _settled(readings, i):
+        return []
+    correlation = readings[i].scalars.get("view_correlation", MISSING)
+    says = "two views of an image are hardly more alike than those of different images"
+    return _below("view_correlation", "z", correlation, UNRELATED, says)
+
+
+def _rank_destroyed(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether z has lost most of its directions in a run with very large steps."""
+    step = readings[i].scalars.get("largest_step", MISSING)
+    large = _above("largest_step", "weights", step, LARGE_SHARE, "one step changed the weights very much")
+    if not (large and _settled(readings, i)):
+        return []
+    first, now = (measure_of(readings[at], "z", "effective_rank") for at in (0, i))
+    threshold = min(RANK_LEFT * first, LOW_RANK)
+    lost = _below("effective_rank", "z", now, threshold, "z has lost most of its directions")
+    return lost + large if lost else []
+
+
 def _nothing_learned(readings: Readings, i: int) -> list[Evidence]:
     fall = readings.quality_falls[i]
     says = "measured without labels, the encoder is worse than before the training"
@@ -432,8 +485,11 @@ RULES: tuple[Rule, ...] = (
     Rule("normalisation-leak", _normalisation, readings=2),
     Rule("complete-collapse", _complete),
     Rule("dimensional-collapse", _dimensional),
+    Rule("dimensional-collapse", _rank_destroyed, readings=3),
     Rule("normalisation-leak", _in_use),
     Rule("predictor-collapse", _predictor_side),
     Rule("constant-loss", _constant),
+    Rule("unchanged-weights", _unchanged, readings=2),
+    Rule("unrelated-views", _unrelated, readings=3),
     Rule("nothing-learned", _nothing_learned),
 )

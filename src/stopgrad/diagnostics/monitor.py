@@ -19,9 +19,9 @@ from stopgrad.diagnostics.attached import Attached
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.remedies import throws
-from stopgrad.diagnostics.spread import alignment, view_noise
+from stopgrad.diagnostics.spread import alignment, view_correlation, view_noise
 from stopgrad.diagnostics.statistics import VectorStatistics
-from stopgrad.diagnostics.targets import Matrices, following
+from stopgrad.diagnostics.targets import Matrices, following, of_parts
 from stopgrad.files import to_json
 from stopgrad.ranks import of_ranks, world_size
 
@@ -100,6 +100,7 @@ class Monitor:
         online: nn.Module | None = None,
         target: nn.Module | None = None,
         views: Sequence[Tensor] = (),
+        lr: float | None = None,
         at: int | None = None,
     ) -> Reading | None:
         """Report a training step, before or after its backward pass.
@@ -114,8 +115,11 @@ class Monitor:
                 backward pass.
             z_eval: projections of some of the images in evaluation mode, (N, D). They show a collapse that
                 batch normalisation hides in training mode.
-            online, target: a network and its slow copy, to check whether the copy follows.
+            online: the network that is trained, to check whether its weights change.
+            target: its slow copy, to check whether it follows. Only with ``online``.
             views: the raw views of the batch, each (B, ...). `view_noise` measures sigma^2 on the first two.
+            lr: the learning rate of this step. Without it, the end of a warm-up is not known, and the
+                verdicts ``unchanged-weights`` and ``unrelated-views`` are never given.
             at: number of this step, if the method is not called at every step.
 
         Returns:
@@ -129,7 +133,9 @@ class Monitor:
             return None
         began = time.perf_counter()
         nodes = {"z": (z1, z2), "p": (p1, p2), "t": (t1, t2)}
-        found = {} if online is None or target is None else self._follow(online, target)
+        found = {} if online is None else self._movement(online, target)
+        if lr is not None:
+            found["lr"] = float(lr)
         reading = self._read(nodes, loss, model, found, z_eval, views)
         self._take(reading, time.perf_counter() - began)
         return reading
@@ -255,6 +261,8 @@ class Monitor:
         moved = seen.targets.matrices.moved(self._since(sample), sample)
         seen.targets.look(sample, optimizer)
         scalars = {**seen.targets.movement(moved), **seen.signs(moved)}
+        if rates := [float(group["lr"]) for group in optimizer.param_groups if group.get("lr") is not None]:
+            scalars["lr"] = fmean(rates)  # of all groups, because some may have no warm-up
         if (largest := seen.targets.largest_step(sample, optimizer)) is not None:
             scalars["largest_step"] = largest
         self._found = seen.facts()
@@ -288,6 +296,8 @@ class Monitor:
             z = rows["z"]
             if len(z) == 2:
                 found["view_distance"] = float(alignment(*z))
+                if math.isfinite(correlation := float(view_correlation(*z))):
+                    found["view_correlation"] = correlation
             for name, other in (("prediction_distance", "p"), ("target_distance", "t")):
                 if len(rows[other]) == 2 and len(z) == 2:
                     found[name] = float(alignment(z[0], rows[other][0]))
@@ -298,13 +308,15 @@ class Monitor:
         losses = of_ranks(None if own is None else float(own))
         return Reading(self._step, measures, sum(losses) / len(losses) if losses else None, found)
 
-    def _follow(self, online: nn.Module, target: nn.Module) -> dict[str, float]:
-        """Return how far both networks have moved since the first reading; weights are paired in order."""
-        matrices = Matrices([*online.parameters(), *target.parameters()])
-        mine, theirs = (matrices.places(net.parameters()) for net in (online, target))
+    def _movement(self, online: nn.Module, target: nn.Module | None) -> dict[str, float]:
+        """Return how far the networks have moved since the first reading; weights are paired in order."""
+        own, slow = [*online.parameters()], [] if target is None else [*target.parameters()]
+        matrices = Matrices([*own, *slow])
+        mine, theirs = matrices.places(own), matrices.places(slow)
         sample = matrices.sample()
         moved = matrices.moved(self._since(sample), sample)
-        return following(list(zip(mine, theirs, strict=False)), moved)
+        found = following(list(zip(mine, theirs, strict=False)), moved) | of_parts({"network": mine}, moved)
+        return {name: far for name, far in found.items() if math.isfinite(far)}
 
     def _since(self, sample: Tensor) -> Tensor:
         """Return the sample of the weights at the first reading."""

@@ -15,6 +15,8 @@ Settings = Mapping[str, Any]
 TAU = 0.99
 ADDED_DECAY, DECOUPLED_DECAY = 4e-4, 0.05
 """Usual weight decays: for optimisers that add them to the gradient, such as SGD, and for AdamW and Muon."""
+LARGE_SHARE = 0.2
+"""A step is very large if it changes the weights by at least this share of their norm."""
 
 TIAN = "Tian et al. 2021"
 ZHANG = "Zhang et al. 2022"
@@ -29,6 +31,7 @@ WEIGHT_DECAY = (
 SYMMETRIC = "a symmetric linear predictor without an EMA target (Tian et al. 2021, Table 3)"
 TOO_FAST = "a learning rate above that of all published recipes for this batch size"
 THROWN = "a learning rate so high that a step was larger than the weights it changed"
+LARGE_STEPS = "a learning rate so high that a single step changed the weights very much"
 TOO_MUCH_DECAY = "a weight decay above that of all published recipes"
 NOT_TAUGHT = "no gradient reaches the predictor: the loss detaches the prediction instead of the target"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
@@ -82,6 +85,7 @@ LOWER_LR = Fix(
     "smaller steps keep the training stable",
     f"{CHEN}, section 4",
 )
+HIGHER_LR = Fix("multiply the learning rate by 10", "the steps become large enough to change the weights")
 CLIP = Fix("clip the gradient's norm at 1", "no single batch can cause a very large step")
 FULL = Fix("compute norms and losses in float32", "float16 cannot represent numbers above 65504")
 DETACH = Fix(
@@ -156,6 +160,12 @@ FIXES: dict[str, tuple[Fix, ...]] = {
         Fix("check that the optimiser has the encoder's parameters, and that the learning rate is above 0",
             "the weights change"),
     ),
+    "unchanged-weights": (HIGHER_LR, HOLD),
+    "unrelated-views": (
+        Fix("look at some pairs of views, and check that both come from the same image",
+            "the encoder can learn what two views have in common"),
+        MILDER,
+    ),
     "nothing-learned": (
         LOWER_LR,
         MILDER,
@@ -176,6 +186,7 @@ FIRST = {
     SLOW: FASTER,
     TOO_FAST: LOWER_LR,
     THROWN: LOWER_LR,
+    LARGE_STEPS: LOWER_LR,
     TOO_MUCH_DECAY: LESS_DECAY,
     NOT_TAUGHT: OTHER_SIDE,
     NOT_HELD: HOLD,
@@ -203,7 +214,10 @@ def cause_of(verdict: Verdict, facts: Mapping[str, Any], readings: Sequence[Read
         return SYMMETRIC
     if facts.get("lr_scale", 1.0) < 0.3:
         return SLOW
-    return THROWN if throws(readings[-1]) else _beyond_recipes(facts, readings)
+    if throws(readings[-1]):
+        return THROWN
+    large = readings[-1].scalars.get("largest_step", 0.0) >= LARGE_SHARE
+    return _beyond_recipes(facts, readings) or (LARGE_STEPS if large else None)
 
 
 def throws(reading: Reading) -> bool:
@@ -377,9 +391,9 @@ def _last_norm(settings: Settings) -> dict[str, Any]:
     return {"projector": {"final_bn": "plain"}} if has_layers and projector.get("final_bn") != "plain" else {}
 
 
-def _lower_rate(settings: Settings) -> dict[str, Any]:
+def _scaled_rate(settings: Settings, factor: float) -> dict[str, Any]:
     rate = _part(settings, "optimizer").get("lr")
-    return {"optimizer": {"lr": float(f"{rate / 3:.3g}")}} if rate else {}
+    return {"optimizer": {"lr": float(f"{rate * factor:.3g}")}} if rate else {}
 
 
 def _other_view(settings: Settings) -> dict[str, Any]:
@@ -405,7 +419,8 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     LESS_DECAY: _less_decay,
     SOME_DECAY: _some_decay,
     LAST_BN: _last_norm,
-    LOWER_LR: _lower_rate,
+    LOWER_LR: lambda own: _scaled_rate(own, 1 / 3),
+    HIGHER_LR: lambda own: _scaled_rate(own, 10),
     CLIP: lambda own: {"optimizer": {"clip": 1.0}} if _part(own, "optimizer").get("clip") is None else {},
     FULL: lambda own: {"precision": "fp32"} if own.get("precision") != "fp32" else {},
     OTHER_VIEW: _other_view,

@@ -87,6 +87,16 @@ def alignment(x1: Tensor, x2: Tensor) -> Tensor:
     return (unit(x1) - unit(x2)).square().sum(dim=-1).mean()
 
 
+def view_correlation(x1: Tensor, x2: Tensor) -> Tensor:
+    """Return the correlation of the l2-normalised rows of two views (N, D), in [-1, 1].
+
+    It is about 0 if the views of an image are no more alike than those of different images, and NaN if a view
+    does not vary. Unlike `alignment`, it ignores the direction that all rows have in common.
+    """
+    first, second = (rows - rows.mean(dim=0) for rows in (unit(x1), unit(x2)))
+    return (first * second).sum() / (first.norm() * second.norm())
+
+
 def uniformity(x: Tensor) -> Tensor:
     """log E exp(-2 ||x_i - x_j||^2) over the pairs i != j of l2-normalised rows, in [-8, 0]; 0 is collapse.
 

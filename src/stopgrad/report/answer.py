@@ -28,6 +28,8 @@ MEANING = {
     "old-gradients": "The gradients of earlier steps are not deleted, so they add up.",
     "untrained-part": "One part of the network does not learn, but the others do.",
     "evaluation-mode": "The network is trained in evaluation mode.",
+    "unchanged-weights": "The training has hardly changed the weights.",
+    "unrelated-views": "The network finds nothing that two views of an image have in common.",
     "nothing-learned": "Measured without labels, the latest weights are worse than those before training.",
 }
 """What each verdict means, for the user."""

@@ -179,7 +179,7 @@ class Trainer:
                     nodes, lr = self._step(batch)
                     ended = self.epoch_ended
                     if ended or self.state.step % LOG_EVERY == 0:
-                        self._write_step_row(nodes, self._read(nodes, batch), lr)
+                        self._write_step_row(nodes, self._read(nodes, batch, lr), lr)
                     if self.state.step == min(asked, self.total):
                         break
                     if not ended:
@@ -202,9 +202,9 @@ class Trainer:
         ended: list[float] = []
         with threads_of_an_operation(self.settings.threads):
             for batch in (batch for epoch in count() for batch in self.batches.epoch(epoch)):
-                nodes, _ = self._step(batch)
+                nodes, lr = self._step(batch)
                 if not ended:  # one-time work, before the timing starts
-                    self._read(nodes, batch)
+                    self._read(nodes, batch, lr)
                 float(nodes.loss)  # waits for an accelerator
                 ended.append(time.perf_counter())
                 passed = ended[-1] - ended[0]
@@ -296,18 +296,19 @@ class Trainer:
         self.progress.advance(self.settings.batch_size)
         return nodes, lr
 
-    def _read(self, nodes: Nodes, batch: Batch) -> Reading:
+    def _read(self, nodes: Nodes, batch: Batch, lr: float) -> Reading:
         """Return the monitor's reading of the step just done. It is the same on all ranks."""
         learner = self.state.bare_learner
         seen = nn.Sequential(learner.encoder, learner.projector)
         with mode(seen, training=False), torch.no_grad(), self.fabric.autocast():
             z_eval = seen(self.normalise(batch.views[0][:EVALUATED]))
-        online = target = None
+        online: nn.Module = seen
+        target = None
         if isinstance(learner, SiameseLearner) and learner.target.follows:
             online, target = learner.online, learner.target
         reading = self.monitor.step(
             *nodes.z[:2], *nodes.p[:2], loss=nodes.loss, z_eval=z_eval, online=online, target=target,
-            views=batch.views, at=self.state.step,
+            views=batch.views, lr=lr, at=self.state.step,
         )  # fmt: skip
         assert reading is not None
         return reading
