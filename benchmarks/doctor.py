@@ -65,7 +65,7 @@ from stopgrad.training.settings import RunSettings, resolve
 RESULTS = Path(__file__).parent / "results"
 IMAGES, EPOCHS, EVERY = 2048, 24, 4
 HALVES = ("choose", "held-back")
-MAY_SURVIVE = ("rate", "optimizer")
+MAY_SURVIVE = ("rate x", "optimizer")
 """Faults that some runs get over."""
 
 Break = Callable[[Learner], None]

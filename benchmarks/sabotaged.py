@@ -18,11 +18,12 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
+from torch.optim.swa_utils import update_bn
 from torch.utils.data import DataLoader, IterableDataset
 
 from stopgrad.data.augment import GaussianNoise
 from stopgrad.data.batches import Batches, evaluation_batches
-from stopgrad.data.sources import Dataset, DataSettings, load_dataset
+from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
 from stopgrad.data.views import Views, preset
 from stopgrad.diagnostics import Reading
 from stopgrad.diagnostics.monitor import Monitor
@@ -33,17 +34,17 @@ from stopgrad.training.session import Session
 from stopgrad.training.settings import resolve
 from stopgrad.training.trainer import Diverged
 
-SIZE, IMAGES, BATCH, EPOCHS, OWN_EPOCHS = 32, 2000, 100, 10, 6
+SIZE, IMAGES, BATCH, EPOCHS, OWN_EPOCHS = 32, 2000, 100, 10, 10
 HIDDEN, WIDTH = 256, 64
 RATE = 100
 """By how much a learning rate is too high."""
 
-# Learning rates of SGD with momentum 0.9 in the loops that are not ours. VICReg's loss is a sum of terms with
-# weights of 25, and diverges at 0.05. Its paper uses LARS. lightly's example (examples/pytorch/vicreg.py) has
-# SGD at 0.06 without momentum, for 256 images a batch. Momentum makes the steps 1 / (1 - 0.9) times as large,
-# and the rate scales with the batch: 0.06 * (1 - 0.9) * 100 / 256 = 0.0023.
+# Learning rates of SGD with momentum 0.9 in the loops that are not ours. VICReg and Barlow Twins have large
+# losses: at 0.05 the first diverges, and the second learns nothing. Their papers use LARS. lightly's examples
+# (examples/pytorch) have SGD at 0.06 without momentum, for 256 images a batch. Momentum makes the steps
+# 1 / (1 - 0.9) times as large, and the rate scales with the batch: 0.06 * (1 - 0.9) * 100 / 256 = 0.0023.
 LEARNING_RATE = 0.05
-LEARNING_RATES = {"vicreg": 0.0023}
+LEARNING_RATES = {"vicreg": 0.0023, "barlow-twins": 0.0023}
 
 SLOW = ("target not detached", "target not updated", "target's head not updated")
 PREDICTED = ("prediction detached", "predictor not in the optimiser", "nothing detached")
@@ -155,26 +156,23 @@ def _ours(run: Run, folder: Path) -> Watched:
         changes["views"] = _damaged(changes["views"]).model_dump(mode="json")
     settings = complete(resolve({
         "data": {"name": str(folder), "limit": IMAGES}, "epochs": OWN_EPOCHS, "seed": run.seed,
-        "device": "cpu", "threads": 1, "view_size": SIZE, **changes,
+        "device": "cpu", "threads": 1, "view_size": SIZE, "evaluation": {"every": OWN_EPOCHS}, **changes,
     }))  # fmt: skip
     dataset = load_dataset(settings.data, most=IMAGES)
     session = Session.of(settings, make_fabric("cpu", settings.precision), dataset)
     trainer = session.trainer(None, None)
 
-    def accuracy() -> float:
-        return _accuracy(
-            lambda x: session.learner.encoder(session.embedder.normalise(x)), session.learner, dataset
-        )
-
-    before = accuracy()
+    encoder, normalise = session.learner.encoder, session.embedder.normalise
+    before = _accuracy(encoder, normalise, dataset)
     try:
-        for _ in trainer.steps():
-            pass
+        trainer.fit()
     except Diverged as stop:
         trainer.monitor.readings.append(Reading(stop.step, {}, math.nan))
     finally:
         trainer.batches.close()
-    return Watched(trainer.monitor.readings, trainer.monitor.facts, before, accuracy())
+    return Watched(
+        trainer.monitor.readings, trainer.monitor.facts, before, _accuracy(encoder, normalise, dataset)
+    )
 
 
 def _damaged(views: str) -> Views:
@@ -183,16 +181,23 @@ def _damaged(views: str) -> Views:
     return Views(first=ops, second=ops, size=SIZE)
 
 
-def _accuracy(encode: Callable[[Tensor], Tensor], model: nn.Module, dataset: Dataset) -> float:
-    """Of the nearest neighbours, in evaluation mode; 0 where vectors are not finite."""
-    training = model.training
-    model.eval()
-    with torch.no_grad():
-        bank, asked = (
-            torch.cat([encode(images).flatten(1) for _, images in evaluation_batches(part, SIZE)])
-            for part in (dataset.probe, dataset.val)
-        )
-    model.train(training)
+@torch.no_grad()
+def _accuracy(encoder: nn.Module, normalise: Callable[[Tensor], Tensor], dataset: Dataset) -> float:
+    """Of the nearest neighbours, in evaluation mode; 0 where vectors are not finite.
+
+    Batch normalisation first gets the statistics of the training images. They alone raise the accuracy of an
+    untrained encoder by some points, which would look as if it had learned.
+    """
+
+    def batches(part: Part) -> Iterator[Tensor]:
+        return (normalise(images) for _, images in evaluation_batches(part, SIZE))
+
+    encoder = copy.deepcopy(encoder).eval()
+    update_bn(batches(dataset.probe), encoder)
+    bank, asked = (
+        torch.cat([encoder(images).flatten(1) for images in batches(part)])
+        for part in (dataset.probe, dataset.val)
+    )
     if not (bank.isfinite().all() and asked.isfinite().all()):
         return 0.0
     return knn_accuracy(asked, dataset.val.labels, bank, dataset.probe.labels, len(dataset.classes or ()))
@@ -326,18 +331,18 @@ def _theirs(run: Run, dataset: Dataset) -> Watched:
     model = _model(run.loop, run.method, run.fault)
     mean, std = (torch.tensor(x)[:, None, None] for x in (dataset.mean, dataset.std))
 
-    def encode(images: Tensor) -> Tensor:
-        return model.backbone((images - mean) / std)
+    def normalise(images: Tensor) -> Tensor:
+        return (images - mean) / std
 
     def batches() -> Iterator[tuple[Tensor, Tensor]]:
         views = _damaged("noise") if run.fault == "views of noise" else preset("simclr-32", SIZE)
         source = Batches(dataset.train, views, BATCH, seed=run.seed)
         for epoch in range(EPOCHS):
             for batch in source.epoch(epoch):
-                first, second = ((view - mean) / std for view in batch.views)
+                first, second = map(normalise, batch.views)
                 yield (first, first) if run.fault == "one view twice" else (first, second)
 
-    before = _accuracy(encode, model, dataset)
+    before = _accuracy(model.backbone, normalise, dataset)
     names: dict[str, Any] = {"projector": "projection_head"}
     if hasattr(model, "prediction_head"):
         names["predictor"] = "prediction_head"
@@ -346,7 +351,7 @@ def _theirs(run: Run, dataset: Dataset) -> Watched:
         if run.loop == "Lightning"
         else _plain(run, model, batches, names)
     )
-    return Watched(monitor.readings, monitor.facts, before, _accuracy(encode, model, dataset))
+    return Watched(monitor.readings, monitor.facts, before, _accuracy(model.backbone, normalise, dataset))
 
 
 def _plain(
