@@ -152,6 +152,11 @@ def test_a_rank_that_large_steps_have_lowered_needs_a_lower_rate():
     assert found.fixes[0].change == "divide the learning rate by 3"
 
 
+def test_a_correlation_that_varies_around_zero_is_none():
+    assert examine(run(30, view_correlation=lambda i: 0.08 * (-1) ** i)).verdict == "unrelated-views"
+    assert examine(run(30, view_correlation=lambda i: 0.1 + 0.08 * (-1) ** i)).verdict == "healthy"
+
+
 def test_one_part_that_moves_is_enough():
     assert examine(run(30, moved_encoder=lambda i: 1e-5, moved_projector=lambda i: 0.1)).verdict == "healthy"
 

@@ -64,9 +64,10 @@ QUALITY_LOST = 0.25
 STRAIGHT, COMPARED = 0.99, 0.5
 # Whether a run learns is judged only after this many steps and after the warm-up: sound runs start slowly too
 SETTLED_AFTER = 100
-# The vectors of two views have nothing in common if their correlation is below this. It must be low because
-# deep networks start slowly: with SimSiam on CIFAR-10, a ResNet-50 had 0.06 to 0.22 at steps 100 to 150
-UNRELATED = 0.05
+# The vectors of two views have nothing in common if their mean correlation at the last UNRELATED_OVER
+# readings is below UNRELATED. This must be low because deep networks start slowly: with SimSiam on CIFAR-10,
+# a ResNet-50 had 0.06 to 0.22 at steps 100 to 150
+UNRELATED, UNRELATED_OVER = 0.05, 5
 # After a very large step, z has collapsed if its rank is below both LOW_RANK and RANK_LEFT times its first
 # value. A falling rank alone is no fault: on CIFAR-10, RAFT learned although its rank fell from 96 to 6
 LOW_RANK, RANK_LEFT = 10.0, 0.2
@@ -434,10 +435,16 @@ def _unchanged(readings: Sequence[Reading], i: int) -> list[Evidence]:
     return _hardly_moved(readings[i]) if _settled(readings, i) else []
 
 
+def mean_correlation(readings: Sequence[Reading], i: int) -> float | None:
+    """Return the mean correlation of two views at the last readings. A single one varies by chance."""
+    last = readings[max(0, i + 1 - UNRELATED_OVER) : i + 1]
+    known = [r.scalars["view_correlation"] for r in last if "view_correlation" in r.scalars]
+    return sum(known) / len(known) if known else None
+
+
 def _unrelated(readings: Sequence[Reading], i: int) -> list[Evidence]:
-    if not _settled(readings, i):
+    if not _settled(readings, i) or (correlation := mean_correlation(readings, i)) is None:
         return []
-    correlation = readings[i].scalars.get("view_correlation", MISSING)
     says = "two views of an image are hardly more alike than those of different images"
     return _below("view_correlation", "z", correlation, UNRELATED, says)
 

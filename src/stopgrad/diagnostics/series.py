@@ -5,7 +5,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict
-from stopgrad.diagnostics.doctor import GROWING, SETTLED, both_modes, loss_spread, measure_of
+from stopgrad.diagnostics.doctor import (
+    GROWING,
+    SETTLED,
+    both_modes,
+    loss_spread,
+    mean_correlation,
+    measure_of,
+)
 
 
 @dataclass(frozen=True)
@@ -118,4 +125,5 @@ DERIVED: dict[str, Callable[[Sequence[Reading], int], float | None]] = {
     "log10_norm": _foretold,
     "log10_growth": _growth,
     "loss_spread": loss_spread,
+    "view_correlation": mean_correlation,
 }
