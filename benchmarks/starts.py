@@ -128,12 +128,9 @@ in %, mean and standard deviation over n seeds. Without another method, the enco
 A run exports its trained weights only if they are clearly better than its start. We made this rule stricter
 after one run had exported an encoder 1.2 points below its start: SimCLR on CIFAR-10 with seed 2.
 
-Some rows were not repeated after a change:
-
-- The rows of the AMD EPYC are older than the stricter rule. So are 11 runs in which even the old rule kept
-  the start: `--lr 0.01` and `encoder.batch_norm=batch` on CIFAR-10, and five of seed 0 on Imagenette.
-- With `--time=3m`, these five and all of seeds 1 and 2 are older than the shortest warm-up of 6 steps. It
-  changes runs of fewer than 55 steps, above all those with `--batch-size 256`.
+The rows of the AMD EPYC are older than the stricter rule. So are `--lr 0.01` and `encoder.batch_norm=batch`
+on CIFAR-10, in which even the old rule kept the start. A run with "1 processors" shared the machine with
+other work, so its minutes are only an upper limit.
 
 {tables}
 Machines:
