@@ -62,7 +62,8 @@ class PatchEncoder(nn.Module):
         contrast = (square - mean.square()).clamp(min=0).add(SOFT).sqrt()
         # filters that sum to zero ignore the brightness of a patch
         found = functional.conv2d(images, weight - weight.mean((1, 2, 3), keepdim=True), stride=stride)
-        found = found.div_(contrast).add_(self.offset[:, None, None])
+        # in bfloat16, an operand of another type would make PyTorch convert all responses there and back
+        found = found.div_(contrast.to(found.dtype)).add_(self.offset[:, None, None].to(found.dtype))
         positive = self.pool((found - SILENT).relu_())
         negative = -self.pool(found.add_(SILENT).clamp_(max=0))
         return torch.cat([positive, negative], dim=1).flatten(1).add_(1e-4).sqrt_()
