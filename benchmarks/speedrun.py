@@ -22,8 +22,9 @@ clock runs while they train, and stands still while they are measured. If stable
 are shrunk to 64 pixels (32 for the last side), and smaller ones are not enlarged.
 
 What is finished on a machine stands in benchmarks/results/speedrun.json and is not run again there: each
-machine and each data set has its own tables. `--write` writes benchmarks/results/speedrun.md and, with
-Chromium, the picture of it in docs/img. With `--seeds 0` nothing else is done.
+machine and each data set has its own tables. A processor that computes in bfloat16 is another machine, also
+if it has the same name. `--write` writes benchmarks/results/speedrun.md and, with Chromium, the picture of it
+in docs/img. With `--seeds 0` nothing else is done.
 """
 
 import argparse

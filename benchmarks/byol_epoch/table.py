@@ -11,6 +11,8 @@ from typing import Any
 
 import torch
 
+from stopgrad.training.precision import resolve_precision
+
 NAME_OF_STABLE = "stable-pretraining"
 INSTALL_STABLE = "stable-pretraining is not installed: pip install stable-pretraining==0.1.8"
 RESULTS = Path(__file__).parents[1] / "results"
@@ -20,6 +22,8 @@ def header() -> str:
     path = Path("/proc/cpuinfo")
     lines = path.read_text().splitlines() if path.exists() else []
     model = next((line.split(":")[1].strip() for line in lines if line.startswith("model name")), "unknown")
+    if resolve_precision("auto", "cpu") == "bf16":  # processors of one name can differ by a factor of two
+        model += " with bfloat16"
     device = f", {torch.cuda.get_device_name()}" if torch.cuda.is_available() else ""
     names = ("stopgrad", "lightly", NAME_OF_STABLE, "lightning", "torch", "torchvision", "timm", "pillow")
     present = {name for name in names if next(iter(distributions(name=name)), None) is not None}
