@@ -15,7 +15,8 @@ minute of one core each.
 A measure is judged by the accuracy that is lost when it chooses, as RankMe's authors do it (Garrido et al.
 2023). Of `SOME` runs drawn at random it takes the one with the best value, and what counts is how much worse
 that one's linear classifier is than the best of them. Runs that the doctor calls broken take no part. The
-measure was chosen on the runs of even numbers. Those of odd numbers are held back to test this choice.
+measure was chosen on the runs of even numbers. Those of odd numbers are held back to test this choice, on the
+same photographs and on others. Each data set has its own tables.
 """
 
 import argparse
@@ -31,13 +32,16 @@ from typing import Any
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from scipy.stats import spearmanr
 from torch import Tensor
 from torch.nn.functional import normalize
 
+from speedrun import NAMES
 from stopgrad import diagnostics
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import Dataset, load_dataset
+from stopgrad.data.sources.index import index_folder
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.spectra import groups
 from stopgrad.diagnostics.submodules import mode
@@ -57,9 +61,7 @@ RESULTS = Path(__file__).parent / "results/quality.json"
 RUNS, SOME, DRAWS = 200, 8, 2000
 IMAGES = 1000
 """Images that measures are of."""
-HELD_BACK = """The measure and both limits were chosen on these runs, so that other runs may do worse.
-The runs of odd numbers are held back to test this. They have not been run yet.
-"""
+CHOSEN_ON = "50,000 photographs"
 LOOKED_AT = (2, 6)
 """Epochs after which all is measured."""
 METHODS = (
@@ -71,6 +73,8 @@ SHOWN = "quality, simclr-32, h"
 RATES = {"muon": 1.2e-2, "adamw": 2e-3, "sgd": 0.05}
 
 Measures = dict[str, float]
+Row = Mapping[str, Any]
+"""A run: its settings, its verdict, and all measures after some epochs."""
 
 
 def settings_of(place: int, folder: Path) -> dict[str, Any]:
@@ -241,65 +245,95 @@ def lost(score: Sequence[float], accuracy: Sequence[float]) -> list[float]:
     return found
 
 
-def table(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """How well each measure chooses, the best first. Whether higher is better is read from the runs."""
-    last = [row["looks"][-1] for row in rows]
-    linear = [look["linear"] for look in last]
+def healthy(rows: Sequence[Row]) -> list[Row]:
+    """The runs that take part: the doctor found no fault, and their vectors could be measured."""
+    return [row for row in rows if row["verdict"] == "healthy" and SHOWN in row["looks"][-1]]
+
+
+def at_end(rows: Sequence[Row], name: str) -> NDArray[np.float64]:
+    """A measure after the last epoch of each run."""
+    return np.nan_to_num([row["looks"][-1][name] for row in rows], nan=-1e9)
+
+
+def correlation(rows: Sequence[Row], name: str) -> float:
+    """The rank correlation of a measure with the accuracy of the linear classifier."""
+    return float(spearmanr(at_end(rows, name), at_end(rows, "linear")).statistic)
+
+
+def table(rows: Sequence[Row], chosen_on: Sequence[Row]) -> Iterator[str]:
+    """How well each measure chooses, the best first. Whether higher is better is read from ``chosen_on``."""
+    linear = list(at_end(rows, "linear"))
     # runs of an earlier version may lack a measure
-    measured = set.intersection(*(set(look) for row in rows for look in row["looks"]))
-    names = [name for name in last[0] if name in measured - {"linear", "knn", "epoch"}]
-    scores = {name: [look[name] for look in last] for name in names}
+    measured = set.intersection(*(set(look) for row in (*rows, *chosen_on) for look in row["looks"]))
     judged = []
-    for name, score in scores.items():
-        known = np.nan_to_num(score, nan=-1e9)
-        order = float(spearmanr(known, linear).statistic)
-        own = lost(list(np.sign(order) * known), linear)
-        within = [_epoch_lost(row, name, np.sign(order)) for row in rows] if name in names else [np.nan]
-        judged.append((median(own), mean(own), order, mean(within), name))
+    for name in measured - {"linear", "knn", "epoch"}:
+        sign = np.sign(correlation(chosen_on, name))
+        own = lost(list(sign * at_end(rows, name)), linear)
+        within = mean(_epoch_lost(row, name, sign) for row in rows)
+        judged.append((median(own), mean(own), correlation(rows, name), within, name))
     yield "| measure | points lost: median | mean | rank correlation | points lost among a run's epochs |"
     yield "|---|---|---|---|---|"
     for middle, average, order, within, name in sorted(judged):
-        yield f"| {name} | {100 * middle:.1f} | {100 * average:.1f} | {order:+.2f} | {100 * within:.1f} |"
-    chance = lost([random.Random(i).random() for i in range(len(linear))], linear)
+        shown = f"**{name}**" if name == SHOWN else name
+        yield f"| {shown} | {100 * middle:.1f} | {100 * average:.1f} | {order:+.2f} | {100 * within:.1f} |"
+    draw = random.Random(0)
+    chance = [max(some) - some[0] for some in (draw.sample(linear, SOME) for _ in range(DRAWS))]
     yield f"| chance | {100 * median(chance):.1f} | {100 * mean(chance):.1f} | | |"
 
 
-def _epoch_lost(row: Mapping[str, Any], name: str, sign: float) -> float:
+def _epoch_lost(row: Row, name: str, sign: float) -> float:
     looks = row["looks"]
     chosen = max(looks, key=lambda look: sign * np.nan_to_num(look[name], nan=-sign * 1e9))
     return float(max(look["linear"] for look in looks) - chosen["linear"])
 
 
-def page(results: Mapping[str, dict[str, Any]], half: int) -> str:
-    """What was found on one half of the runs."""
-    own = [row for place, row in results.items() if int(place) % 2 == half]
-    measured = [row for row in own if SHOWN in row["looks"][-1]]
-    sound = [row for row in measured if row["verdict"] == "healthy"]
-    failed = sum(row["looks"][-1]["knn"] <= row["looks"][0]["knn"] for row in sound)
-    risen = [row for row in measured if _rise(row, SHOWN) > SURE]
-    fallen = [row for row in measured if _rise(row, SHOWN) < -SURE / 2]
-    better = sum(min(_rise(row, "linear"), _rise(row, "knn")) > 0 for row in risen)
-    worse = sum(max(_rise(row, "linear"), _rise(row, "knn")) <= 0 for row in fallen)
-    which = "odd numbers" if half else "even numbers"
+def page(results: Mapping[str, Row]) -> str:
+    """What was found on each data set and half."""
+    parts: dict[tuple[str, bool], list[Row]] = {}
+    for key, row in results.items():
+        data, _, place = key.rpartition(": ")
+        parts.setdefault((data, int(place) % 2 == 0), []).append(row)
+    chosen_on = healthy(parts[CHOSEN_ON, True])
+    sections = [
+        f"## {NAMES.get(data, data)}, {'runs that the measure was chosen on' if even else 'held-back runs'}"
+        f"\n\n{section(rows, chosen_on)}"
+        for (data, even), rows in sorted(parts.items(), key=lambda part: part[0][::-1])
+        if len(healthy(rows)) >= SOME
+    ]
     return f"""# Can a run be judged without labels?
 
-`python benchmarks/quality.py --write`, whose first lines say how it is measured. These are the runs of
-{which}: {len(own)} of {RUNS // 2} have been run, and the doctor called {len(sound)} of them healthy. Of the
-healthy ones, {failed} ended with a kNN accuracy at or below that before training.
+`python benchmarks/quality.py --write`, whose first lines say how it is measured.
 
 Points lost: a measure chooses among {SOME} healthy runs, and its choice is less accurate than the best of
 them by so many points (linear classifier). `{SHOWN}` is the measure of `stopgrad compare`:
 `simclr-32` are the views, `h` the encoder's vectors and `z` the projector's.
 
-{chr(10).join(table(sound))}
+This measure and the limits in bits were chosen on the first 56 runs of even numbers, with an earlier version
+of the encoder `resnet-s` and of the doctor. They were not changed afterwards.
+
+{chr(10).join(sections)}"""
+
+
+def section(rows: Sequence[Row], chosen_on: Sequence[Row]) -> str:
+    """What was found on some runs."""
+    measured, sound = [row for row in rows if SHOWN in row["looks"][-1]], healthy(rows)
+    failed = sum(_rise(row, "knn") <= 0 for row in sound)
+    risen = [row for row in measured if _rise(row, SHOWN) > SURE]
+    fallen = [row for row in measured if _rise(row, SHOWN) < -SURE / 2]
+    better = sum(min(_rise(row, "linear"), _rise(row, "knn")) > 0 for row in risen)
+    worse = sum(max(_rise(row, "linear"), _rise(row, "knn")) <= 0 for row in fallen)
+    return f"""\
+{len(rows)} runs, of which the doctor called {len(sound)} healthy. Of these, {failed} ended with a kNN
+accuracy at or below that before training. The doctor does not see the quality in these runs.
+
+{chr(10).join(table(sound, chosen_on))}
 
 The quality rose by more than {SURE} bits in {len(risen)} runs. In {better} of them both accuracies rose too.
 It fell by more than {SURE / 2} bits in {len(fallen)} runs. In {worse} of them neither accuracy rose.
+"""
 
-{"" if half else HELD_BACK}"""
 
-
-def _rise(row: Mapping[str, Any], name: str) -> float:
+def _rise(row: Row, name: str) -> float:
     """By how much a measure rose from before the training to its end."""
     return float(row["looks"][-1][name] - row["looks"][0][name])
 
@@ -309,28 +343,26 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--data", type=Path, required=True, help="folder of photographs, a subfolder a class")
-    parser.add_argument("--runs", type=int, default=RUNS)
+    parser.add_argument("--runs", type=int, default=RUNS // 2, help="how many of the half")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
-    parser.add_argument("--held-back", action="store_true", help="judge on the runs of odd numbers")
+    parser.add_argument("--held-back", action="store_true", help="train the runs of odd numbers")
     parser.add_argument("--write", action="store_true", help="write the page")
     given = parser.parse_args()
     os.environ["OMP_NUM_THREADS"] = "1"
     results = json.loads(RESULTS.read_text()) if RESULTS.is_file() else {}
-    places = sorted(range(given.runs), key=lambda place: place % 2)  # the half that is judged first
-    missing = [place for place in places if str(place) not in results]
+    data = f"{len(index_folder(given.data, 0).checks.readable):,} photographs"
+    places = {f"{data}: {place}": place for place in range(given.held_back, 2 * given.runs, 2)}
     with ProcessPoolExecutor(given.jobs) as pool:
-        running = {pool.submit(run, place, given.data): place for place in missing}
+        running = {pool.submit(run, places[key], given.data): key for key in places if key not in results}
         for done in as_completed(running):
             if error := done.exception():
-                print(f"run {running[done]} failed: {error!r}", flush=True)
+                print(f"{running[done]} failed: {error!r}", flush=True)
                 continue
-            results[str(running[done])] = row = done.result()
-            print(
-                f"{len(results)} of {given.runs}: {row['settings']['method']}, {row['verdict']}", flush=True
-            )
-            lines = (f'"{place}": {json.dumps(results[place])}' for place in sorted(results, key=int))
+            results[running[done]] = row = done.result()
+            print(f"{running[done]}, {row['settings']['method']}, {row['verdict']}", flush=True)
+            lines = (f'"{key}": {json.dumps(results[key])}' for key in sorted(results))
             write_text(RESULTS, "{\n" + ",\n".join(lines) + "\n}\n")
-    print(found := page(results, int(given.held_back)))
+    print(found := page(results))
     if given.write:
         write_text(RESULTS.with_suffix(".md"), found)
 
