@@ -2,13 +2,15 @@
 
 Half of them are runs of `stopgrad pretrain`, whose settings are wrong in some. The others are loops as people
 write them: plain PyTorch, with the heads and losses of lightly, or a module of Lightning. There one line is
-wrong. The monitor is attached to these by its two lines, and told the names of the heads alone.
+wrong. The monitor is attached to these by the two lines of docs/doctor.md, which name the encoder and the
+heads. It is not told which modules are targets.
 
 Legend: B images a batch, S side of an image, D width of a projection.
 """
 
 import copy
 import math
+import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -21,6 +23,7 @@ from torch.nn import functional
 from torch.optim.swa_utils import update_bn
 from torch.utils.data import DataLoader, IterableDataset
 
+from stopgrad import run as files
 from stopgrad.data.augment import GaussianNoise
 from stopgrad.data.batches import Batches, evaluation_batches
 from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
@@ -150,7 +153,7 @@ def _photographs(folder: Path) -> Dataset:
 
 
 def _ours(run: Run, folder: Path) -> Watched:
-    """A run of `stopgrad pretrain`, without its files."""
+    """A run of `stopgrad pretrain`. Its final measures are of validation images instead of test images."""
     changes = dict(run.changes)
     if changes.get("views") in ("noise", "none"):
         changes["views"] = _damaged(changes["views"]).model_dump(mode="json")
@@ -160,19 +163,19 @@ def _ours(run: Run, folder: Path) -> Watched:
     }))  # fmt: skip
     dataset = load_dataset(settings.data, most=IMAGES)
     session = Session.of(settings, make_fabric("cpu", settings.precision), dataset)
-    trainer = session.trainer(None, None)
-
     encoder, normalise = session.learner.encoder, session.embedder.normalise
-    before = _accuracy(encoder, normalise, dataset)
-    try:
-        trainer.fit()
-    except Diverged as stop:
-        trainer.monitor.readings.append(Reading(stop.step, {}, math.nan))
-    finally:
-        trainer.batches.close()
-    return Watched(
-        trainer.monitor.readings, trainer.monitor.facts, before, _accuracy(encoder, normalise, dataset)
-    )
+    before, ended = _accuracy(encoder, normalise, dataset), None
+    with tempfile.TemporaryDirectory() as place:
+        trainer = session.trainer(files.RunFolder(Path(place)), None)
+        try:
+            trainer.fit()
+        except Diverged as stop:
+            ended = {"diverged_at_step": stop.step}
+        finally:
+            trainer.batches.close()
+        written = files.Run(Path(place))
+        readings = written.readings_with(ended or written.epochs[-1])
+    return Watched(readings, trainer.monitor.facts, before, _accuracy(encoder, normalise, dataset))
 
 
 def _damaged(views: str) -> Views:
@@ -343,7 +346,7 @@ def _theirs(run: Run, dataset: Dataset) -> Watched:
                 yield (first, first) if run.fault == "one view twice" else (first, second)
 
     before = _accuracy(model.backbone, normalise, dataset)
-    names: dict[str, Any] = {"projector": "projection_head"}
+    names: dict[str, Any] = {"encoder": "backbone", "projector": "projection_head"}
     if hasattr(model, "prediction_head"):
         names["predictor"] = "prediction_head"
     monitor = (

@@ -13,7 +13,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
-from stopgrad.diagnostics.doctor import SETTLED_AFTER, examine
+from stopgrad.diagnostics.doctor import examine
+from stopgrad.diagnostics.rules import SETTLED_AFTER
 from stopgrad.diagnostics.series import Series, evidence_series
 from stopgrad.errors import UsageError
 from stopgrad.files import JsonObject, json_lines

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from stopgrad.diagnostics import Reading, examine
 from stopgrad.diagnostics.diagnosis import VERDICTS
-from stopgrad.diagnostics.doctor import HUGE, RISEN, RULES, SETTLED_AFTER, Readings
 from stopgrad.diagnostics.remedies import FIXES
+from stopgrad.diagnostics.rules import HUGE, RISEN, RULES, SETTLED_AFTER, Readings
 from stopgrad.diagnostics.verdict import fingerprint
 
 WELL = {"std": 0.9, "effective_rank": 30.0, "zero_rows": 0.0, "norm": 8.0, "finite": 1.0}
@@ -48,6 +48,8 @@ BROKEN = {
     "evaluation-mode": run(evaluation_mode=after(4, 1.0, 0.0)),
     "unchanged-weights": run(14, moved_network=lambda i: 1e-5 * i),
     "unrelated-views": run(14, view_correlation=lambda i: 0.0),
+    "shrinking-vectors": run(14, z__norm=lambda i: 0.9**i, view_correlation=after(1, 0.15, 0.25)),
+    "noisy-views": run(pixel_correlation=after(4, 0.0, 0.9), sigma2=lambda i: 100.0),
     "nothing-learned": run(quality_fall=after(4, 0.5, -1.0)),
 }
 
@@ -63,11 +65,17 @@ def test_every_failure_has_its_name_its_first_step_and_a_fix(verdict):
     found = examine(BROKEN[verdict])
     assert found.verdict == verdict
     others = {"nan-ahead": 60, "normalisation-leak": 50, "constant-loss": 80, "reversed-loss": 0}
-    others |= {"unchanged-weights": SETTLED_AFTER, "unrelated-views": SETTLED_AFTER}
+    others |= dict.fromkeys(("unchanged-weights", "unrelated-views", "shrinking-vectors"), SETTLED_AFTER)
     assert found.first_bad_step == others.get(verdict, 40)
     assert found.fixes
     assert found.evidence
     assert 0.5 <= found.confidence <= 1
+
+
+@pytest.mark.parametrize(("first", "later", "decay"), [(0.1, 0.2, 0.9), (0.8, 0.6, 0.9), (0.25, 0.15, 1.0)])
+def test_shorter_vectors_or_less_alike_views_alone_are_no_fault(first, later, decay):
+    readings = run(14, z__norm=lambda i: decay**i, view_correlation=after(1, later, first))
+    assert examine(readings).verdict == "healthy"
 
 
 def test_every_class_has_a_rule_and_fixes():

@@ -64,6 +64,30 @@ def test_without_a_predictor_too(loss, fault, verdict):
     assert joint(loss, fault, steps=41).verdict().verdict == verdict
 
 
+def smooth(count):
+    """Images (count, 3, 16, 16) whose neighbouring pixels are alike, as in photographs."""
+    return nn.functional.interpolate(torch.randn(count, 3, 4, 4), 16, mode="bilinear")
+
+
+@pytest.mark.parametrize(("views", "verdict"), [
+    (lambda x: [x + 0.1 * torch.randn_like(x) for _ in range(2)], "healthy"),
+    (lambda x: [x + 10 * torch.randn_like(x) for _ in range(2)], "noisy-views"),
+    (lambda x: [x, smooth(len(x))], "healthy"),  # like two crops of a texture, which share no pixels
+    (lambda x: [rough := torch.randn_like(x), rough + 0.1 * x], "healthy"),  # data other than photographs
+])  # fmt: skip
+def test_views_are_noise_only_if_neither_neighbouring_pixels_nor_the_two_views_are_alike(views, verdict):
+    torch.manual_seed(0)
+    encoder = nn.Sequential(nn.Flatten(), nn.Linear(3 * 16 * 16, 32))
+    net = nn.ModuleDict({"encoder": encoder, "projector": nn.Linear(32, 16)})
+    optimizer = torch.optim.SGD(net.parameters(), lr=0.01)
+    monitor = Monitor(every=1).attach(net, encoder="encoder")
+    for _ in range(3):
+        optimizer.zero_grad()
+        simclr(*(net["projector"](encoder(x)) for x in views(smooth(64)))).backward()
+        optimizer.step()
+    assert monitor.verdict().verdict == verdict
+
+
 def test_a_loop_that_learns_nothing_is_named():
     shuffled = siamese(fault="shuffled", steps=131).verdict()
     assert shuffled.verdict == "unrelated-views"

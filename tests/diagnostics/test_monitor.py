@@ -312,3 +312,14 @@ def test_a_monitor_that_is_saved_goes_on_where_it_was():
     assert [reading.step for reading in again.readings] == [0, 2, 4]
     assert again.readings[-1].scalars["target_moved"] == 0 < again.readings[-1].scalars["online_moved"]
     assert again.verdict().verdict == "frozen-target"
+
+
+@pytest.mark.parametrize("alike", [-0.5, 0.0, 0.8])
+def test_the_correlation_of_neighbouring_pixels_is_that_of_the_process_that_made_them(alike):
+    torch.manual_seed(0)
+    columns = [torch.randn(8, 3, 4)]
+    for _ in range(999):  # an autoregressive process with variance 1
+        columns.append(alike * columns[-1] + (1 - alike**2) ** 0.5 * torch.randn(8, 3, 4))
+    images = 5 * torch.randn(8, 3, 1, 1) + torch.stack(columns, dim=-1)  # brightness does not count
+    reading = Monitor().step(torch.randn(8, 4), torch.randn(8, 4), views=(images, images))
+    assert reading.scalars["pixel_correlation"] == pytest.approx(alike, abs=0.02)

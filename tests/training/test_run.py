@@ -161,7 +161,7 @@ def test_a_run_that_learns_nothing_is_named_while_it_trains_as_it_is_later(
 
 
 def test_a_run_whose_weights_do_not_change_is_told_to_raise_its_rate(tiny, tmp_path, quick, monkeypatch):
-    monkeypatch.setattr("stopgrad.diagnostics.doctor.SETTLED_AFTER", 0)  # this run has few steps
+    monkeypatch.setattr("stopgrad.diagnostics.rules.SETTLED_AFTER", 0)  # this run has few steps
     run(tiny(method="simclr", epochs=3, optimizer={"lr": 1e-8}), tmp_path, show_progress=False)
     found = Run(tmp_path).diagnosis
     assert (found.verdict, found.fixes[0].flags) == ("unchanged-weights", "--set optimizer.lr=1e-07")

@@ -22,6 +22,8 @@ Verdict = Literal[
     "evaluation-mode",
     "unchanged-weights",
     "unrelated-views",
+    "noisy-views",
+    "shrinking-vectors",
     "nothing-learned",
 ]
 VERDICTS: tuple[str, ...] = get_args(Verdict)

@@ -19,7 +19,7 @@ from stopgrad.diagnostics.attached import Attached
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.remedies import throws
-from stopgrad.diagnostics.spread import alignment, view_correlation, view_noise
+from stopgrad.diagnostics.spread import alignment, pixel_correlation, view_correlation, view_noise
 from stopgrad.diagnostics.statistics import VectorStatistics
 from stopgrad.diagnostics.targets import Matrices, following, of_parts
 from stopgrad.files import to_json
@@ -27,6 +27,8 @@ from stopgrad.ranks import of_ranks, world_size
 
 # Largest number of rows of a node that are measured in a reading
 ROWS = 256
+# Number of images whose pixels are compared with their neighbours
+PICTURES = 8
 # Two directions with at least this cosine are equal, up to rounding
 SAME = 0.999
 # Share of the budget to aim at, because the time of steps and of readings varies
@@ -117,7 +119,8 @@ class Monitor:
                 batch normalisation hides in training mode.
             online: the network that is trained, to check whether its weights change.
             target: its slow copy, to check whether it follows. Only with ``online``.
-            views: the raw views of the batch, each (B, ...). `view_noise` measures sigma^2 on the first two.
+            views: the raw views of the batch, each (B, ...). The first two show how much views have in
+                common (`view_noise`), and whether they are only noise.
             lr: the learning rate of this step. Without it, the end of a warm-up is not known, and the
                 verdicts ``unchanged-weights`` and ``unrelated-views`` are never given.
             at: number of this step, if the method is not called at every step.
@@ -195,7 +198,7 @@ class Monitor:
             predictor: name of the submodule whose outputs are p. It is needed to detect a target that is not
                 detached: then a gradient reaches z without passing through the predictor.
             encoder: name of the submodule whose inputs are images. With it, z is also measured in evaluation
-                mode.
+                mode, and views that are only noise are detected.
             target: slow copies of the network, such as an EMA target: names of submodules, or modules that
                 are not part of the model. By default, the monitor searches the model for them. Use ``()`` if
                 there are none; a copy that does not change is then a fixed teacher, and no fault.
@@ -284,8 +287,7 @@ class Monitor:
         if targets:
             found.setdefault("target_gradient", float(any(t.requires_grad for t in targets)))
         if len(views) > 1 and views[0].shape == views[1].shape and len(views[0]) > 1:
-            noise = fmean(of_ranks(view_noise(*views[:2])))
-            found |= {"sigma2": noise} if math.isfinite(noise) else {}
+            found |= _of_views(*views[:2])
         if model is not None:
             found |= gradient_norms(dict(model.named_children()))
         with torch.no_grad():
@@ -385,6 +387,15 @@ def gradient_norms(parts: Mapping[str, nn.Module]) -> dict[str, float]:
             each = [g.norm(dtype=torch.promote_types(g.dtype, torch.float32)) for g in gradients]
             norms[f"gradient_norm_{name}"] = float(torch.stack([x.to(each[0].device) for x in each]).norm())
     return norms
+
+
+def _of_views(first: Tensor, second: Tensor) -> dict[str, float]:
+    """Return the finite measures of two raw views (B, ...), as means over the ranks."""
+    found = {"sigma2": view_noise(first, second)}
+    if first.ndim == 4:
+        found["pixel_correlation"] = pixel_correlation(first[:PICTURES])
+    means = {name: fmean(of_ranks(value)) for name, value in found.items()}
+    return {name: value for name, value in means.items() if math.isfinite(value)}
 
 
 def _measures(views: Sequence[Tensor]) -> dict[str, Any]:

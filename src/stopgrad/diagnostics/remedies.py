@@ -166,6 +166,17 @@ FIXES: dict[str, tuple[Fix, ...]] = {
             "the encoder can learn what two views have in common"),
         MILDER,
     ),
+    "noisy-views": (
+        Fix("look at some views, and check that added noise is small compared with the range of the pixels",
+            "the views show the images again"),
+        MILDER,
+    ),
+    "shrinking-vectors": (
+        Fix("normalise the vectors in the loss, or add a term that keeps their variance up",
+            "the loss can no longer fall by making all vectors short",
+            "Grill et al. 2020, section 3.1; Bardes et al. 2022, section 4.1"),
+        LAST_BN,
+    ),
     "nothing-learned": (
         LOWER_LR,
         MILDER,

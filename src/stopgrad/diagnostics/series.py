@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading, Verdict
-from stopgrad.diagnostics.doctor import (
+from stopgrad.diagnostics.rules import (
     GROWING,
     SETTLED,
     both_modes,

@@ -74,6 +74,18 @@ def view_noise(x1: Tensor, x2: Tensor) -> float:
     return noise / shared if shared > 0 else math.inf
 
 
+def pixel_correlation(images: Tensor) -> float:
+    """Return the correlation of each pixel of images (B, C, H, W) with its right neighbour, in [-1, 1].
+
+    It is near 1 in photographs, and near 0 in white noise. The mean of each row is taken away first. NaN if
+    no row varies.
+    """
+    rows = images.detach().float()
+    rows = rows - rows.mean(dim=-1, keepdim=True)
+    left, right = rows[..., :-1], rows[..., 1:]
+    return float((left * right).sum() / (left.norm() * right.norm()))
+
+
 def _variance(rows: Tensor) -> float:
     # seven times as fast as Tensor.var for small images
     return float((rows - rows.mean(dim=0)).square().mean()) * len(rows) / (len(rows) - 1)

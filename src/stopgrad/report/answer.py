@@ -29,6 +29,8 @@ MEANING = {
     "untrained-part": "One part of the network does not learn, but the others do.",
     "evaluation-mode": "The network is trained in evaluation mode.",
     "unchanged-weights": "The training has hardly changed the weights.",
+    "noisy-views": "The network sees only noise in place of the images.",
+    "shrinking-vectors": "The loss falls only because all vectors become shorter.",
     "unrelated-views": "The network finds nothing that two views of an image have in common.",
     "nothing-learned": "Measured without labels, the latest weights are worse than those before training.",
 }

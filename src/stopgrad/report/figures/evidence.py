@@ -27,6 +27,8 @@ EVIDENCE = {  # measure of an evidence -> heading, axis title
     "finite": ("Finite rows of {}", "share of rows (0 to 1)"),
     "zero_rows": ("Zero rows of {}", "share of rows (0 to 1)"),
     "view_distance": ("Distance of the two views' {}", "E ‖z₁ − z₂‖² (0 to 4)"),
+    "pixel_correlation": ("Correlation of neighbouring pixels in the {}", "correlation (-1 to 1)"),
+    "norm": ("Length of {}", "norm"),
     "view_correlation": ("Correlation of the two views' {}", "correlation (-1 to 1)"),
     "moved": ("Movement of the weights: {}", "share of their norm"),
     "largest_step": ("Largest step so far", "share of the weights' norm"),

@@ -1,0 +1,453 @@
+"""The doctor's rules: one check for each kind of failure. `RULES` at the end lists them in order.
+
+The thresholds were chosen on one half of the runs of `benchmarks/doctor.py`, on `digits` and on photographs,
+and tested once on the other half.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import accumulate, pairwise
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad.diagnostics.diagnosis import Evidence, Reading, Verdict
+from stopgrad.diagnostics.remedies import LARGE_SHARE
+from stopgrad.diagnostics.verdict import RANK_COLLAPSED, STD_COLLAPSED, Fingerprint, fingerprint, judge
+
+# Vectors are identical, up to rounding, if their squared distance after l2-normalisation is below this
+IDENTICAL = 1e-9
+# Views are noise if the correlation of neighbouring pixels is below SMOOTH, and sigma^2 is at least NOISY.
+# One alone is not enough: two crops of a texture share no pixels, and data other than photographs are rough
+SMOOTH, NOISY = 0.2, 10.0
+# z is collapsing if its std is below CONE, and below FALLEN times its value FALLEN_OVER readings earlier
+CONE, FALLEN, FALLEN_OVER = 0.1, 0.9, 3
+# The predictor alone has collapsed if the std of p is below this share of the std of z
+PREDICTED = 0.05
+# A projector is dead if at least this share of its outputs is zero, or if its gradient's norm is below this
+DEAD_ROWS, DEAD_GRADIENT = 0.5, 1e-12
+# Changes of weights since the first reading, relative to their norm. Below STILL, the weights do not learn.
+# If one part has changed by more than FAR, the other parts should have changed too
+STILL = 1e-12
+FAR = 1e-3
+# Batch normalisation hides a collapse if the std or the rank of z in training mode is more than LEAK times
+# that in evaluation mode. Running statistics with momentum 0.1 have forgotten their start after SETTLED steps
+LEAK, SETTLED = 3.0, 50
+# An overflow is predicted only if the norm has grown by more than GROWTH at each of the last GROWING readings
+GROWING, GROWTH = 4, 1.3
+# log10 of the largest norm whose square is still finite in single precision
+OVERFLOW = 19.0
+# log10 of the growth from one reading to the next above which accelerating growth leads to an overflow
+RUNAWAY = 0.3
+# The loss is constant if its last CONSTANT_OVER values differ by less than CONSTANT, relative to its size, or
+# by less than UNIFORM if it is ln K, the loss of a uniform softmax over K values
+CONSTANT, UNIFORM, CONSTANT_OVER = 1e-6, 1e-3, 5
+# A loss diverges if it rises above its first value by this share of its largest decrease before,
+RISEN = 0.5
+# or if its absolute value exceeds this many times (1 + that of the first loss)
+HUGE = 1e4
+# An encoder has learned nothing if its quality without labels is lower than before the training by more than
+# this, in bits. Chosen on short runs on CIFAR-10, not on the runs of `benchmarks/doctor.py`
+QUALITY_LOST = 0.25
+# A reversed loss moves two views apart: `View.pull` is -1 if it moves one directly away from the other. At
+# the first reading, the pull must be below -STRAIGHT with a predictor, because other losses, such as RAFT's,
+# also move the views apart, but not directly. Without a predictor, it must be below -COMPARED: a loss that
+# does not compare the views has a pull of about 1 / sqrt(D) by chance, of either sign
+STRAIGHT, COMPARED = 0.99, 0.5
+# Whether a run learns is judged only after this many steps and after the warm-up: sound runs start slowly too
+SETTLED_AFTER = 100
+# The vectors of two views have nothing in common if their mean correlation at the last UNRELATED_OVER
+# readings is below UNRELATED. This must be low because deep networks start slowly: with SimSiam on CIFAR-10,
+# a ResNet-50 had 0.06 to 0.22 at steps 100 to 150
+UNRELATED, UNRELATED_OVER = 0.05, 5
+# The loss falls without learning if the norm of z is below SHRUNK times its first value, and the correlation
+# of two views is below both its first value and WEAK. Weight decay alone makes z shorter in sound runs too
+SHRUNK, WEAK = 0.5, 0.3
+# After a very large step, z has collapsed if its rank is below both LOW_RANK and RANK_LEFT times its first
+# value. A falling rank alone is no fault: on CIFAR-10, RAFT learned although its rank fell from 96 to 6
+LOW_RANK, RANK_LEFT = 10.0, 0.2
+MISSING = math.nan
+
+
+@dataclass(frozen=True)
+class Losses:
+    """The K known losses of a run.
+
+    Attributes:
+        known: for each reading, the number of known losses up to and including it.
+        values: the losses in order. (K,) float64
+        lowest: for each loss, the smallest one so far; NaN is ignored. (K,) float64
+    """
+
+    known: list[int]
+    values: NDArray[np.float64]
+    lowest: NDArray[np.float64]
+
+
+class Readings(list[Reading]):
+    """Readings of a run, with the losses collected only once. A long run has 100,000 readings."""
+
+    @cached_property
+    def losses(self) -> Losses:
+        """The losses of all readings."""
+        losses = [reading.loss for reading in self]
+        values = np.array([loss for loss in losses if loss is not None], np.float64)
+        known = list(accumulate(int(loss is not None) for loss in losses))
+        return Losses(known, values, np.minimum.accumulate(np.where(np.isnan(values), math.inf, values)))
+
+    @cached_property
+    def quality_falls(self) -> list[float]:
+        """For each reading, ``quality_fall`` at the latest evaluation; NaN if there was none yet."""
+        falls, latest = [], MISSING
+        for reading in self:
+            latest = reading.scalars.get("quality_fall", latest)
+            falls.append(latest)
+        return falls
+
+
+@dataclass(frozen=True)
+class Rule:
+    """A check for one kind of failure.
+
+    ``shows`` returns the evidence for it at reading i, empty if the rule does not hold there. The rule must
+    hold at the last ``readings`` readings.
+    """
+
+    verdict: Verdict
+    shows: Callable[[Readings, int], list[Evidence]]
+    readings: int = 1
+
+
+def measure_of(reading: Reading, node: str, name: str) -> float:
+    """Return a measure of a node; NaN if it is not known."""
+    value = reading.nodes.get(node, {}).get(name)
+    return MISSING if value is None else float(value)
+
+
+def _above(measure: str, of: str, value: float, threshold: float, says: str) -> list[Evidence]:
+    """Return evidence if the value is known and not below the threshold."""
+    return [Evidence(measure, of, value, threshold, False, says)] if value >= threshold else []
+
+
+def _below(measure: str, of: str, value: float, threshold: float, says: str) -> list[Evidence]:
+    return [Evidence(measure, of, value, threshold, True, says)] if value < threshold else []
+
+
+def _not_finite(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    now = readings[i]
+    if now.loss is not None and not math.isfinite(now.loss):
+        return [Evidence("loss", "loss", now.loss, math.inf, False, "the loss is not finite")]
+    for node in ("z", "p", "t", "z_eval"):
+        finite = now.nodes.get(node, {}).get("finite")
+        if finite is not None and finite < 1:
+            return [Evidence.of_vectors("finite", node, float(finite), 1.0, True)]
+    return []
+
+
+def _rising(readings: Readings, i: int) -> list[Evidence]:
+    """Check whether the loss is extremely large, or the mean of its last quarter is well above its start."""
+    losses, known = readings.losses, readings.losses.known[i]
+    if known == 0:
+        return []
+    start, now = float(losses.values[0]), float(losses.values[known - 1])
+    if abs(now) > (limit := HUGE * (1 + abs(start))):
+        return [Evidence("loss", "loss", now, limit, False, "the loss is extremely large")]
+    if known < 8 or _hardly_moved(readings[i]):  # with the same weights, only the batches differ
+        return []
+    end = float(losses.values[known - known // 4 : known].sum()) / (known // 4)
+    fallen = start - float(losses.lowest[known - 1])
+    threshold = start + max(RISEN * fallen, 0.05 * abs(start))
+    says = "the loss is higher than at the start"
+    return [Evidence("loss", "loss", end, threshold, False, says)] if end > threshold else []
+
+
+def _identical(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    distance = readings[i].scalars.get("view_distance", MISSING)
+    if not measure_of(readings[i], "z", "std") > STD_COLLAPSED / 10:
+        return []
+    return _below("view_distance", "z", distance, IDENTICAL, "both views are the same picture")
+
+
+def _noisy(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    now = readings[i].scalars
+    if now.get("sigma2", math.inf) < NOISY:  # an infinite one is not recorded
+        return []
+    says = "the views are noise: neighbouring pixels have nothing in common, and neither have two views"
+    return _below("pixel_correlation", "views", now.get("pixel_correlation", MISSING), SMOOTH, says)
+
+
+def _frozen(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    now = readings[i].scalars
+    if not now.get("online_moved", MISSING) > STILL:
+        return []
+    says = "the target, or a part of it, does not change, but the network that it copies does"
+    return _below("target_moved", "target", now.get("target_moved", MISSING), STILL, says)
+
+
+def _sign_of(readings: Sequence[Reading], i: int, name: str) -> float:
+    """Return a scalar of reading i, or its last known value if the vectors are no longer finite."""
+    while i > 0 and name not in readings[i].scalars and _not_finite(readings, i):
+        i -= 1
+    return readings[i].scalars.get(name, MISSING)
+
+
+def _reported(name: str, of: str, says: str) -> Callable[[Readings, int], list[Evidence]]:
+    """Return the check for an error that the scalar ``name`` reports: 1 if it is present, else 0."""
+    return lambda readings, i: _above(name, of, _sign_of(readings, i, name), 0.5, says)
+
+
+def _reversed(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether a gradient step moves two views apart, now and at the first reading."""
+    start = readings[0]
+    if not start.scalars.get("pull", MISSING) < -(STRAIGHT if "p" in start.nodes else COMPARED):
+        return []
+    says = "the loss falls when two views of an image move apart"
+    return _below("pull", "loss", _sign_of(readings, i, "pull"), 0.0, says)
+
+
+def _moved(reading: Reading) -> dict[str, float]:
+    """Return how far the weights of each part have moved since the first reading, relative to their norm."""
+    scalars = reading.scalars.items()
+    return {name.removeprefix("moved_"): far for name, far in scalars if name.startswith("moved_")}
+
+
+def _hardly_moved(reading: Reading) -> list[Evidence]:
+    moved = _moved(reading)
+    if not moved or not all(far < FAR for far in moved.values()):
+        return []
+    most = max(moved, key=moved.__getitem__)
+    return _below("moved", most, moved[most], FAR, "the weights have hardly changed since the first reading")
+
+
+def _untrained(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether the predictor, or a part that has a gradient, does not learn although others do."""
+    now, moved = readings[i].scalars, _moved(readings[i])
+    if not max(moved.values(), default=0.0) > FAR:
+        return []
+    return [
+        Evidence("moved", name, far, STILL, True, f"the {name} does not learn, but other parts do")
+        for name, far in moved.items()
+        if far < STILL and (name == "predictor" or now.get(f"gradient_norm_{name}", 0.0) > 0)
+    ]
+
+
+def _dead(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    rows = measure_of(readings[i], "z", "zero_rows")
+    gradient = readings[i].scalars.get("gradient_norm_projector", MISSING)
+    return [
+        *_above("zero_rows", "z", rows, DEAD_ROWS, "the projector outputs zeros"),
+        *_below("gradient_norm", "projector", gradient, DEAD_GRADIENT, "no gradient reaches the projector"),
+    ]
+
+
+def _normalisation(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether z varies much less in evaluation mode than in training mode."""
+    step = readings[i].step
+    if step is not None and step < SETTLED:
+        return []
+    trained, evaluated = both_modes(readings[i])
+    for name, floor in (("std", STD_COLLAPSED), ("effective_rank", RANK_COLLAPSED)):
+        seen, real = trained.get(name, MISSING), evaluated.get(name, MISSING)
+        if seen > floor and seen > LEAK * real:
+            says = f"{name} is {seen:.3g} in training mode, but {real:.3g} in evaluation mode"
+            return [Evidence(f"{name}_ratio", "z", seen / max(real, 1e-12), LEAK, False, says)]
+    return []
+
+
+def both_modes(reading: Reading) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the measures of z in training mode and in evaluation mode; both are {} if one is not known."""
+    nodes = reading.nodes
+    if "z_eval" in nodes:
+        return nodes["z"], nodes["z_eval"]
+    return (nodes["z_train"], nodes["z"]) if "z_train" in nodes else ({}, {})
+
+
+def _nan_ahead(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Predict an overflow of the norm of z from its growth at the last readings.
+
+    It is predicted if the growth accelerates, or if the norm would overflow when the growth continues for as
+    many readings as there have been so far.
+    """
+    if i < GROWING:
+        return []
+    norms = [measure_of(r, "z", "norm") for r in readings[i - GROWING : i + 1]]
+    if not all(0 < a < b / GROWTH for a, b in pairwise(norms)):
+        return []
+    growth = [math.log10(b / a) for a, b in pairwise(norms)]
+    if all(a < b for a, b in pairwise(growth)) and growth[-1] > RUNAWAY:
+        says = "the norm of z grows faster than exponentially"
+        return _above("log10_growth", "z", growth[-1], RUNAWAY, says)
+    expected = math.log10(norms[-1]) + sum(growth) / GROWING * (i + 1)
+    return _above("log10_norm", "z", expected, OVERFLOW, "the norm of z grows exponentially")
+
+
+def spread_of(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Return the std and the rank of z and p beside their thresholds, whether they are below them or not."""
+    nodes = readings[i].nodes
+    known: dict[str, dict[str, Any]] = {node: nodes[node] for node in ("z", "p") if node in nodes}
+    return judge(known, readings[i].loss or 0.0)[1]
+
+
+def _fallen(readings: Sequence[Reading], i: int, node: str, measure: str) -> list[Evidence]:
+    return [e for e in spread_of(readings, i) if (e.of, e.measure) == (node, measure) and e.below]
+
+
+def _in_use(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check held-out images for a collapse in evaluation mode, the mode in which an encoder is used."""
+    now = readings[i]
+    evaluated = now.nodes.get("z_eval", {})
+    if not now.final or (now.step or 0) < SETTLED or not {"std", "effective_rank"} <= evaluated.keys():
+        return []
+    found = judge({"z": evaluated}, 0.0)[1]
+    return [replace(e, of="z_eval", says=f"in evaluation mode, {e.says}") for e in found if e.below]
+
+
+def _predictor_side(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether p varies much less than z. With a linear predictor, it always varies somewhat less."""
+    of_z = measure_of(readings[i], "z", "std")
+    threshold = min(STD_COLLAPSED, PREDICTED * of_z) if of_z >= STD_COLLAPSED else 0.0
+    of_p = measure_of(readings[i], "p", "std")
+    return _below("std", "p", of_p, threshold, "all p point in nearly the same direction")
+
+
+def _falling(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether all z point in similar directions, and will not spread out again.
+
+    With a linear predictor, healthy runs also start like this, but their z spread out later. Without a
+    predictor (p = z), they never do.
+    """
+    now = measure_of(readings[i], "z", "std")
+    if readings[i].scalars.get("prediction_distance", MISSING) < IDENTICAL:
+        return _below(
+            "std", "z", now, CONE, "all z point in nearly the same direction, and there is no predictor"
+        )
+    if i < FALLEN_OVER:
+        return []
+    before = measure_of(readings[i - FALLEN_OVER], "z", "std")
+    says = "all z point in nearly the same direction, and become more alike"
+    return _below("std", "z", now, min(CONE, FALLEN * before), says)
+
+
+def _complete(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    found = _fallen(readings, i, "z", "std") or _falling(readings, i)
+    sign = _sign(readings[i])
+    if found and sign is not None:
+        found.append(Evidence("loss", "loss", readings[i].loss or 0.0, sign.value, False, sign.says))
+    return found
+
+
+def _dimensional(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    return _fallen(readings, i, "z", "effective_rank")
+
+
+def loss_spread(readings: Sequence[Reading], i: int) -> float | None:
+    """Return the range of the last losses, divided by the size of the last one or by 1 if that is larger."""
+    losses = [r.loss for r in readings[max(0, i + 1 - CONSTANT_OVER) : i + 1] if r.loss is not None]
+    if len(losses) < CONSTANT_OVER:
+        return None
+    return (max(losses) - min(losses)) / max(abs(losses[-1]), 1.0)
+
+
+def _constant(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    spread = loss_spread(readings, i)
+    if spread is None:
+        return []
+    sign = _sign(readings[i])
+    # a uniform softmax gives ln K for every batch, up to the rounding of its logits
+    threshold = UNIFORM if sign is not None and sign.of_softmax else CONSTANT
+    says = "the loss does not change" + ("" if sign is None else f": {sign.says}")
+    return _below("loss_spread", "loss", spread, threshold, says)
+
+
+def _settled(readings: Sequence[Reading], i: int) -> bool:
+    """Whether a run should have learned something by now: after some steps, and after its warm-up."""
+    if i == 0 or (readings[i].step or 0) < SETTLED_AFTER:
+        return False
+    return readings[i].scalars.get("lr", MISSING) <= readings[i - 1].scalars.get("lr", MISSING)
+
+
+def _unchanged(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    return _hardly_moved(readings[i]) if _settled(readings, i) else []
+
+
+def mean_correlation(readings: Sequence[Reading], i: int) -> float | None:
+    """Return the mean correlation of two views at the last readings. A single one varies by chance."""
+    last = readings[max(0, i + 1 - UNRELATED_OVER) : i + 1]
+    known = [r.scalars["view_correlation"] for r in last if "view_correlation" in r.scalars]
+    return sum(known) / len(known) if known else None
+
+
+def _unrelated(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    if not _settled(readings, i) or (correlation := mean_correlation(readings, i)) is None:
+        return []
+    says = "two views of an image are hardly more alike than those of different images"
+    return _below("view_correlation", "z", correlation, UNRELATED, says)
+
+
+def _shrinking(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether z becomes shorter while two views become no more alike."""
+    if not _settled(readings, i) or (correlation := mean_correlation(readings, i)) is None:
+        return []
+    first, now = (measure_of(readings[at], "z", "norm") for at in (0, i))
+    short = _below("norm", "z", now, SHRUNK * first, "z is much shorter than at the start")
+    threshold = min(readings[0].scalars.get("view_correlation", MISSING), WEAK)
+    unlike = _below("view_correlation", "z", correlation, threshold, "two views have become less alike")
+    return short + unlike if short and unlike else []
+
+
+def _rank_destroyed(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether z has lost most of its directions in a run with very large steps."""
+    step = readings[i].scalars.get("largest_step", MISSING)
+    large = _above("largest_step", "weights", step, LARGE_SHARE, "one step changed the weights very much")
+    if not (large and _settled(readings, i)):
+        return []
+    first, now = (measure_of(readings[at], "z", "effective_rank") for at in (0, i))
+    threshold = min(RANK_LEFT * first, LOW_RANK)
+    lost = _below("effective_rank", "z", now, threshold, "z has lost most of its directions")
+    return lost + large if lost else []
+
+
+def _nothing_learned(readings: Readings, i: int) -> list[Evidence]:
+    fall = readings.quality_falls[i]
+    says = "measured without labels, the encoder is worse than before the training"
+    return [Evidence("quality_fall", "h", fall, QUALITY_LOST, False, says)] if fall > QUALITY_LOST else []
+
+
+def _sign(reading: Reading) -> Fingerprint | None:
+    return fingerprint(reading.loss, reading.scalars.get("batch"), reading.scalars.get("dim"))
+
+
+_evaluation = _reported("evaluation_mode", "model", "the model is trained in evaluation mode")
+_old_gradients = _reported(
+    "old_gradient", "projector", "the gradients of earlier steps were not deleted, so they add up"
+)
+_leak = _reported("target_gradient", "t", "a gradient flows into the target")
+
+RULES: tuple[Rule, ...] = (
+    Rule("evaluation-mode", _evaluation, readings=2),
+    Rule("old-gradients", _old_gradients, readings=2),
+    Rule("reversed-loss", _reversed, readings=3),
+    Rule("diverged", _not_finite),
+    Rule("nan-ahead", _nan_ahead),
+    Rule("noisy-views", _noisy, readings=3),
+    Rule("diverged", _rising),
+    Rule("identical-views", _identical),
+    Rule("target-leak", _leak),
+    Rule("frozen-target", _frozen, readings=2),
+    Rule("untrained-part", _untrained, readings=2),
+    Rule("dead-projector", _dead),
+    Rule("normalisation-leak", _normalisation, readings=2),
+    Rule("complete-collapse", _complete),
+    Rule("dimensional-collapse", _dimensional),
+    Rule("dimensional-collapse", _rank_destroyed, readings=3),
+    Rule("normalisation-leak", _in_use),
+    Rule("predictor-collapse", _predictor_side),
+    Rule("constant-loss", _constant),
+    Rule("unchanged-weights", _unchanged, readings=2),
+    Rule("shrinking-vectors", _shrinking, readings=3),
+    Rule("unrelated-views", _unrelated, readings=3),
+    Rule("nothing-learned", _nothing_learned),
+)
