@@ -263,6 +263,14 @@ def test_a_loss_that_runs_away_from_its_teacher_is_not_reversed():
     assert examine(run(pull=lambda i: -0.9)).verdict == "healthy"
 
 
+@pytest.mark.parametrize(("later", "verdict"), [(0.3, "reversed-loss"), (0.8, "healthy")])
+def test_a_reversed_loss_without_a_predictor_is_named_until_it_clearly_joins_the_views(later, verdict):
+    readings = run(pull=after(2, later, -0.6))
+    for reading in readings:
+        del reading.nodes["p"]
+    assert examine(readings).verdict == verdict
+
+
 def test_weight_decay_is_judged_at_the_theorys_bound():
     bound = 1 / (4 * 1.5)
     for factor, blamed in ((0.99, False), (1.01, True)):

@@ -200,12 +200,16 @@ def _reported(name: str, of: str, says: str) -> Callable[[Readings, int], list[E
 
 
 def _reversed(readings: Sequence[Reading], i: int) -> list[Evidence]:
-    """Check whether a gradient step moves two views apart, now and at the first reading."""
-    start = readings[0]
-    if not start.scalars.get("pull", MISSING) < -(STRAIGHT if "p" in start.nodes else COMPARED):
+    """Check whether a gradient step moved two views apart at the first reading, and does not join them now.
+
+    Without a predictor, a weak pull does not count: VICReg's reversed variance term brings all vectors nearer
+    to each other, so also those of two views.
+    """
+    first, predicts = readings[0].scalars.get("pull", MISSING), "p" in readings[0].nodes
+    if not first < -(STRAIGHT if predicts else COMPARED):
         return []
-    says = "the loss falls when two views of an image move apart"
-    return _below("pull", "loss", _sign_of(readings, i, "pull"), 0.0, says)
+    says = "the loss moved two views of an image apart at the start, and does not bring them together"
+    return _below("pull", "loss", _sign_of(readings, i, "pull"), 0.0 if predicts else COMPARED, says)
 
 
 def _moved(reading: Reading) -> dict[str, float]:
