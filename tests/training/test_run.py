@@ -10,6 +10,7 @@ import pytest
 import torch
 
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.measures import materialise
 from stopgrad.run import Run, RunFolder
 from stopgrad.training import trainer
 from stopgrad.training.build import load_run
@@ -158,6 +159,17 @@ def test_a_run_that_learns_nothing_is_named_while_it_trains_as_it_is_later(
     assert replace(live, unjudged=()) == later
     log = folder.log.read_text()
     assert "nothing-learned since step 16; first to change: divide the learning rate by 3 (--set" in log
+
+
+@pytest.mark.parametrize("calibrated", [True, False])
+def test_the_calibrated_control_is_the_encoder_as_the_first_step_sees_it(tiny, calibrated):
+    settings = complete(tiny(encoder={"first_layer": "whitened"}, evaluation={"calibrated": calibrated}))
+    session = Session.open(settings, make_fabric("cpu", settings.precision))
+    few = materialise(session.dataset.train, session.embedder.batch_size, settings.view_size)
+    with torch.no_grad():
+        first_step = session.learner.train().encoder(session.embedder.pixels(few))
+    control = session.embedder.outputs(session.untrained().encoder, few)
+    assert ((control - first_step).norm() < 0.05 * first_step.norm()) == calibrated
 
 
 def test_a_run_whose_weights_do_not_change_is_told_to_raise_its_rate(tiny, tmp_path, quick, monkeypatch):

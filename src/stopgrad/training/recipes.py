@@ -161,6 +161,7 @@ def photographs(
             # more images where they choose the best epoch or end the training
             "images": 512 if cpu and not (started or stop_when_flat) else 1024,
             "labelled": 10_000,
+            "calibrated": True,
             "raw": False,
         },
         "methods": methods,

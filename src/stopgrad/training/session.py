@@ -8,6 +8,7 @@ from typing import Any
 
 import torch
 from torch import Tensor, nn
+from torch.optim.swa_utils import update_bn
 
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import Dataset, load_dataset
@@ -300,13 +301,22 @@ class Session:
                 others["best"] = self._as_before(saved_start(folder.best))
             others["start"] = self._as_before(self.start)
         if self.settings.has_control:
-            others["untrained"] = self._as_before(None)
+            others["untrained"] = self.untrained()
         with phase("Evaluating and exporting the encoder", kept=False):  # shown between the inner phases
             teacher = None if self.settings.is_own_teacher else self._teacher_target
             return evaluate_run(
                 {"trained": self._evaluated(), **others}, teacher, self.embedder, self.dataset,
                 self.views, self.settings, folder, **training,
             )  # fmt: skip
+
+    def untrained(self) -> Learner:
+        """Build the learner that shows what training has added, see `EvaluationSettings.calibrated`."""
+        if not self.settings.evaluation.calibrated:
+            return self._as_before(None)
+        learner = Session.of(self.settings, self.fabric, self.dataset).learner.to(self.fabric.device)
+        few = materialise(self.dataset.train, self.embedder.batch_size, self.settings.view_size)
+        update_bn([self.embedder.pixels(few)], learner.encoder)
+        return learner
 
     def _as_before(self, start: Start | None) -> Learner:
         """Build a learner with these weights, or with the run's initial random weights."""

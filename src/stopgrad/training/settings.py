@@ -49,6 +49,9 @@ class EvaluationSettings(Frozen):
     """How much more the votes of nearer images count. Smaller values favour the nearest images."""
     control: bool = True
     """Also evaluate the untrained encoder, to show whether training improved it."""
+    calibrated: bool = False
+    """Give the untrained encoder what the run takes from the images without training: the whitened first
+    layer, and the statistics of batch normalisation. These alone can add some points of accuracy."""
     labelled: int | None = Field(None, ge=8)
     """Maximum number of training images for the search for neighbours and for fitting the linear classifiers.
     null uses all."""

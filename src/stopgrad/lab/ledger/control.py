@@ -14,7 +14,7 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
 
     They are the values that ``evaluation.control`` of a run gives, which measures them again in every run.
     Numbers: ``knn``, ``linear_probe``, ``linear_probe_raw``, ``linear_probe_20`` and ``linear_probe_20_raw``,
-    accuracies in [0, 1] on the test images, with the initial statistics of batch normalisation.
+    accuracies in [0, 1] on the test images.
 
     The probes are fitted on the first ``limit`` training images; None: on all. ``settings`` are all settings
     `SEEN` of another encoder, on other images.
@@ -31,9 +31,8 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     )
     run = complete(resolve(merge(merge(DIGITS, own), {"seed": seed})))
     session = Session.open(run, launch(run))
-    session.learner.to(session.fabric.device)
     with threads_of_an_operation(run.threads):
-        probes = probe_features(session.learner, session.embedder, session.dataset, run.evaluation)
+        probes = probe_features(session.untrained(), session.embedder, session.dataset, run.evaluation)
     return Result({name: value for name, value in probes.items() if value is not None})
 
 
