@@ -93,7 +93,8 @@ nav:
       - Accuracy for time: benchmarks/speedrun.md
       - From pretrained weights: benchmarks/starts.md
       - Other ways to continue: benchmarks/fine_tuning.md
-      - The doctor's benchmark: benchmarks/doctor.md
+      - The doctor on photographs: benchmarks/doctor_photographs.md
+      - The doctor on digits: benchmarks/doctor.md
       - Judging runs without labels: benchmarks/quality.md
       - Rescues: benchmarks/rescue.md
       - The batch solver: benchmarks/theory.md

@@ -67,8 +67,7 @@ def _notes(found: dict[str, Any]) -> list[str]:
     known = found["reliability"]
     return [
         *notes,
-        f"On {known['runs']} short trainings, the best of {known['among']} by this ranking was "
+        f"On {known['runs']} short trainings on CIFAR-10, the best of {known['among']} by this ranking was "
         f"{known['points_lost']:.1f} points less accurate than the best by labels. A random choice lost "
-        f"{known['points_lost_by_chance']:.1f} points. The measure was chosen on the same trainings, so "
-        "others may lose more.",
+        f"{known['points_lost_by_chance']:.1f} points. Other images may lose more.",
     ]

@@ -13,14 +13,15 @@ from torch import Tensor
 from stopgrad.diagnostics.spread import PAIRS_AT_ONCE, matrix, unit
 
 RELIABILITY = {
-    "runs": 51,
+    "runs": 89,
     "among": 8,
-    "points_lost": 0.9,
-    "points_lost_by_chance": 6.1,
+    "points_lost": 0.5,
+    "points_lost_by_chance": 10.6,
     "source": "benchmarks/quality.py",
 }
 """How much accuracy is lost if the quality chooses among some of these runs, measured with labels: the mean
-number of points from the chosen run to the best one, and the same for a random choice."""
+number of points from the chosen run to the best one, and the same for a random choice. The runs are on
+CIFAR-10, and took no part in choosing the measure."""
 
 
 def quality(z1: Tensor, z2: Tensor) -> float:

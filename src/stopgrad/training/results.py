@@ -41,8 +41,9 @@ Candidate = Literal["trained", "best", "start", "untrained"]
 """Which weights an encoder has: those after training, after the best epoch, at the start, or random ones."""
 THUMBNAIL = 48
 SURE = 0.5
-"""Gain in quality, in bits, above which an encoder has learned. All trainings in benchmarks/quality.py with
-such a gain also became more accurate."""
+"""Gain in quality, in bits, above which an encoder has learned. Of 57 held-back trainings on CIFAR-10 with
+such a gain, 49 became more accurate by kNN and by a linear classifier, and the others by one of the two
+(benchmarks/quality.py)."""
 
 
 def evaluate_run(
