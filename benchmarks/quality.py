@@ -128,7 +128,7 @@ def look(session: Session, dataset: Dataset) -> dict[str, Any]:
     few = materialise(dataset.val, IMAGES, size)
     rows = torch.arange(len(few))
     with mode(learner, training=False):
-        h, z = (x.float() for x in learner.embed(normalised(few.images / 255))[:2])
+        h, z = (x.float() for x in learner.embed(session.embedder.pixels(few))[:2])
         if not (h.isfinite().all() and z.isfinite().all()):
             return {"linear": 0.0, "knn": 0.0}
         found: dict[str, Any] = {}
@@ -309,7 +309,8 @@ them by so many points (linear classifier). `{SHOWN}` is the measure of `stopgra
 `simclr-32` are the views, `h` the encoder's vectors and `z` the projector's.
 
 This measure and the limits in bits were chosen on the first 56 runs of even numbers, with an earlier version
-of the encoder `resnet-s` and of the doctor. They were not changed afterwards.
+of the encoder `resnet-s` and of the doctor. They were not changed afterwards. Imagenette has only the measures
+of two views: in 25 of its runs, the others were taken at a wrong image size, and were deleted.
 
 {chr(10).join(sections)}"""
 
