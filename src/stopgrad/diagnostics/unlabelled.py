@@ -16,7 +16,7 @@ RELIABILITY = {
     "runs": 89,
     "among": 8,
     "points_lost": 0.5,
-    "points_lost_by_chance": 10.6,
+    "points_lost_by_chance": 10.8,
     "source": "benchmarks/quality.py",
 }
 """How much accuracy is lost if the quality chooses among some of these runs, measured with labels: the mean
