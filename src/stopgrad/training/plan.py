@@ -19,6 +19,8 @@ PAIR = 1.5e-8
 """Time to compare two vectors in the search for neighbours."""
 SHOWN = 5000
 """Maximum number of test images in `evaluation.npz`."""
+CALIBRATED = 256
+"""Maximum number of images from which the untrained encoder gets the statistics of batch normalisation."""
 SEVERAL = 8
 """Number of epochs from which a plan has only whole epochs on all images."""
 TARGET = 0.95
@@ -137,7 +139,8 @@ class Plan:
         else:
             held_out = min(SHOWN, self.held_out / 2) * self.pace.image
             passes += 2 * self.encoders * self.settings.has_start  # validation images choose among them
-        return self.encoders * REST + passes * self.sample + held_out
+        calibrated = CALIBRATED * (self.settings.has_control and self.settings.evaluation.calibrated)
+        return self.encoders * REST + passes * self.sample + held_out + calibrated * self.pace.image
 
     @property
     def comparing(self) -> float:

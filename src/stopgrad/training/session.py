@@ -42,7 +42,7 @@ from stopgrad.training.distributed import join_batch_norm, settle_buckets
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.folder import MetricsLog, run_logger
 from stopgrad.training.optimizer import build_optimizer
-from stopgrad.training.plan import Pace
+from stopgrad.training.plan import CALIBRATED, Pace
 from stopgrad.training.progress import Progress
 from stopgrad.training.rescue import (
     MOST,
@@ -314,7 +314,7 @@ class Session:
         if not self.settings.evaluation.calibrated:
             return self._as_before(None)
         learner = Session.of(self.settings, self.fabric, self.dataset).learner.to(self.fabric.device)
-        few = materialise(self.dataset.train, self.embedder.batch_size, self.settings.view_size)
+        few = materialise(self.dataset.train, CALIBRATED, self.settings.view_size)
         update_bn([self.embedder.pixels(few)], learner.encoder)
         return learner
 
