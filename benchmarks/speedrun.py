@@ -18,8 +18,9 @@ training images, by one piece of code for all sides:
 
 The last four are plain PyTorch loops with a constant learning rate and a worker for each processor. Their
 clock runs while they train, and stands still while they are measured. If stable-pretraining is not installed
-(``pip install stable-pretraining==0.1.8``), its sides are left out. On a GPU all sides use it. Photographs
-are shrunk to 64 pixels (32 for the last side), and smaller ones are not enlarged.
+(``pip install stable-pretraining==0.1.8``), its sides are left out. On a GPU all sides use it, and all use
+bfloat16 where the machine computes in it. Photographs are shrunk to 64 pixels (32 for the last side), and
+smaller ones are not enlarged.
 
 What is finished on a machine stands in benchmarks/results/speedrun.json and is not run again there: each
 machine and each data set has its own tables. A processor that computes in bfloat16 is another machine, also
@@ -61,6 +62,7 @@ from stopgrad.exports import PretrainedEncoder
 from stopgrad.files import write_text
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.run import Run
+from stopgrad.training.precision import resolve_precision
 
 RESULTS = Path(__file__).parent / "results/speedrun.json"
 PICTURE = Path(__file__).parents[1] / "docs/img/speedrun.svg"
@@ -68,6 +70,7 @@ STABLE = "stable-pretraining"
 LARGEST = 64
 BATCH = 256
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
+MIXED = partial(torch.autocast, DEVICE, torch.bfloat16, enabled=resolve_precision("auto", DEVICE) == "bf16")
 NAMES = {"50,000 photographs": "CIFAR-10", "9,469 photographs": "Imagenette"}
 DRAWN = {
     "stopgrad": ("stopgrad", "#1f4e79"),
@@ -198,12 +201,14 @@ def loop(make: Callable[[Path, int], Loop], largest: int = LARGEST) -> Side:
             own.data, BATCH, True, drop_last=True, num_workers=workers, persistent_workers=True
         )
 
+        @MIXED()
         def encode(images: Tensor) -> Tensor:
             return own.encoder((images - mean) / std).flatten(1)
 
         while True:
             for (first, second), *_ in loader:
-                z = [own.head(own.encoder(view.to(DEVICE)).flatten(1)) for view in (first, second)]
+                with MIXED():
+                    z = [own.head(own.encoder(x.to(DEVICE)).flatten(1)).float() for x in (first, second)]
                 own.optimizer.zero_grad()
                 own.loss(*z).backward()
                 own.optimizer.step()
