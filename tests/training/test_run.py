@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.measures import materialise
+from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.run import Run, RunFolder
 from stopgrad.training import trainer
 from stopgrad.training.build import load_run
@@ -170,6 +170,21 @@ def test_the_calibrated_control_is_the_encoder_as_the_first_step_sees_it(tiny, c
         first_step = session.learner.train().encoder(session.embedder.pixels(few))
     control = session.embedder.outputs(session.untrained().encoder, few)
     assert ((control - first_step).norm() < 0.05 * first_step.norm()) == calibrated
+
+
+def test_the_first_evaluation_is_of_the_calibrated_control_and_the_training_stays_the_same(tiny, tmp_path):
+    runs = []
+    for calibrated in (True, False):
+        settings = complete(tiny(evaluation={"calibrated": calibrated}))
+        session = Session.open(settings, make_fabric("cpu", settings.precision))
+        val = materialise(session.dataset.val, settings.evaluation.images, settings.view_size)
+        control = view_quality(session.untrained(), session.embedder, val, session.views)
+        session.trainer(RunFolder(tmp_path / str(calibrated)), None).fit()
+        runs.append(Run(tmp_path / str(calibrated)).epochs)
+        assert runs[-1][0]["quality"] == pytest.approx(float(control.mean()), abs=1e-4)
+    with_it, without = runs
+    assert with_it[0]["h"]["std"] > 2 * without[0]["h"]["std"]
+    assert with_it[-1]["loss"] == without[-1]["loss"]
 
 
 def test_a_run_whose_weights_do_not_change_is_told_to_raise_its_rate(tiny, tmp_path, quick, monkeypatch):

@@ -105,6 +105,12 @@ class Plan:
         return 3 * self.pace.modes * self.sample + bank
 
     @property
+    def first_look(self) -> float:
+        """Time of the evaluation before the first step."""
+        calibrated = self.settings.evaluation.calibrated and not self.settings.has_start
+        return self.look + calibrated * CALIBRATED * self.pace.image
+
+    @property
     def epoch(self) -> float:
         """Time of one epoch, including its share of the evaluations."""
         return self.steps * self.pace.step + self.look / self.settings.evaluation.every
@@ -156,7 +162,7 @@ class Plan:
     @property
     def seconds(self) -> float:
         """Time of the whole command."""
-        return self.spent + self.asking + self.look + self.training + self.evaluation
+        return self.spent + self.asking + self.first_look + self.training + self.evaluation
 
     def limit(self, seconds: float, started: float) -> TimeLimit:
         """Return when the training has to end, if the whole command takes ``seconds`` from ``started`` on."""
@@ -170,7 +176,7 @@ class Plan:
         Raises:
             UsageError: if not even a short training fits.
         """
-        left = TARGET * seconds - self.spent - self.look  # the encoder is evaluated before the training too
+        left = TARGET * seconds - self.spent - self.first_look
         exact = (left - self.asking - self.evaluation) / self.epoch
         fewest = 1 if self.settings.has_start else 3  # a shorter run uses fewer images instead
         if exact >= fewest:
@@ -187,7 +193,7 @@ class Plan:
             images = max(room / (each + look), (room - labelled * embedded) / (each + self.pace.teacher))
             if images >= batch:
                 return {"epochs": epochs, "data": {"limit": min(int(images / batch) * batch, self.images)}}
-        around = self.spent + self.rest + 2 * self.look
+        around = self.spent + self.first_look + self.look + self.rest
         minutes = math.ceil((around + self.pace.step + batch * look) / TARGET / 30) / 2
         raise UsageError(
             f"--time {clock(seconds)}: too short; loading the images, evaluation and report alone take "
@@ -223,7 +229,7 @@ class Plan:
             "batch_size": own.batch_size,
             "images_per_second": own.batch_size / self.pace.step,
             "seconds": {
-                "start": self.spent + self.asking + self.look,
+                "start": self.spent + self.asking + self.first_look,
                 "training": self.training,
                 "evaluation": self.evaluation,
                 "all": self.seconds,

@@ -123,6 +123,8 @@ class Session:
         Without a folder, the loop only serves to measure the speed.
         """
         settings, fabric = self.settings, self.fabric
+        if settings.evaluation.calibrated and not settings.has_start and checkpoint is None:
+            self._calibrate(self.learner)  # for the evaluation before the first step
         threads = TwoThreads() if runs_side_by_side(settings, fabric) else None
         each = map if threads is None else threads.map
         batches, state = self._batches(each), self._state(each)
@@ -313,9 +315,12 @@ class Session:
         """Build the learner that shows what training has added, see `EvaluationSettings.calibrated`."""
         if not self.settings.evaluation.calibrated:
             return self._as_before(None)
-        learner = Session.of(self.settings, self.fabric, self.dataset).learner.to(self.fabric.device)
+        return self._calibrate(Session.of(self.settings, self.fabric, self.dataset).learner)
+
+    def _calibrate(self, learner: Learner) -> Learner:
+        """Set the statistics of the encoder's batch normalisation from images. Training does not use them."""
         few = materialise(self.dataset.train, CALIBRATED, self.settings.view_size)
-        update_bn([self.embedder.pixels(few)], learner.encoder)
+        update_bn([self.embedder.pixels(few)], learner.to(self.fabric.device).encoder)
         return learner
 
     def _as_before(self, start: Start | None) -> Learner:
