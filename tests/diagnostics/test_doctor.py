@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from stopgrad.diagnostics import Reading, examine
 from stopgrad.diagnostics.diagnosis import VERDICTS
+from stopgrad.diagnostics.monitor import unjudged
 from stopgrad.diagnostics.remedies import FIXES
 from stopgrad.diagnostics.rules import HUGE, RISEN, RULES, SETTLED_AFTER, Readings
 from stopgrad.diagnostics.verdict import fingerprint
@@ -110,6 +111,14 @@ def test_causes_come_before_symptoms():
     assert examine(everywhere).verdict == "complete-collapse"
 
 
+def test_an_overflow_in_evaluation_mode_is_divergence_unless_the_growth_of_z_explains_it():
+    overflow = {"z_eval__finite": after(10, 0.0, 1.0)}
+    assert examine(run(**overflow)).verdict == "diverged"
+    growing = {"z__norm": lambda i: 8 * 40.0**i}
+    assert examine(run(**overflow, **growing)).verdict == "nan-ahead"
+    assert examine(run(z__finite=after(10, 0.5, 1.0), **growing)).verdict == "diverged"
+
+
 def test_every_other_fault_comes_before_a_loss_of_quality():
     for verdict, readings in BROKEN.items():
         worse = [replace(r, scalars={**r.scalars, "quality_fall": 1.0}) for r in readings]
@@ -153,6 +162,12 @@ def test_a_run_need_not_learn_before_its_warm_up_has_ended(verdict):
 ])  # fmt: skip
 def test_neither_a_falling_rank_nor_a_large_step_is_a_fault_by_itself(rank, step):
     assert examine(run(30, z__effective_rank=rank, largest_step=lambda i: step)).verdict == "healthy"
+
+
+@pytest.mark.parametrize(("first", "last", "warned"), [(50, 8, True), (200, 30, False), (12, 8, False)])
+def test_a_rank_that_fell_far_is_worth_a_warning(first, last, warned):
+    readings = run(z__effective_rank=after(1, last, first))
+    assert any("fewer directions" in line for line in unjudged(readings, {})) == warned
 
 
 def test_a_rank_that_large_steps_have_lowered_needs_a_lower_rate():

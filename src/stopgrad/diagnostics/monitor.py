@@ -19,6 +19,7 @@ from stopgrad.diagnostics.attached import Attached
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.remedies import throws
+from stopgrad.diagnostics.rules import lost_directions
 from stopgrad.diagnostics.spread import alignment, pixel_correlation, view_correlation, view_noise
 from stopgrad.diagnostics.statistics import VectorStatistics
 from stopgrad.diagnostics.targets import Matrices, following, of_parts
@@ -369,6 +370,11 @@ def unjudged(readings: Sequence[Reading], found: Mapping[str, Any]) -> tuple[str
         says.append(
             "A step was larger than the weights it changed. The readings do not show whether this harmed the "
             "run: compare it with a run at a third of the learning rate."
+        )
+    if lost_directions(readings, len(readings) - 1):
+        says.append(
+            "z varies along far fewer directions than at the start. Some runs learn all the same, others do "
+            "not: compare the encoder with an untrained one."
         )
     if "view_distance" not in scalars:
         says.append("Only one view was seen, so two views of an image could not be compared.")

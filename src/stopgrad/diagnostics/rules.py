@@ -1,8 +1,7 @@
 """The doctor's rules: one check for each kind of failure. `RULES` at the end lists them in order.
 
 The thresholds were chosen on one half of the runs of `benchmarks/doctor.py`, on `digits` and on photographs,
-and tested once on the other half. After that test, `_reversed` was changed to find a run that it had missed,
-and `LOW_RANK` was lowered from 10 because of a false alarm on `digits`.
+and tested on the other half. docs/doctor.md has the results, and says what was changed after a test.
 """
 
 import math
@@ -70,6 +69,9 @@ SHRUNK, WEAK = 0.5, 0.3
 # After a very large step, z has collapsed if its rank is below both LOW_RANK and RANK_LEFT times its first
 # value. A falling rank alone is no fault: on CIFAR-10, RAFT learned although its rank fell from 96 to 6
 LOW_RANK, RANK_LEFT = 6.0, 0.2
+# Without such a step, or up to this rank, there is only a warning. On CIFAR-10, Barlow Twins learned next to
+# nothing while its rank fell from 50 to 8
+SUSPECT_RANK = 12.0
 MISSING = math.nan
 
 
@@ -141,11 +143,17 @@ def _not_finite(readings: Sequence[Reading], i: int) -> list[Evidence]:
     now = readings[i]
     if now.loss is not None and not math.isfinite(now.loss):
         return [Evidence("loss", "loss", now.loss, math.inf, False, "the loss is not finite")]
-    for node in ("z", "p", "t", "z_eval"):
-        finite = now.nodes.get(node, {}).get("finite")
-        if finite is not None and finite < 1:
-            return [Evidence.of_vectors("finite", node, float(finite), 1.0, True)]
-    return []
+    return _overflowed(now, "z") or _overflowed(now, "p") or _overflowed(now, "t")
+
+
+def _overflowed(reading: Reading, node: str) -> list[Evidence]:
+    finite = measure_of(reading, node, "finite")
+    return [Evidence.of_vectors("finite", node, finite, 1.0, True)] if finite < 1 else []
+
+
+def _not_finite_in_use(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check z in evaluation mode. If the weights grow fast, it overflows some steps before the training."""
+    return _overflowed(readings[i], "z_eval")
 
 
 def _rising(readings: Readings, i: int) -> list[Evidence]:
@@ -403,16 +411,19 @@ def _shrinking(readings: Sequence[Reading], i: int) -> list[Evidence]:
     return short + unlike if short and unlike else []
 
 
+def lost_directions(readings: Sequence[Reading], i: int, floor: float = SUSPECT_RANK) -> list[Evidence]:
+    """Check whether the rank of z is below ``floor``, and far below its first value."""
+    first, now = (measure_of(readings[at], "z", "effective_rank") for at in (0, i))
+    threshold = min(RANK_LEFT * first, floor)
+    return _below("effective_rank", "z", now, threshold, "z has lost most of its directions")
+
+
 def _rank_destroyed(readings: Sequence[Reading], i: int) -> list[Evidence]:
     """Check whether z has lost most of its directions in a run with very large steps."""
     step = readings[i].scalars.get("largest_step", MISSING)
     large = _above("largest_step", "weights", step, LARGE_SHARE, "one step changed the weights very much")
-    if not (large and _settled(readings, i)):
-        return []
-    first, now = (measure_of(readings[at], "z", "effective_rank") for at in (0, i))
-    threshold = min(RANK_LEFT * first, LOW_RANK)
-    lost = _below("effective_rank", "z", now, threshold, "z has lost most of its directions")
-    return lost + large if lost else []
+    lost = lost_directions(readings, i, LOW_RANK)
+    return lost + large if lost and large and _settled(readings, i) else []
 
 
 def _nothing_learned(readings: Readings, i: int) -> list[Evidence]:
@@ -437,6 +448,7 @@ RULES: tuple[Rule, ...] = (
     Rule("reversed-loss", _reversed, readings=3),
     Rule("diverged", _not_finite),
     Rule("nan-ahead", _nan_ahead),
+    Rule("diverged", _not_finite_in_use),
     Rule("noisy-views", _noisy, readings=3),
     Rule("diverged", _rising),
     Rule("identical-views", _identical),
