@@ -38,6 +38,11 @@ from stopgrad.training.settings import resolve
 from stopgrad.training.trainer import Diverged
 
 SIZE, IMAGES, BATCH, EPOCHS, OWN_EPOCHS = 32, 2000, 100, 10, 10
+NEIGHBOURS = 10_000
+"""Training images among which kNN searches, for as many validation images or all. With 2,000 of each, the
+gain of a run that learns little was mostly chance."""
+SEEDS = (0, 200)
+"""The first seed of each half. The held-back half had 100 until its runs were used to change a rule."""
 HIDDEN, WIDTH = 256, 64
 RATE = 100
 """By how much a learning rate is too high."""
@@ -123,7 +128,7 @@ class Watched:
 
 def runs(half: int) -> Iterator[Run]:
     """Those of a half, 0 or 1. The halves share no seed, and loops and variations change places in them."""
-    seed = 100 * half
+    seed = SEEDS[half]
     for place, settings in enumerate(SOUND):
         for turn in range(2):
             changes = VARIED[(place + turn + 2 * half) % len(VARIED)]
@@ -144,12 +149,12 @@ def watch(run: Run, folder: Path) -> Watched:
     """Train on photographs of a folder, and watch."""
     torch.set_num_threads(1)
     torch.manual_seed(run.seed)
-    return _ours(run, folder) if run.loop == "stopgrad" else _theirs(run, _photographs(folder))
+    return _ours(run, folder) if run.loop == "stopgrad" else _theirs(run, folder)
 
 
 @cache
-def _photographs(folder: Path) -> Dataset:
-    return load_dataset(DataSettings(name=str(folder), image_size=SIZE), most=IMAGES)
+def _photographs(folder: Path, most: int) -> Dataset:
+    return load_dataset(DataSettings(name=str(folder), image_size=SIZE), most=most)
 
 
 def _ours(run: Run, folder: Path) -> Watched:
@@ -164,7 +169,7 @@ def _ours(run: Run, folder: Path) -> Watched:
     dataset = load_dataset(settings.data, most=IMAGES)
     session = Session.of(settings, make_fabric("cpu", settings.precision), dataset)
     encoder, normalise = session.learner.encoder, session.embedder.normalise
-    before, ended = _accuracy(encoder, normalise, dataset), None
+    before, ended = _accuracy(encoder, normalise, folder), None
     with tempfile.TemporaryDirectory() as place:
         trainer = session.trainer(files.RunFolder(Path(place)), None)
         try:
@@ -175,7 +180,7 @@ def _ours(run: Run, folder: Path) -> Watched:
             trainer.batches.close()
         written = files.Run(Path(place))
         readings = written.readings_with(ended or written.epochs[-1])
-    return Watched(readings, trainer.monitor.facts, before, _accuracy(encoder, normalise, dataset))
+    return Watched(readings, trainer.monitor.facts, before, _accuracy(encoder, normalise, folder))
 
 
 def _damaged(views: str) -> Views:
@@ -185,7 +190,7 @@ def _damaged(views: str) -> Views:
 
 
 @torch.no_grad()
-def _accuracy(encoder: nn.Module, normalise: Callable[[Tensor], Tensor], dataset: Dataset) -> float:
+def _accuracy(encoder: nn.Module, normalise: Callable[[Tensor], Tensor], folder: Path) -> float:
     """Of the nearest neighbours, in evaluation mode; 0 where vectors are not finite.
 
     Batch normalisation first gets the statistics of the training images. They alone raise the accuracy of an
@@ -195,8 +200,8 @@ def _accuracy(encoder: nn.Module, normalise: Callable[[Tensor], Tensor], dataset
     def batches(part: Part) -> Iterator[Tensor]:
         return (normalise(images) for _, images in evaluation_batches(part, SIZE))
 
-    encoder = copy.deepcopy(encoder).eval()
-    update_bn(batches(dataset.probe), encoder)
+    encoder, dataset = copy.deepcopy(encoder).eval(), _photographs(folder, NEIGHBOURS)
+    update_bn(batches(_photographs(folder, IMAGES).train), encoder)
     bank, asked = (
         torch.cat([encoder(images).flatten(1) for images in batches(part)])
         for part in (dataset.probe, dataset.val)
@@ -329,9 +334,9 @@ LOSSES: dict[str, Callable[[Tensor, Tensor], Tensor]] = {
 }  # fmt: skip
 
 
-def _theirs(run: Run, dataset: Dataset) -> Watched:
+def _theirs(run: Run, folder: Path) -> Watched:
     """A loop that is not ours."""
-    model = _model(run.loop, run.method, run.fault)
+    dataset, model = _photographs(folder, IMAGES), _model(run.loop, run.method, run.fault)
     mean, std = (torch.tensor(x)[:, None, None] for x in (dataset.mean, dataset.std))
 
     def normalise(images: Tensor) -> Tensor:
@@ -345,7 +350,7 @@ def _theirs(run: Run, dataset: Dataset) -> Watched:
                 first, second = map(normalise, batch.views)
                 yield (first, first) if run.fault == "one view twice" else (first, second)
 
-    before = _accuracy(model.backbone, normalise, dataset)
+    before = _accuracy(model.backbone, normalise, folder)
     names: dict[str, Any] = {"encoder": "backbone", "projector": "projection_head"}
     if hasattr(model, "prediction_head"):
         names["predictor"] = "prediction_head"
@@ -354,7 +359,7 @@ def _theirs(run: Run, dataset: Dataset) -> Watched:
         if run.loop == "Lightning"
         else _plain(run, model, batches, names)
     )
-    return Watched(monitor.readings, monitor.facts, before, _accuracy(model.backbone, normalise, dataset))
+    return Watched(monitor.readings, monitor.facts, before, _accuracy(model.backbone, normalise, folder))
 
 
 def _plain(
