@@ -170,6 +170,30 @@ def test_a_rank_that_fell_far_is_worth_a_warning(first, last, warned):
     assert any("fewer directions" in line for line in unjudged(readings, {})) == warned
 
 
+@pytest.mark.parametrize(("changes", "verdict"), [
+    ({}, "dimensional-collapse"),
+    ({"channels": lambda i: 1.0}, "healthy"),
+    ({"prediction_distance": lambda i: 0.5}, "healthy"),
+    ({"z__effective_rank": after(1, 11.0, 30.0)}, "healthy"),
+    ({"z__effective_rank": after(1, 20.0, 200.0)}, "healthy"),
+    ({"lr": lambda i: 0.01 * i}, "healthy"),
+])  # fmt: skip
+def test_without_a_predictor_a_rank_that_fell_far_on_photographs_is_a_collapse(changes, verdict):
+    usual = {"channels": lambda i: 3.0, "prediction_distance": lambda i: 0.0}
+    readings = run(30, **{**usual, "z__effective_rank": after(1, 9.0, 50.0), **changes})
+    assert examine(readings).verdict == verdict
+
+
+@pytest.mark.parametrize(("distance", "flags"), [
+    ({"kind": "barlow-twins", "redundancy": 0.005}, ["--set distance.redundancy=0.05"]),
+    ({"kind": "vicreg"}, []),
+])  # fmt: skip
+def test_only_barlow_twins_is_told_to_raise_its_lambda(distance, flags):
+    settings = {"distance": distance, "optimizer": {"name": "sgd", "lr": 0.1, "weight_decay": 1e-4}}
+    found = examine(BROKEN["dimensional-collapse"], {"settings": settings})
+    assert [fix.flags for fix in found.fixes if "lambda" in fix.change] == flags
+
+
 def test_a_rank_that_large_steps_have_lowered_needs_a_lower_rate():
     found = examine(run(30, **NOT_LEARNING["dimensional-collapse"]))
     assert found.fixes[0].change == "divide the learning rate by 3"

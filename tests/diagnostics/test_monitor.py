@@ -323,3 +323,4 @@ def test_the_correlation_of_neighbouring_pixels_is_that_of_the_process_that_made
     images = 5 * torch.randn(8, 3, 1, 1) + torch.stack(columns, dim=-1)  # brightness does not count
     reading = Monitor().step(torch.randn(8, 4), torch.randn(8, 4), views=(images, images))
     assert reading.scalars["pixel_correlation"] == pytest.approx(alike, abs=0.02)
+    assert reading.scalars["channels"] == 3

@@ -400,6 +400,7 @@ def _of_views(first: Tensor, second: Tensor) -> dict[str, float]:
     found = {"sigma2": view_noise(first, second)}
     if first.ndim == 4:
         found["pixel_correlation"] = pixel_correlation(first[:PICTURES])
+        found["channels"] = float(first.shape[1])
     means = {name: fmean(of_ranks(value)) for name, value in found.items()}
     return {name: value for name, value in means.items() if math.isfinite(value)}
 

@@ -85,6 +85,11 @@ LOWER_LR = Fix(
     "smaller steps keep the training stable",
     f"{CHEN}, section 4",
 )
+DECORRELATE = Fix(
+    "with Barlow Twins, multiply the weight of the correlations between dimensions (lambda) by 10",
+    "the dimensions become different; the usual weight is meant for thousands of them",
+    "benchmarks/results/doctor_photographs.md",
+)
 HIGHER_LR = Fix("multiply the learning rate by 10", "the steps become large enough to change the weights")
 CLIP = Fix("clip the gradient's norm at 1", "no single batch can cause a very large step")
 FULL = Fix("compute norms and losses in float32", "float16 cannot represent numbers above 65504")
@@ -134,7 +139,7 @@ FIXES: dict[str, tuple[Fix, ...]] = {
             "batch normalisation and dropout are in the right mode for training"),
     ),
     "complete-collapse": (STOP, PREDICTOR, DIRECTPRED, EMA, FASTER, LESS_DECAY, LOWER_LR),
-    "dimensional-collapse": (DIRECTPRED, PREDICTOR, STOP, FASTER, LAST_BN, LOWER_LR, SOME_DECAY),
+    "dimensional-collapse": (DIRECTPRED, PREDICTOR, STOP, FASTER, DECORRELATE, LAST_BN, LOWER_LR, SOME_DECAY),
     "predictor-collapse": (OTHER_VIEW, DIRECTPRED),
     "diverged": (LOWER_LR, CLIP, FULL),
     "nan-ahead": (LOWER_LR, FULL, CLIP, SOME_DECAY),
@@ -285,7 +290,7 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     if facts.get("stops_gradient"):
         fixes = tuple(fix for fix in fixes if fix != STOP)
     if facts.get("predictor", "identity") != "identity":
-        fixes = tuple(fix for fix in fixes if fix != PREDICTOR)
+        fixes = tuple(fix for fix in fixes if fix not in (PREDICTOR, DECORRELATE))
     own = _optimizer(facts)
     if own and first != LESS_DECAY and not _less_decay({"optimizer": own}):
         fixes = tuple(fix for fix in fixes if fix != LESS_DECAY)
@@ -396,6 +401,11 @@ def _some_decay(settings: Settings) -> dict[str, Any]:
     return {"optimizer": {"weight_decay": _usual_decay(settings)}} if none else {}
 
 
+def _decorrelate(settings: Settings) -> dict[str, Any]:
+    weight = _part(settings, "distance").get("redundancy")
+    return {"distance": {"redundancy": 10 * weight}} if weight else {}
+
+
 def _last_norm(settings: Settings) -> dict[str, Any]:
     projector = _part(settings, "projector")
     has_layers = projector.get("kind") != "none"
@@ -429,6 +439,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     FASTER: _faster,
     LESS_DECAY: _less_decay,
     SOME_DECAY: _some_decay,
+    DECORRELATE: _decorrelate,
     LAST_BN: _last_norm,
     LOWER_LR: lambda own: _scaled_rate(own, 1 / 3),
     HIGHER_LR: lambda own: _scaled_rate(own, 10),

@@ -66,12 +66,11 @@ UNRELATED, UNRELATED_OVER = 0.05, 5
 # The loss falls without learning if the norm of z is below SHRUNK times its first value, and the correlation
 # of two views is below both its first value and WEAK. Weight decay alone makes z shorter in sound runs too
 SHRUNK, WEAK = 0.5, 0.3
-# After a very large step, z has collapsed if its rank is below both LOW_RANK and RANK_LEFT times its first
-# value. A falling rank alone is no fault: on CIFAR-10, RAFT learned although its rank fell from 96 to 6
-LOW_RANK, RANK_LEFT = 6.0, 0.2
-# Without such a step, or up to this rank, there is only a warning. On CIFAR-10, Barlow Twins learned next to
-# nothing while its rank fell from 50 to 8
-SUSPECT_RANK = 12.0
+# z has lost its directions if its rank is below both FEW and RANK_LEFT times its first value. On photographs,
+# this is a collapse for methods without a predictor: on CIFAR-10, those that kept a fifth of their rank or
+# less learned next to nothing, and sound ones kept more than a third. With a predictor, or on simple grey
+# images such as digits, runs can learn at such a rank. They need a very large step, and a rank below LOW_RANK
+FEW, LOW_RANK, RANK_LEFT = 12.0, 6.0, 0.25
 MISSING = math.nan
 
 
@@ -411,7 +410,7 @@ def _shrinking(readings: Sequence[Reading], i: int) -> list[Evidence]:
     return short + unlike if short and unlike else []
 
 
-def lost_directions(readings: Sequence[Reading], i: int, floor: float = SUSPECT_RANK) -> list[Evidence]:
+def lost_directions(readings: Sequence[Reading], i: int, floor: float = FEW) -> list[Evidence]:
     """Check whether the rank of z is below ``floor``, and far below its first value."""
     first, now = (measure_of(readings[at], "z", "effective_rank") for at in (0, i))
     threshold = min(RANK_LEFT * first, floor)
@@ -424,6 +423,15 @@ def _rank_destroyed(readings: Sequence[Reading], i: int) -> list[Evidence]:
     large = _above("largest_step", "weights", step, LARGE_SHARE, "one step changed the weights very much")
     lost = lost_directions(readings, i, LOW_RANK)
     return lost + large if lost and large and _settled(readings, i) else []
+
+
+def _not_spread(readings: Sequence[Reading], i: int) -> list[Evidence]:
+    """Check whether a method without a predictor has lost most directions of z on colour images."""
+    now = readings[i]
+    predicts = "p" in now.nodes and not now.scalars.get("prediction_distance", MISSING) < IDENTICAL
+    if predicts or now.scalars.get("channels", 1) < 3 or not _settled(readings, i):
+        return []
+    return lost_directions(readings, i)
 
 
 def _nothing_learned(readings: Readings, i: int) -> list[Evidence]:
@@ -465,6 +473,7 @@ RULES: tuple[Rule, ...] = (
     Rule("constant-loss", _constant),
     Rule("unchanged-weights", _unchanged, readings=2),
     Rule("shrinking-vectors", _shrinking, readings=3),
+    Rule("dimensional-collapse", _not_spread, readings=3),
     Rule("unrelated-views", _unrelated, readings=3),
     Rule("nothing-learned", _nothing_learned),
 )
