@@ -65,7 +65,7 @@ from stopgrad.training.settings import RunSettings, resolve
 RESULTS = Path(__file__).parent / "results"
 IMAGES, EPOCHS, EVERY = 2048, 24, 4
 HALVES = ("choose", "held-back")
-MAY_SURVIVE = ("rate x", "optimizer")
+MAY_SURVIVE = ("rate x", "optimizer", sabotaged.WEAK)
 """Faults that some runs get over."""
 
 Break = Callable[[Learner], None]
@@ -428,7 +428,8 @@ def page_of_photographs(outcomes: list[Photographed], half: str) -> Iterator[str
     yield (
         f"`python benchmarks/doctor.py --data FOLDER --half {half}`, {platform.machine()}, torch "
         f"{torch.__version__}. A run is sound if nothing is wrong in it and its encoder has learned. One "
-        "whose learning rate or weight decay is wrong counts as broken where its encoder has not.\n"
+        "whose learning rate, weight decay or weight of a loss term is wrong counts as broken where its "
+        "encoder has not.\n"
     )
     sound = [o for o in outcomes if not o.fault and o.learned]
     broken = [o for o in outcomes if o.fault and not (o.learned and o.fault.startswith(MAY_SURVIVE))]

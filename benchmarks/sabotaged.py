@@ -13,7 +13,7 @@ import math
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -41,8 +41,8 @@ SIZE, IMAGES, BATCH, EPOCHS, OWN_EPOCHS = 32, 2000, 100, 10, 10
 NEIGHBOURS = 10_000
 """Training images among which kNN searches, for as many validation images or all. With 2,000 of each, the
 gain of a run that learns little was mostly chance."""
-SEEDS = (0, 200)
-"""The first seed of each half. The held-back half had 100 until its runs were used to change a rule."""
+SEEDS = (0, 300)
+"""The first seed of each half. The held-back half had 100, then 200: each led to a change of the rules."""
 HIDDEN, WIDTH = 256, 64
 RATE = 100
 """By how much a learning rate is too high."""
@@ -53,6 +53,11 @@ RATE = 100
 # 1 / (1 - 0.9) times as large, and the rate scales with the batch: 0.06 * (1 - 0.9) * 100 / 256 = 0.0023.
 LEARNING_RATE = 0.05
 LEARNING_RATES = {"vicreg": 0.0023, "barlow-twins": 0.0023}
+
+# Weights of the correlations between dimensions in Barlow Twins. The lower one is the paper's and lightly's.
+# It is meant for 8,192 dimensions, and is too low for the 64 here.
+DECORRELATION, LOW_DECORRELATION = 0.05, 0.005
+WEAK = "weak decorrelation"
 
 SLOW = ("target not detached", "target not updated", "target's head not updated")
 PREDICTED = ("prediction detached", "predictor not in the optimiser", "nothing detached")
@@ -141,6 +146,8 @@ def runs(half: int) -> Iterator[Run]:
     for place, (method, faults) in enumerate(FAULTS.items()):
         for turn, loop in enumerate(LOOPS):
             yield Run(loop, method, "", seed + turn)
+            if method == "barlow-twins":
+                yield Run(loop, method, WEAK, seed + turn)
         for turn, fault in enumerate(faults):
             yield Run(LOOPS[(place + turn + half) % len(LOOPS)], method, fault, seed)
 
@@ -274,16 +281,17 @@ def _convolutions() -> nn.Sequential:
 
 def _model(loop: str, method: str, fault: str) -> Model:
     """With heads and losses of lightly, or such as people write themselves."""
+    weight = LOW_DECORRELATION if fault == WEAK else DECORRELATION
     if loop == "lightly":
         from lightly import loss as losses
         from lightly.models import modules
 
-        cosine = losses.NegativeCosineSimilarity
+        cosine, twins = losses.NegativeCosineSimilarity, partial(losses.BarlowTwinsLoss, weight)
         projection, prediction, loss = {
             "simsiam": (modules.SimSiamProjectionHead, modules.SimSiamPredictionHead, cosine),
             "byol": (modules.BYOLProjectionHead, modules.BYOLPredictionHead, cosine),
             "simclr": (modules.SimCLRProjectionHead, None, losses.NTXentLoss),
-            "barlow-twins": (modules.BarlowTwinsProjectionHead, None, losses.BarlowTwinsLoss),
+            "barlow-twins": (modules.BarlowTwinsProjectionHead, None, twins),
             "vicreg": (modules.BarlowTwinsProjectionHead, None, losses.VICRegLoss),
         }[method]  # fmt: skip
         heads = {"projection_head": projection(HIDDEN, HIDDEN, WIDTH)}
@@ -293,7 +301,8 @@ def _model(loop: str, method: str, fault: str) -> Model:
     heads = {"projection_head": _head(HIDDEN)}
     if method in ("simsiam", "byol"):
         heads["prediction_head"] = _head(WIDTH)
-    return Model(method, fault, heads, LOSSES[method])
+    own = partial(_barlow_twins, weight=weight) if method == "barlow-twins" else LOSSES[method]
+    return Model(method, fault, heads, own)
 
 
 def _head(width: int) -> nn.Module:
@@ -312,11 +321,11 @@ def _nt_xent(z1: Tensor, z2: Tensor) -> Tensor:
     return functional.cross_entropy(scores, torch.arange(len(z)).roll(len(z1)))
 
 
-def _barlow_twins(z1: Tensor, z2: Tensor) -> Tensor:
+def _barlow_twins(z1: Tensor, z2: Tensor, weight: float) -> Tensor:
     first, second = ((z - z.mean(0)) / z.std(0) for z in (z1, z2))
     shared = first.T @ second / len(z1)
     apart = shared - shared.diagonal().diag()
-    return (1 - shared.diagonal()).square().sum() + 0.005 * apart.square().sum()
+    return (1 - shared.diagonal()).square().sum() + weight * apart.square().sum()
 
 
 def _vicreg(z1: Tensor, z2: Tensor) -> Tensor:
@@ -329,8 +338,7 @@ def _vicreg(z1: Tensor, z2: Tensor) -> Tensor:
 
 
 LOSSES: dict[str, Callable[[Tensor, Tensor], Tensor]] = {
-    "simsiam": _agreement, "byol": _agreement, "simclr": _nt_xent, "barlow-twins": _barlow_twins,
-    "vicreg": _vicreg,
+    "simsiam": _agreement, "byol": _agreement, "simclr": _nt_xent, "vicreg": _vicreg,
 }  # fmt: skip
 
 
