@@ -123,7 +123,8 @@ class Session:
         Without a folder, the loop only serves to measure the speed.
         """
         settings, fabric = self.settings, self.fabric
-        if settings.evaluation.calibrated and not settings.has_start and checkpoint is None:
+        begins = folder is not None and checkpoint is None
+        if begins and settings.evaluation.calibrated and not settings.has_start:
             self._calibrate(self.learner)  # for the evaluation before the first step
         threads = TwoThreads() if runs_side_by_side(settings, fabric) else None
         each = map if threads is None else threads.map
