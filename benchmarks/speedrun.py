@@ -348,11 +348,11 @@ def place_of(photos: Photographs) -> str:
 
 
 def by_place(results: Results) -> dict[str, Results]:
-    """The rows of each data set on each machine."""
+    """The rows of each data set on each machine, beginning with the place where the most was measured."""
     places: dict[str, dict[str, dict[str, Any]]] = {}
     for key, row in sorted(results.items()):
         places.setdefault(key.rpartition(": ")[0], {})[key] = row
-    return places
+    return dict(sorted(places.items(), key=lambda place: -len(place[1])))
 
 
 def _tables(results: Results) -> str:
@@ -370,7 +370,7 @@ def _tables(results: Results) -> str:
             f"{60 * row['took'] * around:.0f} s ({around:.0%})",
         ]
         lines.append([row["side"], str(row["seed"]), *times, row.get("commit") or "earlier"])
-    return "\n".join([*tables, f"### Time of each run\n\n{markdown(lines)}"])
+    return "\n".join([*tables, f"### Time of each run\n\n{markdown(lines)}"] if own else tables)
 
 
 def _table(cells: Mapping[tuple[str, float], Sequence[float]]) -> str:
@@ -392,7 +392,7 @@ def draw(results: Results) -> None:
 
     from stopgrad.theory.figures.export import write_figure
 
-    places = dict(sorted(by_place(results).items(), key=lambda place: -len(place[1]))[:2])
+    places = dict([*by_place(results).items()][:2])
     titles = [f"{NAMES.get(data, data)} ({machine})" for data, machine in (p.split(", ", 1) for p in places)]
     figure = make_subplots(1, len(places), shared_yaxes=True, subplot_titles=titles, horizontal_spacing=0.04)
     for side, (label, colour) in DRAWN.items():
