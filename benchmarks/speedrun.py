@@ -1,7 +1,7 @@
 """How good an encoder is after so many minutes, from scratch: stopgrad beside lightly and stable-pretraining.
 
     python benchmarks/speedrun.py --train FOLDER --test FOLDER --write
-    python benchmarks/speedrun.py --train FOLDER --test FOLDER --sides stopgrad lightly --minutes 10 --seeds 1
+    python benchmarks/speedrun.py --train FOLDER --test FOLDER --sides stopgrad lightly --minutes 10 --seeds 0
 
 The folders hold photographs of a training and a test part as JPEGs, a subfolder a class, such as those of
 CIFAR-10 (https://www.cs.toronto.edu/~kriz/cifar.html). kNN finds the classes of all test images among all
@@ -25,7 +25,7 @@ smaller ones are not enlarged.
 What is finished on a machine stands in benchmarks/results/speedrun.json and is not run again there: each
 machine and each data set has its own tables. A processor that computes in bfloat16 is another machine, also
 if it has the same name. `--write` writes benchmarks/results/speedrun.md and, with Chromium, the picture of it
-in docs/img. With `--seeds 0` nothing else is done.
+in docs/img. With `--seeds` and no number behind it, nothing else is done.
 """
 
 import argparse
@@ -439,7 +439,7 @@ def main() -> None:
     parser.add_argument("--test", type=Path, required=True, help="folder of test photographs")
     parser.add_argument("--sides", nargs="+", choices=SIDES, default=list(SIDES))
     parser.add_argument("--minutes", type=float, nargs="+", default=[3, 10, 30])
-    parser.add_argument("--seeds", type=int, default=3)
+    parser.add_argument("--seeds", type=int, nargs="*", default=[0, 1, 2], help="a run for each of these")
     parser.add_argument("--write", action="store_true", help="write the page and the picture")
     given = parser.parse_args()
     if any(STABLE in side for side in given.sides) and find_spec("stable_pretraining") is None:
@@ -452,7 +452,7 @@ def main() -> None:
         ["git", "describe", "--always"], cwd=RESULTS.parent, capture_output=True, text=True, check=False
     )
     commit = asked.stdout.strip()
-    for seed in range(given.seeds):
+    for seed in given.seeds:
         for side in given.sides:
             missing = [m for m in given.minutes if f"{place}: {side} {m:g} {seed}" not in results]
             for found in SIDES[side](photos, missing, seed) if missing else ():
