@@ -174,7 +174,7 @@ def of_data(monkeypatch):
 
     def make(settings, l_d, l_s, s0=1 / 3, p0=0.5):
         data = DataStatistics(l_d, l_s)
-        start = exact.Start(data, np.full(len(l_d), s0), np.full(len(l_d), p0), 0.0, 64)
+        start = exact.InitialNetwork(data, np.full(len(l_d), s0), np.full(len(l_d), p0), 0.0, 64)
         monkeypatch.setattr(exact, "_images", lambda *_: (SimpleNamespace(images=640), None))
         monkeypatch.setattr(exact, "start_of", lambda *_: start)
         return run_trial(prediction(settings))

@@ -23,7 +23,7 @@ from stopgrad.lab.papers.tian2021.phase_linear import (
     linear_start,
     train_stacked,
 )
-from stopgrad.lab.papers.tian2021.phases import Measured, agreement, modes_of
+from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, modes_of
 from stopgrad.method import Method
 from stopgrad.parts.distances import Euclidean
 from stopgrad.parts.predictors import Linear
@@ -76,7 +76,7 @@ def test_the_modes_are_those_of_the_very_sample():
     _, x1, x2 = linear_start(3)
     moments = Moments.empty(x1.shape[1])
     moments.update(x1, x2)
-    data = Measured.of(moments)
+    data = DataModes.of(moments)
     X = (x1.T @ x2 + x2.T @ x1).numpy() / (2 * len(x1))
     np.testing.assert_allclose(data.l_d, np.linalg.eigvalsh(X)[::-1], rtol=1e-4)
     assert np.abs(data.l_d.numpy() / SHARED - 1).max() > 1e-3
@@ -89,14 +89,14 @@ def test_every_mode_of_the_linear_start_has_the_stated_size():
     W, x1, x2 = linear_start(0)
     moments = Moments.empty(len(W))
     moments.update(x1, x2)
-    p, s = Measured.of(moments).sizes(W, P0 * torch.eye(len(W)))
+    p, s = DataModes.of(moments).sizes(W, P0 * torch.eye(len(W)))
     np.testing.assert_allclose(p, P0)
     np.testing.assert_allclose(s, S0)
 
 
 def measured(l_d, l_s, center=0):
     l_d, l_s = torch.tensor(l_d, dtype=torch.float64), torch.tensor(l_s, dtype=torch.float64)
-    return Measured(torch.eye(len(l_d), dtype=torch.float64), l_d, l_s, center)
+    return DataModes(torch.eye(len(l_d), dtype=torch.float64), l_d, l_s, center)
 
 
 @pytest.mark.parametrize("alpha_p", [0.1, 2.0])

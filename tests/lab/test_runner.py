@@ -44,7 +44,7 @@ def test_a_finished_trial_is_never_run_again(ran, store, experiment):
     first = runner.run(jobs, store)
     before = {path: path.stat().st_mtime_ns for path in store.folder.iterdir()}
     second = runner.run(jobs, store)
-    assert (len(first.outcomes), len(second.outcomes), len(second.reused)) == (2, 0, 2)
+    assert (len(first.attempts), len(second.attempts), len(second.reused)) == (2, 0, 2)
     assert len(ran) == 2
     assert {path: path.stat().st_mtime_ns for path in store.folder.iterdir()} == before
 
@@ -81,7 +81,7 @@ def test_an_interrupted_ledger_goes_on_where_it_stopped(ran, store, experiment, 
     assert len(ran) == 1
     assert len(read_row(experiment(), store).missing) == 1
     progress = runner.run(jobs, store)
-    assert (len(progress.reused), len(progress.outcomes)) == (1, 1)
+    assert (len(progress.reused), len(progress.attempts)) == (1, 1)
     assert len({trial.identity for trial in ran}) == len(ran) == 2
     assert len(read_row(experiment(), store).missing) == 0
 
@@ -170,8 +170,8 @@ def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_
     jobs = runner.plan([trained, experiment(arms=arms)])
     stores = [Store(tmp_path / name) for name in ("here", "there")]
     with threadpool_limits(1):
-        outcomes = {identity: runner.attempt(job.trial) for identity, job in jobs.items()}
-    for identity, outcome in outcomes.items():
+        attempts = {identity: runner.attempt(job.trial) for identity, job in jobs.items()}
+    for identity, outcome in attempts.items():
         if outcome.error is None:
             stores[0].put(jobs[identity].trial, outcome.result, outcome.seconds, outcome.peak_gib)
     last_first = dict(reversed(jobs.items()))
@@ -241,10 +241,10 @@ def test_a_worker_that_dies_is_a_failure_and_a_new_one_goes_on(tmp_path, experim
         workers._pool.shutdown()
         workers._pool = ProcessPoolExecutor(1)
         dead = workers._pool.submit(os._exit, 1)
-        assert "died" in runner.outcome_of(dead).error
+        assert "died" in runner.wait_for(dead).error
         monkeypatch.setattr(workers, "_new", lambda: ProcessPoolExecutor(1))
         trial = Trial("exact", {"c": "zero"}, integral)
-        assert runner.outcome_of(workers.submit(trial)).result.numbers["drift"] < 1e-8
+        assert runner.wait_for(workers.submit(trial)).result.numbers["drift"] < 1e-8
 
 
 def test_a_row_reports_numbers_beside_the_papers(ran, store, experiment):

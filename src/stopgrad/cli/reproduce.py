@@ -95,7 +95,7 @@ def reproduce(
     counts = {
         "trials": len(trials),
         "reused": len(done.reused),
-        "ran": len(done.outcomes) - len(done.failed),
+        "ran": len(done.attempts) - len(done.failed),
     }
     if as_json:
         show({**counts, "failed": done.failed, "experiments": [row.to_dict() for row in rows]}, True, [])

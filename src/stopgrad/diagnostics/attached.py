@@ -25,7 +25,7 @@ EVALUATED = 64
 AROUND = 1e-3
 
 
-class View:
+class ViewTensors:
     """The tensors of one pass through the projector.
 
     Attributes:
@@ -71,7 +71,7 @@ class View:
             return 1.0 if predicted and self.p is None and size > 0 else None
         return float((whole - through).norm() / size.clamp(min=1e-30))
 
-    def pull(self, other: "View") -> float | None:
+    def pull(self, other: "ViewTensors") -> float | None:
         """Return the cosine between the negative gradient and the direction to the other view's z.
 
         In [-1, 1]; 1 for SimSiam. It is measured on the sphere, at p, or at z if p has no gradient, and is a
@@ -164,9 +164,9 @@ class Attached:
 
     def _begin(self) -> None:
         """Begin a new batch, or with gradient accumulation a new part of it."""
-        self._views: list[View] = []
+        self._views: list[ViewTensors] = []
         self._loose: list[Tensor] = []  # predictions from other inputs than z, such as normalised z
-        self._into: View | None = None
+        self._into: ViewTensors | None = None
         self.images: list[Tensor] = []
         self._backward = False
         self._training = False
@@ -191,7 +191,7 @@ class Attached:
         if not self._reads():
             return
         self._starts()
-        view = View(output)
+        view = ViewTensors(output)
         view.follow("whole", output, self._arrives)
         self._views.append(view)
         self._features = inputs[0].shape[1:] if inputs and isinstance(inputs[0], Tensor) else None
@@ -271,7 +271,7 @@ class Attached:
             "t": (None, None),
         }
 
-    def _pair(self) -> tuple[View, View | None]:
+    def _pair(self) -> tuple[ViewTensors, ViewTensors | None]:
         """Return the first two views of one shape. Views without gradients may be targets and come last."""
         views = [view for view in self._views if view.z.requires_grad] or self._views
         first, *others = views
@@ -284,7 +284,7 @@ class Attached:
         return known if self.predictor is None else known | {"predictor": "named", "stops_gradient": True}
 
     def signs(self, moved: Sequence[float]) -> dict[str, float]:
-        """Return signs of errors, 1.0 if present on any rank, and the mean `View.pull` of the loss."""
+        """Return signs of errors, 1.0 if present on any rank, and the mean `ViewTensors.pull` of the loss."""
         first, second = self._pair()
         pulls = [] if second is None else [first.pull(second), second.pull(first)]
         known = [pull for pull in pulls if pull is not None]

@@ -14,7 +14,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from stopgrad.diagnostics.attached import AROUND, View, loss_of
+from stopgrad.diagnostics.attached import AROUND, ViewTensors, loss_of
 from stopgrad.diagnostics.published import adds_decay, rates
 from stopgrad.diagnostics.spread import view_noise
 from stopgrad.ranks import world_size
@@ -225,16 +225,16 @@ def _gradients(twin: nn.Module, slow: tuple[str, ...]) -> list[Finding]:
     return findings
 
 
-def _predictor_inputs(twin: nn.Module, predictor: str | None) -> list[View]:
+def _predictor_inputs(twin: nn.Module, predictor: str | None) -> list[ViewTensors]:
     """Return a list that a forward pass fills with the predictor's inputs, for the gradients at them."""
-    views: list[View] = []
+    views: list[ViewTensors] = []
 
     def enters(module: nn.Module, inputs: tuple[Any, ...]) -> tuple[Any, ...] | None:
         if not (inputs and isinstance(inputs[0], Tensor) and inputs[0].requires_grad):
             return None
         known = next((view for view in views if view.z is inputs[0]), None)
         if known is None:
-            views.append(known := View(inputs[0]))
+            views.append(known := ViewTensors(inputs[0]))
             known.follow("whole", inputs[0])
         return (known.enter(), *inputs[1:])
 
@@ -244,7 +244,7 @@ def _predictor_inputs(twin: nn.Module, predictor: str | None) -> list[View]:
     return views
 
 
-def _around(views: Sequence[View]) -> list[Finding]:
+def _around(views: Sequence[ViewTensors]) -> list[Finding]:
     """Check the stop-gradient where the target is the projection: no gradient may bypass the predictor."""
     shares = [share for view in views if (share := view.around(predicted=True)) is not None]
     if max(shares, default=0.0) <= AROUND:

@@ -52,10 +52,10 @@ HUGE = 1e4
 # An encoder has learned nothing if its quality without labels is lower than before the training by more than
 # this, in bits. Chosen on short runs on CIFAR-10, not on the runs of `benchmarks/doctor.py`
 QUALITY_LOST = 0.25
-# A reversed loss moves two views apart: `View.pull` is -1 if it moves one directly away from the other. At
-# the first reading, the pull must be below -STRAIGHT with a predictor, because other losses, such as RAFT's,
-# also move the views apart, but not directly. Without a predictor, it must be below -COMPARED: a loss that
-# does not compare the views has a pull of about 1 / sqrt(D) by chance, of either sign
+# A reversed loss moves two views apart: `ViewTensors.pull` is -1 if it moves one directly away from the
+# other. At the first reading, the pull must be below -STRAIGHT with a predictor, because other losses, such
+# as RAFT's, also move the views apart, but not directly. Without a predictor, it must be below -COMPARED: a
+# loss that does not compare the views has a pull of about 1 / sqrt(D) by chance, of either sign
 STRAIGHT, COMPARED = 0.99, 0.5
 # Whether a run learns is judged only after this many steps and after the warm-up: sound runs start slowly too
 SETTLED_AFTER = 100
@@ -75,7 +75,7 @@ MISSING = math.nan
 
 
 @dataclass(frozen=True)
-class Losses:
+class LossHistory:
     """The K known losses of a run.
 
     Attributes:
@@ -93,12 +93,12 @@ class Readings(list[Reading]):
     """Readings of a run, with the losses collected only once. A long run has 100,000 readings."""
 
     @cached_property
-    def losses(self) -> Losses:
+    def losses(self) -> LossHistory:
         """The losses of all readings."""
         losses = [reading.loss for reading in self]
         values = np.array([loss for loss in losses if loss is not None], np.float64)
         known = list(accumulate(int(loss is not None) for loss in losses))
-        return Losses(known, values, np.minimum.accumulate(np.where(np.isnan(values), math.inf, values)))
+        return LossHistory(known, values, np.minimum.accumulate(np.where(np.isnan(values), math.inf, values)))
 
     @cached_property
     def quality_falls(self) -> list[float]:

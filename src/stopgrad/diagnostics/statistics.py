@@ -46,7 +46,7 @@ class VectorStatistics:
         self._raw, self._unit = Scatter(dim), Scatter(dim)
         # rows seen, zero rows, sum of norms
         self._counts = torch.zeros(3, dtype=torch.float64, device="cpu")
-        self._sample = _Sample(dim)
+        self._sample = _Reservoir(dim)
 
     @torch.no_grad()
     def update(self, x: Tensor) -> None:
@@ -133,7 +133,7 @@ MEASURES = (
 )  # fmt: skip
 
 
-class _Sample:
+class _Reservoir:
     """A random sample of at most `SAMPLE_KEPT` rows: those with the smallest random keys.
 
     The keys are drawn in the order of the rows, so the sample does not depend on how these are split. They

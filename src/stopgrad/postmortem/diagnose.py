@@ -7,7 +7,7 @@ import math
 from pathlib import Path
 
 from stopgrad.errors import UsageError
-from stopgrad.postmortem.finding import Document, Finding
+from stopgrad.postmortem.diagnosed import Diagnosed, Document
 from stopgrad.report.diagnosed import check_page, write_diagnosis
 from stopgrad.run import Run, RunFolder
 
@@ -77,7 +77,7 @@ def diagnose(
     return {**found.document(), **whole}
 
 
-def _of_run(path: Path, key: str | None) -> Finding:
+def _of_run(path: Path, key: str | None) -> Diagnosed:
     if key is not None:
         raise UsageError(f"--key {key}: {path} is a run, not a file with several arrays; remove --key")
     run = Run(path)
@@ -90,10 +90,10 @@ def _of_run(path: Path, key: str | None) -> Finding:
         "readings": len(run.readings), "last_step": run.readings[-1].step,
         "dims": run.diagnosis.measures.get("z", {}).get("dim"),
     }  # fmt: skip
-    return Finding(source, run.diagnosis, run.series)
+    return Diagnosed(source, run.diagnosis, run.series)
 
 
-def _of_folder(path: Path, key: str | None) -> tuple[Finding, Document]:
+def _of_folder(path: Path, key: str | None) -> tuple[Diagnosed, Document]:
     """Diagnose every file of vectors and every run in a folder, by name.
 
     Returns:
@@ -102,7 +102,7 @@ def _of_folder(path: Path, key: str | None) -> tuple[Finding, Document]:
     from stopgrad.postmortem.files import READERS
     from stopgrad.postmortem.measured import of_vectors
 
-    files: list[Finding] = []
+    files: list[Diagnosed] = []
     skipped: list[dict[str, str]] = []
     for entry in sorted(path.iterdir()):
         if entry.name.startswith("."):
@@ -126,6 +126,6 @@ def _of_folder(path: Path, key: str | None) -> tuple[Finding, Document]:
     return worst, {"source": source, "files": [found.document() for found in files]}
 
 
-def _badness(found: Finding) -> tuple[bool, float]:
+def _badness(found: Diagnosed) -> tuple[bool, float]:
     confidence = found.diagnosis.confidence
     return found.diagnosis.verdict != "healthy", confidence if math.isfinite(confidence) else 0.0

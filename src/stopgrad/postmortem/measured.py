@@ -26,12 +26,12 @@ from stopgrad.diagnostics.diagnosis import Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.statistics import VectorStatistics
 from stopgrad.postmortem.checkpoints import Foreign, load_foreign
+from stopgrad.postmortem.diagnosed import Diagnosed, Document
 from stopgrad.postmortem.files import check_size, open_vectors
-from stopgrad.postmortem.finding import Document, Finding
 from stopgrad.training.precision import resolve_device
 
 
-def of_vectors(path: Path, key: str | None) -> Finding:
+def of_vectors(path: Path, key: str | None) -> Diagnosed:
     """Diagnose a file of vectors; ``key`` selects the array or column if the file has several."""
     array = open_vectors(path, key)
     rows, dims = array.shape
@@ -42,7 +42,7 @@ def of_vectors(path: Path, key: str | None) -> Finding:
     return of_rows(array.chunks(), dims, "x", source)
 
 
-def of_rows(chunks: Iterable[Tensor], dim: int, name: str, source: Document) -> Finding:
+def of_rows(chunks: Iterable[Tensor], dim: int, name: str, source: Document) -> Diagnosed:
     """Diagnose vectors that come in chunks (n, D). The doctor's rules call them z, the result ``name``."""
     statistics = VectorStatistics(dim)
     for chunk in chunks:
@@ -50,12 +50,12 @@ def of_rows(chunks: Iterable[Tensor], dim: int, name: str, source: Document) -> 
     measures = dict(statistics.compute())
     found = examine([Reading(step=None, nodes={"z": measures})])
     evidence = tuple(item.named(name) if item.of == "z" else item for item in found.evidence)
-    return Finding(source, replace(found, evidence=evidence, measures={name: measures}))
+    return Diagnosed(source, replace(found, evidence=evidence, measures={name: measures}))
 
 
 def of_checkpoint(
     path: Path, model: str, data: str | Path, data_dir: str | Path | None, image_size: int | None, device: str
-) -> Finding:
+) -> Diagnosed:
     """Diagnose the features that the encoder of a checkpoint computes from images."""
     where = torch.device(resolve_device(device))  # first, since a wrong name is found at once
     foreign = load_foreign(path, model, image_size)

@@ -111,7 +111,7 @@ def test_a_prediction_that_theory_does_not_reach_is_counted_by_its_reason():
 
 def pair(said, came):
     settings = run("byol-lp")
-    return pairs.Pair("tian2021-example", "byol-lp", settings, counterpart(settings), said, came)
+    return pairs.PredictedRun("tian2021-example", "byol-lp", settings, counterpart(settings), said, came)
 
 
 def test_spectra_are_compared_as_shares():

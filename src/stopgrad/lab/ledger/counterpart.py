@@ -81,7 +81,7 @@ ARRIVED = 0.9
 
 
 @dataclass(frozen=True, eq=False)
-class Start:
+class InitialNetwork:
     """The untrained network, described by the quantities of the theory.
 
     Attributes:
@@ -116,7 +116,7 @@ def predicted(settings: Mapping[str, Any], method: Mapping[str, Any], seed: int)
         - ``collapsed``: 0 or 1.
         - ``surviving``, ``modes``: number of surviving modes and of all modes.
         - ``rank``: effective rank in the final state, 0 if no mode survives.
-        - ``dropped``, ``left_out``: see `Start`.
+        - ``dropped``, ``left_out``: see `InitialNetwork`.
         - ``finished``: 1 if every mode arrives within the run.
         - ``epochs``: when the modes with nine tenths of z's variance have arrived (the final variance; for a
           complete collapse, the initial one). Absent if never.
@@ -148,7 +148,7 @@ def predicted(settings: Mapping[str, Any], method: Mapping[str, Any], seed: int)
     )
     if isinstance(found, NoClosedForm):
         return unreached(found.reason, found.too_fast)
-    return outcome(found, start, rates, run.epochs)
+    return as_result(found, start, rates, run.epochs)
 
 
 def unreached(reason: str, too_fast: bool = False) -> Result:
@@ -156,7 +156,7 @@ def unreached(reason: str, too_fast: bool = False) -> Result:
     return Result({"reached": 0.0, "too_fast": float(too_fast)}, {"reason": [reason]})
 
 
-def outcome(found: Prediction, start: Start, rates: Rates, epochs: int) -> Result:
+def as_result(found: Prediction, start: InitialNetwork, rates: Rates, epochs: int) -> Result:
     """Return the numbers and series of a prediction for a run of ``epochs`` epochs."""
     columns = {
         name: np.array([getattr(m, name) for m in found.modes]) for name in ("l_d", "l_s", "p", "s", "time")
@@ -189,7 +189,7 @@ def arrival(times: np.ndarray, weights: np.ndarray) -> float:
     return float(times[order][np.argmax(there)])
 
 
-def start_of(run: RunSettings, theory: Method, facts: "DataFacts", images: ArrayPart) -> Start:
+def start_of(run: RunSettings, theory: Method, facts: "DataFacts", images: ArrayPart) -> InitialNetwork:
     """Return the untrained network of a run in the quantities of its linear counterpart.
 
     Raises:
@@ -220,7 +220,7 @@ def start_of(run: RunSettings, theory: Method, facts: "DataFacts", images: Array
     data = DataStatistics(data.l_d[kept], data.l_s[kept], data.dropped)
     towards = W @ basis[:, kept]
     s0 = (towards**2).sum(axis=0)
-    return Start(
+    return InitialNetwork(
         data,
         s0 * _size(run, theory, z, length),
         _slopes(learner, theory, towards / np.sqrt(s0), z, p) * math.sqrt(pace),

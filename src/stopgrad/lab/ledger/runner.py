@@ -45,7 +45,7 @@ class Job:
 
 
 @dataclass(frozen=True)
-class Outcome:
+class Attempt:
     """How a trial ended: with a result, or with an error in one line.
 
     ``peak_gib`` is the peak memory of its process so far, including earlier trials in the same process.
@@ -61,17 +61,17 @@ class Outcome:
 class Finished:
     """The trials of a run of the ledger, by `Trial.identity`.
 
-    ``reused`` were already in the store. ``outcomes`` are those of the others, in the order of their ends.
+    ``reused`` were already in the store. ``attempts`` are those of the others, in the order of their ends.
     """
 
     jobs: dict[str, Job]
     reused: set[str]
-    outcomes: dict[str, Outcome] = field(default_factory=dict)
+    attempts: dict[str, Attempt] = field(default_factory=dict)
 
     @property
     def failed(self) -> dict[str, str]:
         """Name -> error of each trial that raised one."""
-        return {self.jobs[i].name: o.error for i, o in self.outcomes.items() if o.error is not None}
+        return {self.jobs[i].name: o.error for i, o in self.attempts.items() if o.error is not None}
 
 
 def plan(experiments: Iterable[Experiment], seeds: int | None = None, quick: bool = False) -> dict[str, Job]:
@@ -125,7 +125,7 @@ def run(jobs: Mapping[str, Job], store: Store, *, at_once: int = 1, executor: st
     seconds = {i: max(1, round(60 * job.minutes)) for i, job in jobs.items() if i not in done.reused}
     if not seconds:
         return done
-    waiting, running = list(seconds), dict[Future[Outcome], str]()
+    waiting, running = list(seconds), dict[Future[Attempt], str]()
     with (
         phase("Running trials", sum(seconds.values())) as progress,
         EXECUTORS[executor](min(at_once, len(waiting))) as workers,
@@ -136,36 +136,36 @@ def run(jobs: Mapping[str, Job], store: Store, *, at_once: int = 1, executor: st
                 identity = waiting.pop(0)
                 running[workers.submit(jobs[identity].trial)] = identity
             for ended in wait(running, return_when=FIRST_COMPLETED).done:
-                identity, outcome = running.pop(ended), outcome_of(ended)
-                if outcome.result is not None:
-                    store.put(jobs[identity].trial, outcome.result, outcome.seconds, outcome.peak_gib)
+                identity, tried = running.pop(ended), wait_for(ended)
+                if tried.result is not None:
+                    store.put(jobs[identity].trial, tried.result, tried.seconds, tried.peak_gib)
                 else:
-                    note(f"failed  {jobs[identity].name}: {outcome.error}")
-                done.outcomes[identity] = outcome
+                    note(f"failed  {jobs[identity].name}: {tried.error}")
+                done.attempts[identity] = tried
                 progress.advance(seconds[identity])
                 failed = f", {len(done.failed)} failed" if done.failed else ""
-                progress.show(f"{len(done.outcomes)} of {len(seconds)} trials{failed}")
+                progress.show(f"{len(done.attempts)} of {len(seconds)} trials{failed}")
     return done
 
 
-def outcome_of(trial: Future[Outcome]) -> Outcome:
-    """Wait for a trial and return its outcome. The death of its worker is an error too."""
+def wait_for(trial: Future[Attempt]) -> Attempt:
+    """Wait for a trial and return how it ended. The death of its worker is an error too."""
     try:
         return trial.result()
     except Exception as error:  # Ray has exceptions of its own for this
         said = " ".join(f"{type(error).__name__}: {error}".split())
-        return Outcome(0.0, error=f"the worker process died; too little memory? ({said})")
+        return Attempt(0.0, error=f"the worker process died; too little memory? ({said})")
 
 
-def attempt(trial: Trial) -> Outcome:
-    """Run a trial in this process. An error is returned as an outcome, not raised."""
+def attempt(trial: Trial) -> Attempt:
+    """Run a trial in this process. An error is returned, not raised."""
     start = time.perf_counter()
     try:
         result = run_trial(trial)
     except Exception as error:
         said = " ".join(f"{type(error).__name__}: {error}".split())
-        return Outcome(time.perf_counter() - start, error=said)
-    return Outcome(time.perf_counter() - start, result, peak_gib=_peak_gib())
+        return Attempt(time.perf_counter() - start, error=said)
+    return Attempt(time.perf_counter() - start, result, peak_gib=_peak_gib())
 
 
 def _peak_gib() -> float | None:
@@ -194,7 +194,7 @@ class Processes:
                 child.terminate()
         self._pool.shutdown(wait=True, cancel_futures=True)
 
-    def submit(self, trial: Trial) -> Future[Outcome]:
+    def submit(self, trial: Trial) -> Future[Attempt]:
         """Start a trial, with new workers if one has died."""
         with _threads():
             try:
@@ -225,9 +225,9 @@ class Ray:
         if self._mine:
             self._ray.shutdown()
 
-    def submit(self, trial: Trial) -> Future[Outcome]:
+    def submit(self, trial: Trial) -> Future[Attempt]:
         """Start a trial."""
-        future: Future[Outcome] = self._attempt.remote(trial).future()
+        future: Future[Attempt] = self._attempt.remote(trial).future()
         return future
 
 

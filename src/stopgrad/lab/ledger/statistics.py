@@ -15,7 +15,7 @@ GENERATOR = 0
 
 
 @dataclass(frozen=True)
-class Summary:
+class MeanAndStd:
     """Number, mean and standard deviation of values, with n - 1 in the denominator; 0 for one value."""
 
     n: int
@@ -24,14 +24,14 @@ class Summary:
 
 
 @dataclass(frozen=True)
-class Estimate(Summary):
+class Estimate(MeanAndStd):
     """A summary with ``low`` and ``high``, the bootstrap interval of the mean."""
 
     low: float
     high: float
 
 
-def summarise(values: Sequence[float]) -> Summary:
+def summarise(values: Sequence[float]) -> MeanAndStd:
     """Return number, mean and deviation of the values.
 
     Raises:
@@ -42,7 +42,7 @@ def summarise(values: Sequence[float]) -> Summary:
     """
     if not values or not all(map(math.isfinite, values)):
         raise ValueError(f"values: one or more finite numbers are needed, got {list(values)}")
-    return Summary(
+    return MeanAndStd(
         len(values), statistics.fmean(values), statistics.stdev(values) if len(values) > 1 else 0.0
     )
 

@@ -1,7 +1,7 @@
 """How measures are named, ordered and rounded on the ledger's pages, and which of them a rule reads."""
 
 from stopgrad.lab.ledger.rules import Rule
-from stopgrad.lab.ledger.statistics import Summary
+from stopgrad.lab.ledger.statistics import MeanAndStd
 
 ACCURACIES = {
     "linear_probe": "linear probe",
@@ -49,7 +49,7 @@ def number(measure: str, value: float) -> str:
     return f"{value:.3g}"
 
 
-def spread(measure: str, found: Summary) -> str:
+def spread(measure: str, found: MeanAndStd) -> str:
     """Format mean and deviation, or the number of trials in which an event happened."""
     if is_event(measure):
         return f"{round(found.n * found.mean)} of {found.n}"

@@ -9,7 +9,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, HoldsIf, Outcome, Rule, Verdict
 from stopgrad.lab.ledger.schema import Trial, canonical
 from stopgrad.lab.ledger.source import source_of
-from stopgrad.lab.ledger.statistics import Summary, summarise
+from stopgrad.lab.ledger.statistics import MeanAndStd, summarise
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page import measures
 
@@ -321,7 +321,7 @@ def _given(name: str, value: float) -> str:
     """Format a number of the paper; for an event, "yes" or "no"."""
     if measures.is_event(name) and value in (0, 1):
         return "yes" if value else "no"
-    return measures.spread(name, Summary(1, value, 0.0)) if not measures.is_event(name) else f"{value:.3g}"
+    return measures.spread(name, MeanAndStd(1, value, 0.0)) if not measures.is_event(name) else f"{value:.3g}"
 
 
 def _own(row: Row) -> list[Record]:

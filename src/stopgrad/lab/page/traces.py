@@ -25,7 +25,7 @@ SEE = "Lines are means, bands hold all seeds."
 
 
 @dataclass(frozen=True)
-class Trace:
+class Band:
     """A series of an arm: ``mean``, ``low`` and ``high`` over the seeds that have a value, (points,) each."""
 
     x: np.ndarray
@@ -39,7 +39,7 @@ def collect(
     name: str,
     along: str | None = "epoch",
     since: float = -math.inf,
-) -> Trace:
+) -> Band:
     """Combine a series over the seeds. The trace has no points if no seed has any.
 
     Points of the seeds are matched by x, so that one seed may end early. Points that are None are left out,
@@ -55,10 +55,10 @@ def collect(
     places = sorted(points)
     rows = [(np.mean(points[x]), min(points[x]), max(points[x])) for x in places]
     mean, low, high = np.array(rows, dtype=np.float64).reshape(-1, 3).T
-    return Trace(np.array(places, dtype=np.float64), mean, low, high)
+    return Band(np.array(places, dtype=np.float64), mean, low, high)
 
 
-def draw(figure: style.Figure, trace: Trace, arm: str, colour: str, **panel: Any) -> None:
+def draw(figure: style.Figure, trace: Band, arm: str, colour: str, **panel: Any) -> None:
     """Draw the mean within a band that holds all seeds; nothing if there are no points."""
     if not len(trace.x):
         return

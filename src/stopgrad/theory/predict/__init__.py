@@ -62,7 +62,7 @@ from stopgrad.theory.predict.answers import (
 from stopgrad.theory.predict.certain import of_matrices
 from stopgrad.theory.predict.data import DataStatistics, HasMoments, modes_or_matrices
 from stopgrad.theory.predict.fates import followed, of_modes
-from stopgrad.theory.predict.mode_equations import Setting, tau_of
+from stopgrad.theory.predict.mode_equations import ModeInputs, tau_of
 from stopgrad.theory.predict.reach import reached
 from stopgrad.theory.predict.remedies import with_remedies
 
@@ -124,9 +124,9 @@ def predict(
         p0, s0 = _start(kind, p0, s0, modes)
         if not isinstance(data, DataStatistics):
             return of_matrices(kind, *data, lr, eta, float((p0**2).max() + alpha_p * s0.max()))
-        setting = Setting(kind, data, lr, alpha_p, eta, p0, s0, tau_of(kind))
-        found = of_modes(setting, steps)
-        return with_remedies(found, setting) if search and found.collapses else found
+        inputs = ModeInputs(kind, data, lr, alpha_p, eta, p0, s0, tau_of(kind))
+        found = of_modes(inputs, steps)
+        return with_remedies(found, inputs) if search and found.collapses else found
     except Beyond as reason:
         return NoClosedForm(str(reason), isinstance(reason, TooFast))
 
@@ -166,7 +166,7 @@ def course(
     try:
         kind = reached(method)
         p0, s0 = _start(kind, p0, s0, len(data.l_d))
-        return followed(Setting(kind, data, lr, alpha_p, eta, p0, s0, tau_of(kind)), t)
+        return followed(ModeInputs(kind, data, lr, alpha_p, eta, p0, s0, tau_of(kind)), t)
     except Beyond as reason:
         return NoClosedForm(str(reason), isinstance(reason, TooFast))
 

@@ -7,25 +7,25 @@ from stopgrad.parts.gradient import Exact
 from stopgrad.parts.predictors import Spectral
 from stopgrad.theory.predict.answers import Beyond
 from stopgrad.theory.predict.certain import Unstopped
-from stopgrad.theory.predict.mode_equations import ModeEquations, Setting, State
+from stopgrad.theory.predict.mode_equations import ModeEquations, ModeInputs, State
 
 # A mode of DirectPred has died if w has fallen by the factor e^FALLEN
 FALLEN = 100.0
 
 
-class DirectPred(ModeEquations):
+class DirectPredEquations(ModeEquations):
     """DirectPred. Its modes are coupled, because the predictor depends on the largest one."""
 
     fallback = "eta"
     coupled = True
 
-    def __init__(self, setting: Setting):
-        super().__init__(setting)
-        rule = setting.method.predictor
+    def __init__(self, inputs: ModeInputs):
+        super().__init__(inputs)
+        rule = inputs.method.predictor
         assert isinstance(rule, Spectral)
         self.rule = rule
-        self.power = 1 if isinstance(setting.method.gradient, Exact) else 0
-        if not setting.stops:
+        self.power = 1 if isinstance(inputs.method.gradient, Exact) else 0
+        if not inputs.stops:
             self.note, self.fallback, self.parts = Unstopped.note, "stop_gradient", Unstopped.parts
         elif rule.eps_form == "code":
             self.note = (

@@ -7,82 +7,82 @@ from stopgrad.parts.predictors import Identity, Spectral
 from stopgrad.theory.domain import ROUNDING
 from stopgrad.theory.predict.answers import ASSUMPTIONS, Course, ModePrediction, Prediction
 from stopgrad.theory.predict.certain import NoPredictor, Unstopped
-from stopgrad.theory.predict.directpred import DirectPred
+from stopgrad.theory.predict.directpred import DirectPredEquations
 from stopgrad.theory.predict.learned import Learned
-from stopgrad.theory.predict.mode_equations import TINY, ModeEquations, Setting, State
+from stopgrad.theory.predict.mode_equations import TINY, ModeEquations, ModeInputs, State
 from stopgrad.theory.predict.reach import check_steps
 
 # A mode has arrived within this share of its final value, or, if it dies, at this share of its initial value
 NEAR = 0.1
 
 
-def equations_of(setting: Setting) -> ModeEquations:
-    """Return the equations of a setting.
+def equations_of(inputs: ModeInputs) -> ModeEquations:
+    """Return the equations for these inputs.
 
     Raises:
         UsageError: if any s0 is 0 for DirectPred.
     """
-    predictor = setting.method.predictor
+    predictor = inputs.method.predictor
     if isinstance(predictor, Spectral):
-        if not setting.s0.all():
+        if not inputs.s0.all():
             raise UsageError("s0: 0 leaves a mode at rest for ever; DirectPred needs starts above 0")
-        return DirectPred(setting)
+        return DirectPredEquations(inputs)
     if isinstance(predictor, Identity):
-        return NoPredictor(setting)
-    return Learned(setting) if setting.stops else Unstopped(setting)
+        return NoPredictor(inputs)
+    return Learned(inputs) if inputs.stops else Unstopped(inputs)
 
 
-def of_modes(setting: Setting, steps: int | None = None) -> Prediction:
-    """Predict how a setting ends, without remedies; ``cause`` is the theory's general cause of a collapse.
+def of_modes(inputs: ModeInputs, steps: int | None = None) -> Prediction:
+    """Predict how a training ends, without remedies; ``cause`` is the theory's general cause of a collapse.
 
-    Raises `Beyond` if the theory does not cover the setting.
+    Raises `Beyond` if the theory does not cover the inputs.
     """
-    case = equations_of(setting)
-    check_steps(setting.lr, case.speed(case.start, setting.s0).max())
-    alive = case.survivors()
-    p, s = case.ends(alive)
-    check_steps(setting.lr, case.speed(p, s).max())
-    times = arrivals(case, alive, p, s)
-    columns = (setting.l_d, setting.l_s, alive, p, s, times, times / setting.lr)
+    equations = equations_of(inputs)
+    check_steps(inputs.lr, equations.speed(equations.start, inputs.s0).max())
+    alive = equations.survivors()
+    p, s = equations.ends(alive)
+    check_steps(inputs.lr, equations.speed(p, s).max())
+    times = arrivals(equations, alive, p, s)
+    columns = (inputs.l_d, inputs.l_s, alive, p, s, times, times / inputs.lr)
     modes = tuple(ModePrediction(*row) for row in zip(*(c.tolist() for c in columns), strict=True))
     dead = not alive.any()
-    notes = [ASSUMPTIONS, case.note]
-    if setting.data.dropped > ROUNDING:
-        notes.append(f"Data: {setting.data.dropped:.2g} of them is off the modes and was left out.")
+    notes = [ASSUMPTIONS, equations.note]
+    if inputs.data.dropped > ROUNDING:
+        notes.append(f"Data: {inputs.data.dropped:.2g} of them is off the modes and was left out.")
     return Prediction(
         collapses=dead,
         modes=modes,
         dimension=int(alive.sum()),
-        cause=case.fallback if dead else None,
+        cause=equations.fallback if dead else None,
         remedy={},
-        rate=case.rate if case.rate else None,
-        finished=None if steps is None else bool((times <= setting.lr * steps).all()),
+        rate=equations.rate if equations.rate else None,
+        finished=None if steps is None else bool((times <= inputs.lr * steps).all()),
         notes=tuple(notes),
     )
 
 
-def followed(setting: Setting, times: np.ndarray) -> Course:
-    """Compute the modes of a setting at times (N,) that increase from 0, or raise `Beyond`."""
-    case = equations_of(setting)
-    check_steps(setting.lr, case.speed(case.start, setting.s0).max())
-    path = case.follow(times[1:])
-    check_steps(setting.lr, case.speed(path.p, path.w**2).max())
-    p, s = np.vstack([case.start, path.p]), np.vstack([setting.s0, path.w**2])
+def followed(inputs: ModeInputs, times: np.ndarray) -> Course:
+    """Compute the modes at times (N,) that increase from 0, or raise `Beyond`."""
+    equations = equations_of(inputs)
+    check_steps(inputs.lr, equations.speed(equations.start, inputs.s0).max())
+    path = equations.follow(times[1:])
+    check_steps(inputs.lr, equations.speed(path.p, path.w**2).max())
+    p, s = np.vstack([equations.start, path.p]), np.vstack([inputs.s0, path.w**2])
     return Course(times, p, s)
 
 
-def arrivals(case: ModeEquations, alive: np.ndarray, p: np.ndarray, s: np.ndarray) -> np.ndarray:
+def arrivals(equations: ModeEquations, alive: np.ndarray, p: np.ndarray, s: np.ndarray) -> np.ndarray:
     """Return the time at which each mode arrives, see `ModePrediction.time`. (n,)"""
-    goal = np.where(p != 0, np.abs(p), np.abs(case.start))
+    goal = np.where(p != 0, np.abs(p), np.abs(equations.start))
 
     def away(now: State) -> np.ndarray:
         """Return the distances of two weights from their final values, scaled to 1 on arrival. (2, ..., n)"""
         w, end = np.abs(now.w), np.sqrt(s)
         living = np.stack([_ratio(np.abs(now.p - p), goal), _ratio(np.abs(w - end), end)])
-        dying = np.stack([_ratio(w, case.w0), _ratio(np.abs(now.w_a), case.w0)])
+        dying = np.stack([_ratio(w, equations.w0), _ratio(np.abs(now.w_a), equations.w0)])
         return np.where(alive, living, dying) / NEAR
 
-    t, path = case.course(lambda now: bool((away(now) < 0.99).all()))
+    t, path = equations.course(lambda now: bool((away(now) < 0.99).all()))
     distances = away(path)
     there = np.all(distances <= 1, axis=0)
     later = np.argmax(there, axis=0).clip(min=1)

@@ -8,7 +8,7 @@ import numpy as np
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.fixed_points import roots
 from stopgrad.theory.modes import Modes
-from stopgrad.theory.predict.mode_equations import STEEP, TINY, ModeEquations, Setting, State
+from stopgrad.theory.predict.mode_equations import STEEP, TINY, ModeEquations, ModeInputs, State
 
 
 class Learned(ModeEquations):
@@ -29,9 +29,9 @@ class Learned(ModeEquations):
 
     learned = True
 
-    def __init__(self, setting: Setting):
-        super().__init__(setting)
-        x = setting
+    def __init__(self, inputs: ModeInputs):
+        super().__init__(inputs)
+        x = inputs
         self.numbers = ("eta", "alpha_p", *(("ema",) if x.follows else ()), "s0")
         self.fallback = "eta" if np.any(x.s0) else "s0"
         self.c = np.broadcast_to(x.s0 - x.p0**2 / x.alpha_p, self.shape)

@@ -29,7 +29,7 @@ TINY = 1e-150
 
 
 @dataclass(frozen=True, eq=False)
-class Setting:
+class ModeInputs:
     """All inputs of the equations. To compare G settings, alpha_p, eta, ema may be (G, 1) and s0 (G, n)."""
 
     method: Method
@@ -103,8 +103,8 @@ class ModeEquations(ABC):
     learned = False
     """Whether the predictor is learned, so that p is an unknown with the start p0."""
 
-    def __init__(self, setting: Setting):
-        self.x = x = setting
+    def __init__(self, inputs: ModeInputs):
+        self.x = x = inputs
         arrays = (x.l_d, x.alpha_p, x.eta, x.s0, x.ema)
         self.shape = np.broadcast_shapes(*(np.shape(value) for value in arrays))
         self.w0 = np.broadcast_to(np.sqrt(x.s0), self.shape)

@@ -12,39 +12,39 @@ from stopgrad.parts.target import Ema, Same
 from stopgrad.theory.predict.answers import Beyond, Prediction
 from stopgrad.theory.predict.fates import equations_of, of_modes
 from stopgrad.theory.predict.learned import Learned
-from stopgrad.theory.predict.mode_equations import ModeEquations, Setting, tau_of
+from stopgrad.theory.predict.mode_equations import ModeEquations, ModeInputs, tau_of
 from stopgrad.theory.predict.reach import reached
 
 # Number of settings compared at once in a search, and how often the interval is narrowed by this factor
 GRID, ROUNDS = 17, 3
 
 
-def with_remedies(found: Prediction, setting: Setting) -> Prediction:
+def with_remedies(found: Prediction, inputs: ModeInputs) -> Prediction:
     """Add cause and remedies to the prediction of a collapse, see `Prediction`."""
-    case = equations_of(setting)
-    values = dict(case.parts)
-    for name in case.numbers:
+    equations = equations_of(inputs)
+    values = dict(equations.parts)
+    for name in equations.numbers:
         with contextlib.suppress(Beyond):
-            value = _nearest_value(case, name)
+            value = _nearest_value(equations, name)
             values |= {} if value is None else {name: value}
-    remedy = {name: value for name, value in values.items() if _prevents(setting, name, value)}
+    remedy = {name: value for name, value in values.items() if _prevents(inputs, name, value)}
     return replace(found, cause=next(iter(remedy), found.cause), remedy=remedy)
 
 
-def _prevents(setting: Setting, name: str, value: Any) -> bool:
+def _prevents(inputs: ModeInputs, name: str, value: Any) -> bool:
     """Return whether some mode survives after a single change."""
     try:
-        return not of_modes(_changed(setting, name, value)).collapses
+        return not of_modes(_changed(inputs, name, value)).collapses
     except Beyond:
         return False
 
 
-def _changed(setting: Setting, name: str, value: Any) -> Setting:
-    """Return the setting with one value or one part changed."""
+def _changed(inputs: ModeInputs, name: str, value: Any) -> ModeInputs:
+    """Return the inputs with one value or one part changed."""
     if name in ("eta", "alpha_p"):
-        return replace(setting, **{name: value})
+        return replace(inputs, **{name: value})
     if name == "s0":
-        return replace(setting, s0=value * np.ones(len(setting.l_d)))
+        return replace(inputs, s0=value * np.ones(len(inputs.l_d)))
     if name == "ema":
         part: dict[str, Any] = {"target": Ema(tau=value)}
     elif name == "stop_gradient":
@@ -52,25 +52,25 @@ def _changed(setting: Setting, name: str, value: Any) -> Setting:
     elif name == "predictor":
         part = {"predictor": Linear()}
     else:
-        part = {"predictor": setting.method.predictor.but(eps_form=value)}
-    method = reached(setting.method.but(**part))
-    return replace(setting, method=method, ema=tau_of(method))
+        part = {"predictor": inputs.method.predictor.but(eps_form=value)}
+    method = reached(inputs.method.but(**part))
+    return replace(inputs, method=method, ema=tau_of(method))
 
 
-def _nearest_value(case: ModeEquations, name: str) -> Any:
+def _nearest_value(equations: ModeEquations, name: str) -> Any:
     """Return the nearest value of a number for which some mode survives, or None."""
-    x = case.x
+    x = equations.x
 
     def safe(values: np.ndarray) -> np.ndarray:
         column = values[:, None]
         changed: dict[str, Any] = {name: x.s0 * column if name == "s0" else column}
-        alive: np.ndarray = type(case)(replace(x, **changed)).survivors()
+        alive: np.ndarray = type(equations)(replace(x, **changed)).survivors()
         return np.asarray(alive.any(axis=-1))
 
     if name == "eta":
         path = np.append(x.eta * np.geomspace(1, 1e-4, GRID), 0.0)
-        if isinstance(case, Learned) and case.edge < x.eta:
-            path = np.sort(np.append(path, case.edge))[::-1]
+        if isinstance(equations, Learned) and equations.edge < x.eta:
+            path = np.sort(np.append(path, equations.edge))[::-1]
         return _nearest(path, safe) if x.eta > 0 else None
     if name == "alpha_p":
         return _nearest(x.alpha_p * np.geomspace(1, 1e6, GRID), safe)

@@ -16,8 +16,8 @@ from stopgrad.parts.target import Same
 from stopgrad.postmortem.counterpart import Counterpart, Grade, NoCounterpart, counterpart
 from stopgrad.training.settings import RunSettings, validate
 
-Outcome = Literal["collapsed", "not collapsed", "diverged"]
-OUTCOMES: tuple[Outcome, ...] = ("collapsed", "not collapsed", "diverged")
+Fate = Literal["collapsed", "not collapsed", "diverged"]
+FATES: tuple[Fate, ...] = ("collapsed", "not collapsed", "diverged")
 TOO_FAST = "lr: too large for the flow to stand for SGD"
 """The reason of all seeds whose learning rate is too large. Their own reasons differ in the numbers."""
 SETTLED = 0.1
@@ -25,7 +25,7 @@ SETTLED = 0.1
 
 
 @dataclass(frozen=True)
-class Pair:
+class PredictedRun:
     """A trained trial and its prediction.
 
     Attributes:
@@ -43,12 +43,12 @@ class Pair:
     run: Result
 
     @property
-    def predicted(self) -> Outcome:
+    def predicted(self) -> Fate:
         """The outcome that the theory predicts."""
         return "collapsed" if self.theory.numbers["collapsed"] else "not collapsed"
 
     @property
-    def observed(self) -> Outcome:
+    def observed(self) -> Fate:
         """The outcome for z. A run without a verdict on z has diverged."""
         numbers = self.run.numbers
         if numbers.get("diverged") or "z.collapsed" not in numbers:
@@ -101,15 +101,15 @@ class Collected:
         waiting: number of trials whose prediction is not in the store.
     """
 
-    pairs: list[Pair] = field(default_factory=list)
+    pairs: list[PredictedRun] = field(default_factory=list)
     none: dict[str, set[str]] = field(default_factory=dict)
     waiting: int = 0
 
-    def of(self, grade: Grade) -> list[Pair]:
+    def of(self, grade: Grade) -> list[PredictedRun]:
         """Return the pairs of a grade."""
         return [pair for pair in self.pairs if pair.counterpart.grade == grade]
 
-    def linear(self) -> list[Pair]:
+    def linear(self) -> list[PredictedRun]:
         """Return the pairs of grade "near" that have a learned linear predictor."""
         return [pair for pair in self.of("near") if pair.family == "linear"]
 
@@ -142,21 +142,23 @@ def _take(found: Collected, experiment: str, arm: str, record: Record, predicted
         reason = TOO_FAST if predicted.result.numbers["too_fast"] else predicted.result.series["reason"][0]
         found.none.setdefault(reason, set()).add(f"{experiment} {arm}")
     else:
-        found.pairs.append(Pair(experiment, arm, settings, theirs, predicted.result, record.result))
+        found.pairs.append(PredictedRun(experiment, arm, settings, theirs, predicted.result, record.result))
 
 
-def grouped(pairs: Iterable[Pair], key: Callable[[Pair], str]) -> list[tuple[str, list[Pair]]]:
+def grouped(
+    pairs: Iterable[PredictedRun], key: Callable[[PredictedRun], str]
+) -> list[tuple[str, list[PredictedRun]]]:
     """Group the pairs by a key, sorted by it."""
     return [(name, list(own)) for name, own in groupby(sorted(pairs, key=key), key)]
 
 
-def matrix(pairs: Iterable[Pair]) -> dict[tuple[Outcome, Outcome], int]:
+def matrix(pairs: Iterable[PredictedRun]) -> dict[tuple[Fate, Fate], int]:
     """Return (predicted, observed) -> number of trials, for all six cells. Divergence is never predicted."""
     counted = Counter((pair.predicted, pair.observed) for pair in pairs)
-    return {(said, came): counted[said, came] for said in OUTCOMES[:2] for came in OUTCOMES}
+    return {(said, came): counted[said, came] for said in FATES[:2] for came in FATES}
 
 
-def agreement(pairs: Sequence[Pair]) -> str:
+def agreement(pairs: Sequence[PredictedRun]) -> str:
     """Say in how many trials and arms both agree, and how often the best constant answer would be right."""
     if not pairs:
         return "no trial has both"
@@ -172,7 +174,7 @@ def agreement(pairs: Sequence[Pair]) -> str:
     )
 
 
-def suspects(pair: Pair) -> list[str]:
+def suspects(pair: PredictedRun) -> list[str]:
     """List what differs between theory and run and may explain a disagreement. No cause was isolated."""
     found = []
     if not pair.theory.numbers["arrived"]:
@@ -186,7 +188,7 @@ def suspects(pair: Pair) -> list[str]:
     return found
 
 
-def _decays(pair: Pair) -> bool:
+def _decays(pair: PredictedRun) -> bool:
     """Whether weight decay causes the predicted collapse: the run has both predictor and stop-gradient."""
     method = pair.counterpart.method
     assert isinstance(method, Method)
@@ -194,7 +196,7 @@ def _decays(pair: Pair) -> bool:
     return decay and method.stops_gradient and method.predictor.kind != "identity"
 
 
-def spectra(pair: Pair) -> tuple[np.ndarray, np.ndarray]:
+def spectra(pair: PredictedRun) -> tuple[np.ndarray, np.ndarray]:
     """Return predicted and measured shares of z's variance, in descending order with sum 1, or empty."""
     columns = pair.theory.series
     alive = np.array(columns["survives"], dtype=bool)

@@ -9,10 +9,10 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.page import html, tables
 from stopgrad.lab.page.markdown import plain, table
 from stopgrad.lab.page.theory_vs_runs.pairs import (
-    OUTCOMES,
+    FATES,
     SETTLED,
     Collected,
-    Pair,
+    PredictedRun,
     agreement,
     collect,
     grouped,
@@ -82,7 +82,7 @@ def sections(rows: Sequence[Row]) -> list[str]:
     return [section("beside", HEADING, body)]
 
 
-def _says(pairs: Sequence[Pair]) -> str:
+def _says(pairs: Sequence[PredictedRun]) -> str:
     if not pairs:
         return "No trial has both, a prediction and an outcome."
     beyond = sum(not pair.theory.numbers["arrived"] for pair in pairs)
@@ -94,14 +94,14 @@ def _says(pairs: Sequence[Pair]) -> str:
     )
 
 
-def _matrix(pairs: Sequence[Pair]) -> tables.Table:
+def _matrix(pairs: Sequence[PredictedRun]) -> tables.Table:
     counted = matrix(pairs)
-    came = [name for name in OUTCOMES if name != "diverged" or any(counted[s, name] for s in OUTCOMES[:2])]
-    rows = [(f"predicted: {said}", *(str(counted[said, name]) for name in came)) for said in OUTCOMES[:2]]
+    came = [name for name in FATES if name != "diverged" or any(counted[s, name] for s in FATES[:2])]
+    rows = [(f"predicted: {said}", *(str(counted[said, name]) for name in came)) for said in FATES[:2]]
     return tables.Table(("trials", *(f"observed: {name}" for name in came)), tuple(rows))
 
 
-def _families(pairs: Sequence[Pair]) -> tables.Table:
+def _families(pairs: Sequence[PredictedRun]) -> tables.Table:
     rows = []
     for name, own in grouped(pairs, lambda pair: f"{pair.family} predictor, {pair.target}"):
         said, came = (
@@ -112,7 +112,7 @@ def _families(pairs: Sequence[Pair]) -> tables.Table:
     return tables.Table(head, tuple(rows))
 
 
-def _disagreements(pairs: Sequence[Pair]) -> tables.Table:
+def _disagreements(pairs: Sequence[PredictedRun]) -> tables.Table:
     wrong = [pair for pair in pairs if not pair.agrees]
     rows = []
     for name, own in grouped(wrong, lambda pair: f"{pair.experiment}, {pair.arm}"):
@@ -214,7 +214,7 @@ def time_figure(found: Collected) -> style.Figure:
     return figure
 
 
-def _mean_spectra(pairs: Sequence[Pair]) -> np.ndarray:
+def _mean_spectra(pairs: Sequence[PredictedRun]) -> np.ndarray:
     """Return the mean over the seeds of predicted and measured shares. (2, modes)"""
     rows = [row for row in map(spectra, pairs) if row[0].size and row[1].size]
     if not rows:

@@ -18,7 +18,7 @@ from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.diagnostics.spectra import rank_of
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.trials import rounded
-from stopgrad.lab.papers.tian2021.phases import Measured, agreement, axis, draw, modes_of, panel
+from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, axis, draw, modes_of, panel
 from stopgrad.method import SiameseLearner
 from stopgrad.parts.predictors.learned import LinearPredictor
 from stopgrad.theory.statistics import Moments
@@ -87,7 +87,7 @@ def encoder_row(
 
 
 def sizes_at(
-    data: Measured, p0: Tensor, s0: Tensor, etas: Sequence[float], alpha_p: float, beta: float, t: float
+    data: DataModes, p0: Tensor, s0: Tensor, etas: Sequence[float], alpha_p: float, beta: float, t: float
 ) -> Tensor:
     """Return s of every mode at time t, 0 if l_d < `SMALLEST`. Other arguments: see `modes_of`. (G, M)"""
     held = data.l_d >= SMALLEST
@@ -97,7 +97,7 @@ def sizes_at(
     return s
 
 
-def spread_of(data: Measured, s: Tensor) -> tuple[float, float]:
+def spread_of(data: DataModes, s: Tensor) -> tuple[float, float]:
     """Return spread (std) and effective rank of vectors whose modes have sizes s (M,); see `encoder_row`."""
     others = torch.arange(len(s)) != data.center
     variances = (s * data.l_d)[others].clamp(min=0)
@@ -180,7 +180,7 @@ class EncoderRow:
         optimizer.add_param_group({**rest, "params": [W], "weight_decay": eta})
         return learner, optimizer
 
-    def measure(self, learner: SiameseLearner) -> Measured:
+    def measure(self, learner: SiameseLearner) -> DataModes:
         """Return the modes of h over the first epoch's views, with batch normalisation as in training."""
         from stopgrad.diagnostics.submodules import mode
         from stopgrad.parts.precision import threads_of_an_operation
@@ -193,7 +193,7 @@ class EncoderRow:
         ):
             for pair in self.views[: IMAGES // SMALL_BATCH]:
                 moments.update(*(hidden(learner, x) for x in pair))
-        return Measured.of(moments)
+        return DataModes.of(moments)
 
     def spreads(self, etas: Sequence[float]) -> list[tuple[float, float]]:
         """Return spread and effective rank of z after all steps for every eta, as theory predicts them."""

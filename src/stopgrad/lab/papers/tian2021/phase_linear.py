@@ -12,7 +12,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.lab.papers.tian2021.phases import Measured, agreement, axis, draw, modes_of, panel
+from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, axis, draw, modes_of, panel
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.statistics import Moments, gaussian_views
 
@@ -45,7 +45,7 @@ def linear_row(
     W_p = P0 * torch.eye(len(W), dtype=torch.float64)
     moments = Moments.empty(len(W))
     moments.update(x1, x2)
-    data = Measured.of(moments)
+    data = DataModes.of(moments)
     p0, s0 = data.sizes(W, W_p)
     predicted = (~collapses(modes_of(data, p0, s0, etas, alpha_p, beta))).sum(dim=1).tolist()
     end = train_stacked(

@@ -65,7 +65,7 @@ def panel(
 
 
 @dataclass(frozen=True)
-class Measured:
+class DataModes:
     """The modes of measured data.
 
     Attributes:
@@ -80,7 +80,7 @@ class Measured:
     center: int
 
     @classmethod
-    def of(cls, moments: Moments) -> "Measured":
+    def of(cls, moments: Moments) -> "DataModes":
         """Return the modes of a sample."""
         X, X_prime = torch.from_numpy(moments.X), torch.from_numpy(moments.X_prime)
         l_d, v = torch.linalg.eigh(X)
@@ -88,7 +88,7 @@ class Measured:
         noise = (v.T @ X_prime @ v).diagonal().clamp(min=0)
         return cls(v, l_d, l_d + noise, int((moments.mean @ v).abs().argmax()))
 
-    def only(self, held: Tensor) -> "Measured":
+    def only(self, held: Tensor) -> "DataModes":
         """Return the modes that the mask ``held`` (M,) selects. ``center`` keeps its value."""
         return replace(self, v=self.v[:, held], l_d=self.l_d[held], l_s=self.l_s[held])
 
@@ -105,7 +105,7 @@ class Measured:
 
 
 def modes_of(
-    data: Measured, p0: Tensor, s0: Tensor, etas: Sequence[float], alpha_p: float, beta: float
+    data: DataModes, p0: Tensor, s0: Tensor, etas: Sequence[float], alpha_p: float, beta: float
 ) -> Modes:
     """Return the theory's modes for data whose l_d are all > 0, for every eta. (G, M)
 

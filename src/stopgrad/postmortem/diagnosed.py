@@ -10,7 +10,7 @@ Document = dict[str, Any]
 
 
 @dataclass(frozen=True)
-class Finding:
+class Diagnosed:
     """The diagnosis of one file or run.
 
     ``source`` says what was read. ``series`` is the evidence over time, empty for a single measurement.
