@@ -22,7 +22,7 @@ from stopgrad.networks.heads import ProjectorSettings, build_projector
 from stopgrad.parts.distances import Cosine, DistanceSettings
 from stopgrad.parts.expectations import expectations
 from stopgrad.parts.gradient import Decomposed, Exact, GradientSettings, Tangential
-from stopgrad.parts.pairing import CROSS_VIEW, Node, Pair
+from stopgrad.parts.pairing import CROSS_VIEW, Node, Pair, as_sum
 from stopgrad.parts.predictors import Identity, Mlp, Predictor, PredictorSettings
 from stopgrad.parts.target import Expectation, ExtraTeacher, Same, Target, Teacher
 from stopgrad.ranks import all_gather_with_grad
@@ -246,7 +246,7 @@ class Method(Frozen):
 
     def explain(self) -> str:
         """The equations of the method, in one paragraph."""
-        terms = " + ".join(map(str, self.pairing)).replace("+ -", "- ")
+        terms = as_sum(self.pairing)
         views = "1, 2" if self.views == 2 else f"1 to {self.views}"
         inverse = ", inv another such network" if "inv" in self.functions else ""
         return (

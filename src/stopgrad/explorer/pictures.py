@@ -48,7 +48,7 @@ def framed(content: Mapping[str, Any]) -> dict[str, Any]:
     title = layout.pop("title", None) or {}
     above = layout.get("margin", {}).get("t", 0)
     return {
-        "heading": _line(title.get("text")).replace("<b>", "").replace("</b>", ""),
+        "heading": _line(title.get("text")),
         "reading": [_line(line) for line in (title.get("subtitle") or {}).get("text", "").split("<br>")],
         "data": content["data"],
         "layout": layout,

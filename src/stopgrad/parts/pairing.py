@@ -7,6 +7,7 @@ of the same shape as the predictor.
 """
 
 import re
+from collections.abc import Sequence
 from functools import cache
 from typing import Annotated, NamedTuple
 
@@ -65,6 +66,17 @@ class Pair(Frozen):
         return f"{self.weight:g} d({self.query}, {self.key})"
 
 
+def as_sum(pairs: Sequence[Pair]) -> str:
+    """Return the pairs as a formula.
+
+    >>> as_sum(raft_pairs(1, 2))
+    '1 d(p1, p2) - 1 d(p1, t1) - 1 d(p2, t2)'
+    """
+    first, *others = pairs
+    signed = (f"{'-' if pair.weight < 0 else '+'} {pair.but(weight=abs(pair.weight))}" for pair in others)
+    return " ".join([str(first), *signed])
+
+
 def both_ways(query: str, key: str, weight: float = 0.5) -> tuple[Pair, Pair]:
     """Return a pair of views 1 and 2, and the same pair with the views exchanged.
 
@@ -102,8 +114,5 @@ def raft_pairs(a: float, b: float) -> tuple[Pair, ...]:
     """Return the pairs of a L_align - b L_cross: towards the other view, away from the same view's teacher.
 
     With b < 0 it is BYOL' (towards the teacher). Source: Shi et al. (RAFT), Eqs. 6 and 8.
-
-    >>> " + ".join(map(str, raft_pairs(1, 2)))
-    '1 d(p1, p2) + -1 d(p1, t1) + -1 d(p2, t2)'
     """
     return (Pair(query="p1", key="p2", weight=a), *both_ways("p1", "t1", -b / 2))

@@ -80,10 +80,10 @@ class Teacher(Frozen):
     """Input of the teacher. image: each unchanged image, once before training. views: the same augmented
     views as the encoder, at every step, which takes more time."""
 
-    def equation(self) -> str:
-        """How t_v is made, in one line."""
+    def equation(self, name: str = "t_v") -> str:
+        """How the target is made, in one line; ``name`` is its symbol."""
         seen = "x" if self.sees == "image" else "x_v"
-        return f"t_v = sg((T({seen}) - m) / s), T the teacher, m and s mean and deviation of its features"
+        return f"{name} = sg((T({seen}) - m) / s), T the teacher, m and s mean and deviation of its features"
 
     def build(
         self, online: nn.Module, dim: int, images: int | None = None, teacher: nn.Module | None = None
@@ -115,7 +115,7 @@ class ExtraTeacher(Teacher):
 
     def explain(self) -> str:
         """The added loss, in one sentence."""
-        teacher = self.equation().replace("t_v", "T_v", 1)
+        teacher = self.equation("T_v")
         later = f" In the first {100 * self.alone:g} % of the run, only this loss reaches f."
         return (
             f" The mean over v of -<h_v, T_v> / (||h_v|| ||T_v||) is added to L, where h_v = f(x_v) and "

@@ -77,7 +77,6 @@ def picture(figure: style.Figure, known: str = "") -> str:
     colours that can also be read on a dark page.
     """
     title, subtitle = figure.layout.title.text or "", figure.layout.title.subtitle.text or ""
-    title = title.replace("<b>", "").replace("</b>", "")
     heading, reading = (" ".join(text.replace("<br>", " ").split()) for text in (title, subtitle))
     shown = _on_page(figure)
     top = f"<h3>{heading}</h3>" if heading and heading != escape(known) else ""

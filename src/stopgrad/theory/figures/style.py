@@ -93,9 +93,9 @@ def sketch(
         plot_bgcolor=PAPER,
         font={"family": "system-ui, sans-serif", "size": 12, "color": INK},
         title={
-            "text": f"<b>{title}</b>",
-            "subtitle": {"text": subtitle, "font": {"size": 13, "color": QUIET}},
-            "font": {"size": 18},
+            "text": title,
+            "subtitle": {"text": subtitle, "font": {"size": 13, "color": QUIET, "weight": "normal"}},
+            "font": {"size": 18, "weight": "bold"},
             "x": 0,
             "xref": "paper",
             "y": 1 - 22 / total,
