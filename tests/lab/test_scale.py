@@ -1,4 +1,4 @@
-"""The trainings at a scale: settings, costs, missing data, and small runs of the real thing."""
+"""The trainings at a scale: settings, missing data, and small runs of the real thing."""
 
 import io
 import json
@@ -11,19 +11,16 @@ import numpy as np
 import pytest
 import torch
 from PIL import Image
-from torch.utils.flop_counter import FlopCounterMode
 
 from stopgrad.errors import UsageError
 from stopgrad.lab import papers
 from stopgrad.lab.ledger import runner, scale
 from stopgrad.lab.ledger.control import untrained
-from stopgrad.lab.ledger.cost import cost, describe, gpu_bytes, operations, planned
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import EPOCHS, Arm, Experiment
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.zhang2022.tbl6 import bias_to_center
-from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.settings import merge, resolve
 
 TRAINING = [e for e in EXPERIMENTS.values() if e.kind == "training"]
@@ -174,8 +171,8 @@ def test_on_photographs_only_what_the_rule_reads_is_run_with_three_seeds():
 def test_exact_trials_are_the_same_and_the_untrained_encoder_is_that_of_the_scale():
     there = SCALES["stl10"]
     exact = [e for e in EXPERIMENTS.values() if not e.trains]
-    assert runner.plan([planned(e, there) for e in exact]).keys() == runner.plan(exact).keys()
-    jobs = runner.plan([planned(EXPERIMENTS["tian2021-tbl9"], there)], 2)
+    assert runner.plan([e.at(there) for e in exact]).keys() == runner.plan(exact).keys()
+    jobs = runner.plan([EXPERIMENTS["tian2021-tbl9"].at(there)], 2)
     controls = [job.trial for job in jobs.values() if job.trial.function is untrained]
     assert [trial.arguments["settings"]["encoder"]["name"] for trial in controls] == ["resnet18"] * 2
     assert len(jobs) == 6 + 2
@@ -185,57 +182,6 @@ def test_exact_trials_are_the_same_and_the_untrained_encoder_is_that_of_the_scal
         EXPERIMENTS[name].at(PHOTOGRAPHS) for name in ("tian2021-tbl9", "zhang2022-tbl2", "raft2021-tbl3")
     ]
     assert sum(job.trial.function is untrained for job in runner.plan(several).values()) == 3
-
-
-@pytest.mark.parametrize("changes", [{"method": "byol"}, {"method": "simsiam-eoa", "target": {"views": 4}}])
-def test_operations_and_kept_numbers_are_those_of_a_step(changes):
-    base = {
-        "data": {"name": "cifar10"}, "recipe": "zhang2022", "epochs": 1, "schedule": {"warmup_epochs": 0},
-    }  # fmt: skip
-    settings, rows = resolve(base | changes), 4
-    saved = {}
-
-    def keep(tensor):
-        saved[tensor.untyped_storage()._cdata] = tensor
-        return tensor
-
-    with torch.device("meta"):
-        learner = build_learner(settings, DataFacts(3, (0.0,) * 3, (1.0,) * 3, None, rows))
-        views = [torch.zeros(rows, 3, 32, 32) for _ in range(settings.full_method.views)]
-        counter = FlopCounterMode(display=False)
-        with counter, torch.autograd.graph.saved_tensors_hooks(keep, lambda tensor: tensor):
-            learner(views).loss.backward()
-    assert operations(settings, rows) == pytest.approx(counter.get_total_flops(), rel=0.01)
-    own = {weight.untyped_storage()._cdata for weight in learner.parameters()}
-    kept = sum(tensor.numel() for key, tensor in saved.items() if key not in own)
-    wider = settings.but(batch_size=settings.batch_size + 2)
-    assert gpu_bytes(wider, rows) - gpu_bytes(settings, rows) == pytest.approx(2 * kept * 2 / rows, rel=0.05)
-
-
-def test_cost_counts_trials_epochs_and_images():
-    there = SCALES["cifar10"]
-    table = EXPERIMENTS["tian2021-tbl9"].at(there)
-    whole, one = cost(table, there), cost(replace(table, seeds=(1,)), there)
-    assert (whole.trials, one.trials) == (15, 3)
-    assert whole.gpu_hours == pytest.approx(5 * one.gpu_hours)
-    twice = replace(there, count=2 * there.count, labelled=3 * there.labelled)
-    assert cost(table, twice).gpu_hours == pytest.approx(2 * whole.gpu_hours)
-    assert cost(table, twice).cpu_hours == pytest.approx(3 * whole.cpu_hours)
-    # forward and backward of two views and two through the target, 0.556e9 multiplications each (He et al.)
-    per_trial = 45_000 * 100 * 8 * 2 * 0.556e9 / (0.1 * 312e12) / 3600
-    assert one.gpu_hours == pytest.approx(3 * per_trial, rel=0.05)
-
-
-@pytest.mark.parametrize("where", SCALES)
-def test_time_and_memory_are_stated_for_each(where):
-    for experiment in EXPERIMENTS.values():
-        said = describe(experiment, SCALES[where])
-        assert said["scale"] == (where if experiment.trains else "digits")
-        if experiment.trains:
-            hours, memory = said["cost"]["gpu_hours"], said["cost"]["gpu_memory_gib"]
-            assert said["cost"]["cpu_hours"] > 0
-            assert hours == memory == 0 if SCALES[where].short else hours > 0 and 1 < memory < 80
-            assert "estimate" in said["cost"]["basis"]
 
 
 def packed(path, folder, files):
@@ -360,9 +306,14 @@ def test_the_list_at_a_scale(reproduce):
     found = {e["id"]: e for e in json.loads(out)["experiments"]}
     assert (status, list(found)) == (0, list(EXPERIMENTS))
     assert found["tian2021-tbl8"]["arms"]["learned, 300 epochs"]["epochs"] == 300
+    assert found["tian2021-tbl8"]["base"]["data"]["name"] == "cifar10"
+    # the time on digits says nothing about the time there
+    assert [name for name, e in found.items() if e["cost"] is None] == [
+        name for name, e in EXPERIMENTS.items() if e.trains
+    ]
     status, out, _ = reproduce("list", "--scale", "photographs")
     assert status == 0
-    assert "GPU hours" in out
+    assert "has not been measured" in out
 
 
 @pytest.mark.usefixtures("quick_probes")

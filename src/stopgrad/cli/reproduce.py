@@ -69,7 +69,7 @@ def reproduce(
 
     there = _scale(scale, data_dir, download, quick)
     if names == ["list"]:
-        _list(list(EXPERIMENTS.values()), there, as_json)
+        _list([e if there is None else e.at(there) for e in EXPERIMENTS.values()], as_json)
         return
     if names == ["all"]:
         names = list(EXPERIMENTS)
@@ -83,10 +83,8 @@ def reproduce(
     from stopgrad.progress import display
 
     if there is not None and any(experiment.trains for experiment in chosen):
-        from stopgrad.lab.ledger.cost import planned
-
         found = there.found(download)
-        chosen = [planned(experiment, found) for experiment in chosen]
+        chosen = [experiment.at(found) for experiment in chosen]
     results = Store(store or DEFAULT)
     trials = runner.plan(chosen, seeds, quick)
     with display(not quiet):
@@ -118,42 +116,17 @@ def _scale(name: str | None, data_dir: Path | None, download: bool, quick: bool)
     return named(name, data_dir)
 
 
-def _list(experiments: "list[Experiment]", scale: "Scale | None", as_json: bool) -> None:
-    if scale is not None:
-        _list_at(experiments, scale, as_json)
-        return
+def _list(experiments: "list[Experiment]", as_json: bool) -> None:
     if as_json:
         show({"experiments": [experiment.to_dict() for experiment in experiments]}, True, [])
         return
-    rows: list[tuple[str, ...]] = [
-        (e.id, e.title, e.kind, str(len(e.arms)), str(len(e.seeds) or 1), f"{e.cost_minutes:g}")
-        for e in experiments
-    ]
-    console().print(table(("experiment", "what is tested", "kind", "arms", "seeds", "minutes"), rows))
-
-
-def _list_at(experiments: "list[Experiment]", scale: "Scale", as_json: bool) -> None:
-    """Print the experiments at a scale, with the time and memory that they should take."""
-    from stopgrad.lab.ledger.cost import describe
-
-    said = [describe(experiment, scale) for experiment in experiments]
-    if as_json:
-        show({"experiments": said}, True, [])
-        return
-    names = ("gpu_hours", "cpu_hours", "gpu_memory_gib", "memory_gib")
     rows: list[tuple[str, ...]] = []
-    for e in said:
-        cost = e["cost"]
-        if "gpu_hours" in cost:
-            rows.append((e["id"], *(f"{cost[name]:g}" for name in names)))
-        else:
-            rows.append((e["id"], f"exact, {cost['minutes']:g} min", "", "", f"{cost['memory_gib']:g}"))
-    heads = ("experiment", "GPU hours", "CPU hours", "GPU GiB", "GiB")
-    console().print(table(heads, rows))
-    basis = next(e["cost"]["basis"] for e in said if "basis" in e["cost"])
-    console().print(
-        f"Hours: for all trials, {basis}. GiB: memory for one trial.", markup=False, highlight=False
-    )
+    for e in experiments:
+        minutes = "-" if e.cost is None else f"{e.cost['minutes']:g}"
+        rows.append((e.id, e.title, e.kind, str(len(e.arms)), str(len(e.seeds) or 1), minutes))
+    console().print(table(("experiment", "what is tested", "kind", "arms", "seeds", "minutes"), rows))
+    if any(e.cost is None for e in experiments):
+        console().print("Each arm is trained once for each seed. A dash: the time has not been measured.")
 
 
 def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) -> None:

@@ -39,32 +39,24 @@ class Scale:
         name: value of the ``--scale`` flag.
         data: name of the data set in `stopgrad.data.sources.DATASETS`.
         bases: for each paper, its recipe and the settings that change it.
-        count: number of training images. If there is no validation part, a tenth is held out for it first.
-        labelled: number of training images with labels, on which the probes are fitted.
         classes: number of classes.
-        in_memory: size of all images in bytes; 0 if they are decoded from files in every epoch.
         official: official archive of the data; None if there is only a folder of images.
         dir: folder that holds the data.
         images: describes the images if ``dir`` is a folder of them, see `found`.
         short: whether runs are shorter than the paper's. Arms then keep what is adapted to the short runs on
             digits, and their epochs are in proportion.
         seeds: number of seeds of a training. None: as many as on digits.
-        speed: operations per second of a training on one core, measured. None: runs need a GPU.
     """
 
     name: str
     data: str
     bases: Mapping[str, Mapping[str, Any]]
-    count: int
-    labelled: int
     classes: int
-    in_memory: int
     official: Official | None = None
     dir: Path | None = None
     images: str | None = None
     short: bool = False
     seeds: int | None = None
-    speed: float | None = None
 
     def base(self, paper: str) -> dict[str, Any]:
         """Settings that all arms of a paper's experiments share."""
@@ -176,24 +168,13 @@ for _base in PHOTOGRAPHS.values():
 SCALES: dict[str, Scale] = {
     scale.name: scale
     for scale in (
-        Scale(
-            "photographs",
-            FOLDER,
-            PHOTOGRAPHS,
-            45_000,
-            10_000,
-            10,
-            60_000 * 3072,
-            short=True,
-            seeds=3,
-            speed=3e10,
-        ),
-        Scale("cifar10", "cifar10", CIFAR, 45_000, 45_000, 10, 60_000 * 3072, CIFAR10),
-        Scale("cifar100", "cifar100", CIFAR, 45_000, 45_000, 100, 60_000 * 3072, CIFAR100),
-        Scale("stl10", "stl10", STL, 104_500, 4_500, 10, 113_000 * 27_648, STL10),
-        Scale("tiny-imagenet", "tiny-imagenet", TINY, 90_000, 90_000, 200, 110_000 * 12_288, TINY_IMAGENET),
+        Scale("photographs", FOLDER, PHOTOGRAPHS, 10, short=True, seeds=3),
+        Scale("cifar10", "cifar10", CIFAR, 10, CIFAR10),
+        Scale("cifar100", "cifar100", CIFAR, 100, CIFAR100),
+        Scale("stl10", "stl10", STL, 10, STL10),
+        Scale("tiny-imagenet", "tiny-imagenet", TINY, 200, TINY_IMAGENET),
         # folders train/ and val/; the test part is held out from train/
-        Scale("imagenet", FOLDER, IMAGENET, 1_153_051, 1_153_051, 1000, 0),
+        Scale("imagenet", FOLDER, IMAGENET, 1000),
     )
 }
 

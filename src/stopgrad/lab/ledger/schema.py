@@ -175,8 +175,9 @@ class Experiment:
             the function trains nothing.
         seeds: seeds of the arms; empty for functions without randomness or with a fixed seed of their own.
         paper_numbers: arm -> measure -> the paper's value, accuracies in [0, 1].
-        cost_minutes: expected time of all trials on one core.
-        memory_gib: expected peak memory of one trial.
+        cost_minutes: expected time of all trials on one core, on digits. At another scale it only says which
+            trials are the longer ones.
+        memory_gib: expected peak memory of one trial, on digits.
         rule_at: name of a scale -> the rule there, if it cannot be ``rule``.
         corrected: what was wrong with arms or rule when results were first seen, and is right now; empty if
             they are as before the first run.
@@ -236,6 +237,12 @@ class Experiment:
     def trains(self) -> bool:
         """Whether networks are trained, by its arms or by its function."""
         return self.function is None or self.quick is not None
+
+    @property
+    def cost(self) -> dict[str, float] | None:
+        """Expected ``minutes`` and ``memory_gib``; None at a scale, where they have not been measured."""
+        known = {"minutes": self.cost_minutes, "memory_gib": self.memory_gib}
+        return known if self.scale == "digits" else None
 
     def at(self, scale: "Scale") -> "Experiment":
         """Return the experiment at a scale. One that trains nothing is the same everywhere.
@@ -319,10 +326,11 @@ class Experiment:
             "rule": str(self.rule),
             "corrected": self.corrected,
             "kind": self.kind,
+            "base": dict(self.base),
             "arms": {arm.name: dict(arm.changes) for arm in self.arms},
             "seeds": list(self.seeds),
             "paper_numbers": {arm: dict(values) for arm, values in self.paper_numbers.items()},
-            "cost": {"minutes": self.cost_minutes, "memory_gib": self.memory_gib},
+            "cost": self.cost,
         }
 
 

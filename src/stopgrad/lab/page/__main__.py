@@ -15,7 +15,6 @@ from pathlib import Path
 
 from stopgrad.errors import UsageError
 from stopgrad.files import write_text
-from stopgrad.lab.ledger.cost import planned
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES, Scale
 from stopgrad.lab.ledger.schema import Experiment
@@ -103,7 +102,7 @@ def _row(experiment: Experiment, store: Store) -> Row:
 
 def _beside_photographs(row: Row, store: Store, scale: Scale) -> Row:
     """Return the row with that of the same experiment on photographs, if any of its trials are there."""
-    there = _row(planned(row.experiment, scale), store)
+    there = _row(row.experiment.at(scale), store)
     return replace(row, photographs=there) if any(there.records.values()) else row
 
 

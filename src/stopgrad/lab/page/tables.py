@@ -218,14 +218,12 @@ def _foretold(row: Row, arms: Iterable[str], control: bool) -> list[tuple[str, .
 
 
 def cost(row: Row) -> str:
-    """Return the time and memory that the trials took, and what was expected."""
-    expected = f"expected {_minutes(60 * row.experiment.cost_minutes)}"
-    memory = f"{row.experiment.memory_gib:g} GiB a trial"
+    """Return the time and memory that the trials took."""
     there = len(_own(row))
     peaks = [record.peak_gib for record in _own(row) if record.peak_gib is not None]
     peak = f", at most {max(peaks):.2g} GiB a process" if peaks else ""
     trials = f"{there} trial{'' if there == 1 else 's'}"
-    return f"{trials}, {_minutes(row.seconds)} of a core{peak} ({expected}, {memory})"
+    return f"{trials}, {_minutes(row.seconds)} of a core{peak}"
 
 
 def origin(row: Row) -> str:
