@@ -6,7 +6,7 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-slow test-browser screenshots settings docs test-search check format results ledger bench clean
+.PHONY: demo test test-slow test-browser screenshots settings docs test-search check format ledger bench clean
 
 demo: $(READY)
 	$(BIN)/python -m stopgrad.lab.demo
@@ -52,10 +52,6 @@ check: $(READY)
 format: $(READY)
 	$(BIN)/ruff format
 	$(BIN)/ruff check --fix
-
-# docs/results/main-job.md: every method of the main job on five seeds (about an hour on two cores)
-results: $(READY)
-	$(BIN)/python -m stopgrad.lab.main_job --write
 
 # docs/results/ledger.md and .html from the trials in results/ledger, those that are missing being run first
 ledger: $(READY)

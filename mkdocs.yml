@@ -88,7 +88,6 @@ nav:
       - "Shi et al. 2020: RAFT": papers/raft2021.md
       - "Zhang et al. 2022: SimSiam's analysis": papers/zhang2022.md
   - Results:
-      - The main job: results/main-job.md
       - The ledger of claims: results/ledger.md
       - Accuracy for time: benchmarks/speedrun.md
       - From pretrained weights: benchmarks/starts.md

@@ -6,12 +6,12 @@ import numpy as np
 import pytest
 import torch
 
-from stopgrad.lab.ledger.control import untrained
+from stopgrad.lab.ledger.control import STILL, untrained
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, All, Greater, HoldsIf, Indistinguishable
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.raft2021 import EXPERIMENTS, fig3, lpi
-from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, STILL, TABLE1
+from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, TABLE1
 from stopgrad.lab.papers.raft2021.thm5_1 import correspondence
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer

@@ -107,6 +107,13 @@ def test_what_was_fitted_to_digits_has_the_papers_value():
     assert (longer["learned, 100 epochs"].epochs, longer["learned, 300 epochs"].epochs) == (100, 300)
 
 
+@pytest.mark.parametrize("where", SCALES)
+def test_accuracies_of_digits_are_not_asked_of_other_images(where):
+    claim = EXPERIMENTS["stopgrad-methods"]
+    assert "0.885" in str(claim.rule)
+    assert "0.885" not in str(claim.at(SCALES[where]).rule)
+
+
 def test_the_rule_of_imagenet_is_decidable_there():
     table = EXPERIMENTS["tian2021-tbl9"]
     assert "not decided here" in str(table.rule)

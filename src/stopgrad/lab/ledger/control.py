@@ -8,6 +8,13 @@ from stopgrad.lab.ledger.schema import DIGITS, QUICK, Experiment, Result, Trial
 SEEN = {"data", "view_size", "encoder", "evaluation", "device", "precision", "threads"}
 """The settings on which an untrained encoder and its probes depend."""
 
+STILL: dict[str, Any] = {
+    "encoder": {"batch_norm": "fixed"}, "optimizer": {"lr": 1e-12}, "schedule": {"warmup_epochs": 0},
+    "epochs": 1,
+}  # fmt: skip
+"""Settings of a run that leaves the encoder as it is drawn. With them the control is an arm that a rule can
+read, with all measures of a run."""
+
 
 def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] | None = None) -> Result:
     """Return the probes of a run's summary for the untrained encoder of the digits recipe.

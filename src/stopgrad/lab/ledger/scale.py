@@ -114,6 +114,7 @@ def _bases(
     """Return the base settings of each paper: its recipe, a data set's views, and the paper's own changes."""
     recipes = {
         "tian2021": "directpred", "halvagal2023": "isoloss", "raft2021": "raft", "zhang2022": "zhang2022",
+        "stopgrad": "directpred",
     }  # fmt: skip
     own = {"views": views, "view_size": size}
     return {paper: {"recipe": recipes[paper], **own, **of_paper.get(paper, {})} for paper in recipes}

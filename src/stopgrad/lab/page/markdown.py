@@ -5,7 +5,6 @@ from collections.abc import Sequence
 
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import Rule, Verdict
 from stopgrad.lab.page import tables
 
 HEAD = f"""# The ledger of claims
@@ -104,12 +103,7 @@ def _verdict(name: str, row: Row) -> str:
 
 def _judged(row: Row) -> list[str]:
     """Return the lines with the parts of the rule, and with the cost of the trials."""
-    return [*parts(row.experiment.rule, row.verdict), "", f"{plain(tables.cost(row))}."]
-
-
-def parts(rule: Rule, verdict: Verdict | None) -> list[str]:
-    """Return the lines of a rule: a nested list of its parts, each with its outcome."""
-    return list(map(_part, tables.parts(rule, verdict)))
+    return [*map(_part, tables.parts(row.experiment.rule, row.verdict)), "", f"{plain(tables.cost(row))}."]
 
 
 def _part(part: tables.Part) -> str:

@@ -19,6 +19,7 @@ NAMES = {
     "halvagal2023": "Halvagal et al. 2023 (IsoLoss)",
     "raft2021": "Shi et al. 2020 (RAFT)",
     "zhang2022": "Zhang et al. 2022 (SimSiam's analysis)",
+    "stopgrad": "Our own claim",
 }
 """Names of the papers, in the order of the pages."""
 OUTCOMES: tuple[str, ...] = get_args(Outcome)

@@ -3,6 +3,7 @@
 from functools import partial
 from typing import Any
 
+from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import DIGITS, Arm
 from stopgrad.lab.page import arms, traces
@@ -46,13 +47,6 @@ def settings(method: str, predictor: str, **more: Any) -> dict[str, Any]:
     """Return the settings of a method in `METHODS` with one of the `PREDICTORS`, and ``more`` settings."""
     return METHODS[method] | {"predictor": PREDICTORS[predictor]} | more
 
-
-STILL: dict[str, Any] = {
-    "encoder": {"batch_norm": "fixed"}, "optimizer": {"lr": 1e-12}, "schedule": {"warmup_epochs": 0},
-    "epochs": 1,
-}  # fmt: skip
-"""Settings that leave the encoder as it is drawn: the control of all trainings
-(:mod:`stopgrad.lab.ledger.control`), with all measures of a run."""
 
 UNTRAINED = Arm("untrained", settings("BYOL", "linear", **STILL))
 

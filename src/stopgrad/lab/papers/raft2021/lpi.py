@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, HoldsIf, Within
 from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result, Trial
@@ -12,7 +13,6 @@ from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     AXES,
     CORRECTED,
-    STILL,
     UNIFORMITY,
     UNTRAINED,
     settings,

@@ -1,0 +1,40 @@
+"""Our own claim, which is in no paper: the default recipes learn, and they collapse where they should."""
+
+from stopgrad.lab.ledger.control import STILL
+from stopgrad.lab.ledger.rules import All, Collapses, Greater, Pooled
+from stopgrad.lab.ledger.schema import Arm, Trained
+
+PROBE = "linear_probe"
+LEARNING = ("directpred", "simsiam", "byol")
+COLLAPSING = ("simsiam-np", "simsiam-nosg", "byol-np", "byol-nosg")
+COLLAPSE = (
+    *(Collapses(method) for method in COLLAPSING),
+    *(Greater("untrained", method, PROBE) for method in COLLAPSING),
+)
+OTHER_IMAGES = ("photographs", "cifar10", "cifar100", "stl10", "tiny-imagenet", "imagenet")
+"""The rule's accuracies are for digits. At these scales a method only has to beat the untrained encoder."""
+
+METHODS = Trained(
+    id="stopgrad-methods",
+    section="in no paper",
+    title="The main methods, and the same without a predictor or a stop-gradient",
+    claim="DirectPred, SimSiam and BYOL learn. Without a predictor or without a stop-gradient, SimSiam and "
+    "BYOL collapse, and end below the untrained encoder.",
+    arms=(
+        Arm("untrained", {"method": "byol", **STILL}),
+        *(Arm(method, {"method": method}) for method in (*LEARNING, "byol-lp", "supervised", *COLLAPSING)),
+    ),
+    rule=All(
+        Pooled(("directpred",), PROBE, low=0.885),
+        Pooled(("simsiam",), PROBE, low=0.86),
+        Pooled(("byol",), PROBE, low=0.83),
+        Pooled(("untrained",), PROBE, low=0.535, high=0.595),
+        *COLLAPSE,
+    ),
+    rule_at=dict.fromkeys(
+        OTHER_IMAGES, All(*(Greater(method, "untrained", PROBE) for method in LEARNING), *COLLAPSE)
+    ),
+    corrected="at first, the gaps to the untrained encoder were judged by their means, without intervals",
+)
+
+EXPERIMENTS = (METHODS,)
