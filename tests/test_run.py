@@ -206,7 +206,7 @@ def test_the_summary_says_what_the_doctor_says_of_every_failure(verdict, session
         name: {**NODE, **{key: node[key] for key in ("std", "effective_rank")}} for name, node in of.items()
     }
     monkeypatch.setattr(results, "measure_learner", lambda *_: Measured(None, nodes, {}, torch.zeros(4)))
-    none = dict.fromkeys(("knn", *results.LINEAR))
+    none = dict.fromkeys(results.ACCURACIES)
     monkeypatch.setattr(results, "figures_of", lambda encoders, *_: [dict(none) for _ in encoders])
     summary = session.finish(RunFolder(tmp_path), loss=readings[-1].loss, diverged_at=None, compiled=None)
     written, found = json.loads((tmp_path / "summary.json").read_text()), diagnose(tmp_path)

@@ -6,6 +6,7 @@ import torch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sklearn.linear_model import LogisticRegression
+from sklearn.metrics import top_k_accuracy_score
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import StandardScaler
 
@@ -56,6 +57,23 @@ def test_the_model_is_plain_sklearns(standardise):
     expected = peer.score(test.double().numpy(), test_labels.numpy())
     assert 0.4 < result.accuracy < 0.95
     assert result.accuracy == pytest.approx(expected, abs=0.004)
+
+
+def test_top5_is_sklearns(monkeypatch):
+    monkeypatch.setattr(linear, "SCORES_AT_ONCE", 20 * 300)  # the test images in several parts
+    (train, labels), (test, truth) = (clusters(1000, 0.4, seed, classes=20) for seed in (0, 1))
+    result = linear_probe(train, labels, test, truth)
+    peer = make_pipeline(StandardScaler(), LogisticRegression(C=result.c, max_iter=20_000, tol=1e-8))
+    scores = peer.fit(train.double().numpy(), labels.numpy()).decision_function(test.double().numpy())
+    assert result.accuracy + 0.2 < result.top5 < 0.9
+    assert result.top5 == pytest.approx(top_k_accuracy_score(truth.numpy(), scores, k=5), abs=0.004)
+
+
+@pytest.mark.parametrize("classes", [2, 4])
+def test_top5_of_few_classes_misses_only_those_that_were_not_trained(classes):
+    test, truth = clusters(200, 0.4, 1, classes=classes + 1)
+    result = linear_probe(*clusters(200, 0.4, 0, classes=classes), test, truth)
+    assert result.top5 == float((truth < classes).double().mean())
 
 
 @pytest.fixture(scope="module")

@@ -17,5 +17,5 @@ def test_it_is_what_a_run_says_of_its_own_start(tmp_path):
     said = run(resolve(changes), tmp_path / "run", show_progress=False)["untrained"]
     found = untrained(3, limit=128).numbers
     assert found == {name: said[name] for name in found}
-    assert len(found) == 5
+    assert len(found) == 6
     assert untrained(4, limit=128).numbers != found

@@ -32,6 +32,7 @@ def test_all_files_and_keys_of_a_run(tiny, tmp_path):
     for key in ("knn", "linear_probe", "linear_probe_raw", "linear_probe_20", "linear_probe_20_raw"):
         assert 0 <= summary[key] <= 1
         assert 0 <= summary["untrained"][key] <= 1
+    assert summary["linear_probe"] < summary["linear_probe_top5"] <= 1
     for key in ("loss", "std", "effective_rank", "alignment", "uniformity", "images_per_second"):
         assert math.isfinite(summary[key])
     assert summary["verdict"] == "healthy"

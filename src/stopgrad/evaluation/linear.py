@@ -50,12 +50,14 @@ class ProbeResult:
 
     Attributes:
         accuracy: fraction in [0, 1] on the test part.
+        top5: fraction in [0, 1] of the test part whose class is among the five with the highest scores.
         c: the chosen inverse regularisation strength: C of scikit-learn's ``LogisticRegression``, for the
             standardised features or, with ``standardise=False``, for the features as given.
         validation_accuracy: fraction in [0, 1] by which C was chosen.
     """
 
     accuracy: float
+    top5: float
     c: float
     validation_accuracy: float
 
@@ -164,10 +166,11 @@ def linear_probe(
         strength, validation_accuracy = solver.choose(choose_fit, choose_score, standard)
         if validation is None:
             standard = _moments(fit_part.features, standardise)
-        accuracy = solver.fit(fit_part, standard, strength).score(test_part)
+        classifier = solver.fit(fit_part, standard, strength)
+        accuracy, top5 = classifier.score(test_part), classifier.score(test_part, top=5)
     # ||w / s||^2 / (2 C) = ||w||^2 / (2 C s^2): C in units of the features as given.
     c = strength if standardise else strength / float(standard[1]) ** 2
-    return ProbeResult(accuracy=accuracy, c=c, validation_accuracy=validation_accuracy)
+    return ProbeResult(accuracy=accuracy, top5=top5, c=c, validation_accuracy=validation_accuracy)
 
 
 def few_labels(labels: Tensor | None, per_class: int, seed: int) -> Tensor:
@@ -269,11 +272,17 @@ class _Classifier:
     standard: tuple[Tensor, Tensor]
     weights: Tensor
 
-    def score(self, part: _Part) -> float:
-        """Return the accuracy in [0, 1]. Labels that were not in the training part count as errors."""
-        rows = self.solver.rows(part, self.standard)
-        places = torch.cat([_scores(x, self.weights.to(x)).argmax(dim=0).cpu() for x, _ in rows._made()])
-        return float((self.solver.known[places] == part.labels).double().mean())
+    def score(self, part: _Part, top: int = 1) -> float:
+        """Return the share in [0, 1] of the images whose class is among the ``top`` with the highest scores.
+
+        Labels that were not in the training part count as errors.
+        """
+        best = []
+        for x, _ in self.solver.rows(part, self.standard)._made():
+            scores = _scores(x, self.weights.to(x))
+            best.append(scores.argmax(dim=0)[None] if top == 1 else scores.topk(min(top, len(scores)), 0)[1])
+        places = torch.cat(best, dim=1).cpu()
+        return float((self.solver.known[places] == part.labels).any(dim=0).double().mean())
 
 
 def _minimise(rows: _Rows, strength: float, tolerance: float) -> Tensor:

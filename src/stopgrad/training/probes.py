@@ -16,7 +16,7 @@ from torch import Tensor
 from stopgrad.data.sources import Dataset
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.evaluation.knn import knn_hits
-from stopgrad.evaluation.linear import few_labels, linear_probe
+from stopgrad.evaluation.linear import ProbeResult, few_labels, linear_probe
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.method import Learner
@@ -35,6 +35,8 @@ LINEAR = {
     "linear_probe_20_raw": (True, False),
 }
 """Linear probe -> whether it gets few labels (`LABELS_A_CLASS`), and whether standardised features."""
+TOP5 = "linear_probe_top5"
+ACCURACIES = ("knn", *LINEAR, TOP5)
 
 
 @dataclass(frozen=True)
@@ -88,8 +90,8 @@ class Probed:
 
     def fit_probe(
         self, name: str, dataset: Dataset, settings: EvaluationSettings, device: torch.device | str = "cpu"
-    ) -> float | None:
-        """Return the accuracy of one of the `LINEAR` probes, fitted by this process; see `probe_features`."""
+    ) -> ProbeResult | None:
+        """Fit one of the `LINEAR` probes in this process; see `probe_features`."""
         (few, standardise), fit, labels = LINEAR[name], self.fit, dataset.probe.labels
         if few:
             rows = few_labels(labels, LABELS_A_CLASS, seed=0)
@@ -98,7 +100,7 @@ class Probed:
             return None
         chosen_on = None if dataset.val.labels is None else (self.val, dataset.val.labels)
         truth = dataset.test.labels
-        return linear_probe(fit, labels, self.test, truth, chosen_on, standardise, device=device).accuracy
+        return linear_probe(fit, labels, self.test, truth, chosen_on, standardise, device=device)
 
 
 def probe_learners(
@@ -145,7 +147,8 @@ def probe_features(
 
     kNN searches among the labelled training images. The linear probes choose their regularisation on the
     validation part. Probes with ``_20`` are fitted with 20 labels per class, those with ``_raw`` without
-    standardising. All values are None if there are no labels or the features are not finite.
+    standardising. ``linear_probe_top5`` counts an image as right if its class is among the five best of
+    ``linear_probe``. All values are None if there are no labels or the features are not finite.
     """
     found = probe_learners([learner], embedder, dataset, settings)[:1]
     return figures_of(found, dataset, settings, embedder.device)[0]
@@ -160,19 +163,22 @@ def figures_of(
     This process fits them alone. On a CPU, it fits two at once, each with half of the threads.
     """
     figures: list[dict[str, float | None]] = [
-        {"knn": None if one is None else one.knn, **dict.fromkeys(LINEAR)} for one in encoders
+        {**dict.fromkeys(ACCURACIES), "knn": None if one is None else one.knn} for one in encoders
     ]
     jobs = [(i, name) for name in LINEAR for i, one in enumerate(encoders) if one is not None]
 
-    def fit(job: tuple[int, str]) -> float | None:
+    def fit(job: tuple[int, str]) -> ProbeResult | None:
         own = encoders[job[0]]
         assert own is not None
         return own.fit_probe(job[1], dataset, settings, device)
 
     together = _two_at_once() if torch.device(device).type == "cpu" else nullcontext(map)
     with phase("Fitting linear probes", len(jobs)) as fitting, together as each:
-        for (i, name), accuracy in zip(jobs, each(fit, jobs), strict=True):
-            figures[i][name] = accuracy
+        for (i, name), fitted in zip(jobs, each(fit, jobs), strict=True):
+            if fitted is not None:
+                figures[i][name] = fitted.accuracy
+                if name == "linear_probe":
+                    figures[i][TOP5] = fitted.top5
             fitting.advance()
     return figures
 

@@ -33,7 +33,7 @@ from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.plan import SHOWN
-from stopgrad.training.probes import LINEAR, Probed, figures_of, probe_learners, probe_teacher
+from stopgrad.training.probes import ACCURACIES, Probed, figures_of, probe_learners, probe_teacher
 from stopgrad.training.rescue import read_rescues
 from stopgrad.training.settings import EvaluationSettings, RunSettings
 
@@ -114,7 +114,7 @@ def evaluate_run(
         "images_per_second": _throughput(run),
         "loss": loss,
         **{name: z[name] for name in ("std", "effective_rank", "alignment", "uniformity")},
-        **{name: figures[exported][name] for name in ("knn", *LINEAR, "quality")},
+        **{name: figures[exported][name] for name in (*ACCURACIES, "quality")},
         "learned": {
             **_learned(probed[exported], probed.get(bare), qualities[exported], qualities.get(bare)),
             "minutes": _minutes(run, settings.batch_size),

@@ -20,8 +20,7 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     """Return the probes of a run's summary for the untrained encoder of the digits recipe.
 
     They are the values that ``evaluation.control`` of a run gives, which measures them again in every run.
-    Numbers: ``knn``, ``linear_probe``, ``linear_probe_raw``, ``linear_probe_20`` and ``linear_probe_20_raw``,
-    accuracies in [0, 1] on the test images.
+    Numbers: the accuracies in [0, 1] of `stopgrad.training.probes.probe_features`.
 
     The probes are fitted on the first ``limit`` training images; None: on all. ``settings`` are all settings
     `SEEN` of another encoder, on other images.

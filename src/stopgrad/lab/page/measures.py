@@ -8,6 +8,7 @@ ACCURACIES = {
     "linear_probe_raw": "linear probe, raw features",
     "linear_probe_20": "linear probe, 20 labels a class",
     "linear_probe_20_raw": "linear probe, raw features, 20 labels a class",
+    "linear_probe_top5": "linear probe, top 5",
     "knn": "kNN",
 }
 """Shares of test images, shown in per cent."""

@@ -4,6 +4,7 @@ from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Indistinguishable, 
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.papers.tian2021.arms import DIRECTPRED, LEARNED, PROBE, TWO_LAYERS
 
+TOP5 = "linear_probe_top5"
 _EQUAL = Indistinguishable("directpred", "two layers", PROBE, margin=0.01)
 _LEADS = (Greater("directpred", "learned", PROBE), Greater("two layers", "learned", PROBE))
 
@@ -14,11 +15,11 @@ TBL9 = Trained(
     claim="On ImageNet DirectPred equals a learned two-layer predictor and clearly beats a learned linear "
     "one.",
     arms=(TWO_LAYERS, LEARNED, DIRECTPRED),
-    # after 300 epochs; after 60 they are 0.647, 0.594 and 0.644
+    # after 300 epochs; after 60 the first accuracies are 0.647, 0.594 and 0.644
     paper_numbers={
-        "two layers": {PROBE: 0.725},
-        "learned": {PROBE: 0.699},
-        "directpred": {PROBE: 0.724},
+        "two layers": {PROBE: 0.725, TOP5: 0.908},
+        "learned": {PROBE: 0.699, TOP5: 0.896},
+        "directpred": {PROBE: 0.724, TOP5: 0.910},
     },
     rule=HoldsIf(
         "on digits in place of ImageNet, and of the lead over the learned linear predictor alone",
