@@ -39,6 +39,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
 from importlib.util import find_spec
+from itertools import cycle
 from operator import itemgetter
 from pathlib import Path
 from statistics import mean, stdev
@@ -80,6 +81,8 @@ DRAWN = {
     f"{STABLE}'s example": (f"{STABLE}'s example", "#aaaaaa"),
 }
 """The sides in the picture: label and colour."""
+LINES = (("solid", "circle"), ("dash", "diamond-open"), ("dot", "square-open"))
+"""The machines in the picture: kind of line and of point."""
 
 
 @dataclass(frozen=True)
@@ -387,33 +390,39 @@ def markdown(lines: Sequence[Sequence[str]]) -> str:
 
 
 def draw(results: Results) -> None:
-    """Accuracy over time as a picture, for the two places where the most was measured."""
+    """Accuracy over time as a picture: a panel for each data set, a kind of line for each machine."""
     from plotly.subplots import make_subplots
 
     from stopgrad.theory.figures.export import write_figure
 
-    places = dict([*by_place(results).items()][:2])
-    titles = [f"{NAMES.get(data, data)} ({machine})" for data, machine in (p.split(", ", 1) for p in places)]
-    figure = make_subplots(1, len(places), shared_yaxes=True, subplot_titles=titles, horizontal_spacing=0.04)
-    for side, (label, colour) in DRAWN.items():
-        for column, rows in enumerate(places.values(), 1):
-            points = {
-                time: found for (name, time), found in sorted(_cells(rows, "knn").items()) if name == side
-            }
-            if points:
-                figure.add_scatter(
-                    x=list(points), y=[mean(found) for found in points.values()], row=1, col=column,
-                    error_y={"array": [stdev(one) if len(one) > 1 else None for one in points.values()]},
-                    name=label, showlegend=all(trace.name != label for trace in figure.data),
-                    line={"color": colour, "width": 3}, marker={"size": 10}, mode="lines+markers",
-                )  # fmt: skip
+    places = {tuple(place.split(", ", 1)): rows for place, rows in by_place(results).items()}
+    sets, machines = (list(dict.fromkeys(names)) for names in zip(*places, strict=True))
+    titles = [NAMES.get(data, data) for data in sets]
+    figure = make_subplots(1, len(sets), shared_yaxes=True, subplot_titles=titles, horizontal_spacing=0.04)
+    looks = dict(zip(machines, cycle(LINES), strict=False))
+    for (data, machine), rows in places.items():
+        cells, (dash, symbol) = sorted(_cells(rows, "knn").items()), looks[machine]
+        for side, (_, colour) in DRAWN.items():
+            points = {time: found for (name, time), found in cells if name == side}
+            figure.add_scatter(
+                x=list(points), y=[mean(found) for found in points.values()], row=1, col=sets.index(data) + 1,
+                error_y={"array": [stdev(one) if len(one) > 1 else None for one in points.values()]},
+                line={"color": colour, "width": 3, "dash": dash}, marker={"size": 10, "symbol": symbol},
+                mode="lines+markers", showlegend=False,
+            )  # fmt: skip
+    entry = partial(figure.add_scatter, x=[None], y=[None], row=1, col=1)
+    for label, colour in DRAWN.values():
+        entry(name=label, mode="lines", line={"color": colour, "width": 6})
+    for machine, (dash, symbol) in looks.items():
+        look = {"line": {"color": "black", "dash": dash}, "marker": {"size": 10, "symbol": symbol}}
+        entry(name=machine, mode="lines+markers", legend="legend2", **look)
     ticks = sorted({row["asked"] for row in results.values()})
     figure.update_xaxes(type="log", tickvals=ticks, title="minutes")
     figure.update_yaxes(title="accuracy on test images (kNN), %", col=1)
     figure.update_annotations(font_size=20)
     figure.update_layout(
-        template="plotly_white", height=540, font_size=18, margin={"t": 50, "r": 20},
-        legend={"orientation": "h", "y": -0.22},
+        template="plotly_white", height=620, font_size=18, margin={"t": 50, "r": 20},
+        legend={"orientation": "h", "y": -0.2}, legend2={"orientation": "h", "y": -0.38},
     )  # fmt: skip
     write_figure(figure, PICTURE)
 
