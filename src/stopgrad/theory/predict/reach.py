@@ -39,8 +39,8 @@ def _beyond_predictor(method: Method) -> str | None:
     known = next((fields for kind, fields in KNOWN.items() if type(predictor) is kind), None)
     if known is None:
         return f"'{predictor.kind}' is none whose modes are known; those of identity, linear and spectral are"
-    for name, inputs in type(predictor).model_fields.items():
-        if name not in known and getattr(predictor, name) != inputs.default:
+    for name, setting in type(predictor).model_fields.items():
+        if name not in known and getattr(predictor, name) != setting.default:
             return f"{name} = {getattr(predictor, name)!r} is not in the equations of the modes"
     if isinstance(predictor, Spectral) and predictor.rho == "mean":
         return "rho = 'mean' lags further and further behind the network; the modes are of Fhat = E[z z^T]"
