@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from stopgrad import diagnostics
 from stopgrad.catalog import CATALOG
 from stopgrad.lab.ledger import counterpart as exact
+from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.counterpart import prediction, trials
 from stopgrad.lab.ledger.schema import DIGITS, Trial
 from stopgrad.lab.ledger.trials import run_trial
@@ -136,6 +137,11 @@ def test_trials_beside_an_experiment_are_those_of_its_records():
     trained = experiment(NONE).trials()["byol-np"][2]
     assert prediction(validate(trained.spec["settings"])).identity == beside_it["byol-np"][2].identity
     assert beside_it["byol-np"][1].identity != beside_it["byol-np"][2].identity
+
+
+def test_nothing_is_predicted_for_the_untrained_encoder():
+    still = replace(NONE, name="untrained", changes={**NONE.changes, **STILL})
+    assert set(trials(experiment(NONE, still))) == {"byol-np"}
 
 
 # -- rates ------------------------------------------------------------------------------------------------

@@ -58,6 +58,7 @@ from stopgrad.diagnostics.submodules import mode
 from stopgrad.diagnostics.verdict import rank_threshold
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise
+from stopgrad.lab.ledger.control import is_still
 from stopgrad.lab.ledger.schema import Experiment, Result, Trial
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.method import Method, SiameseLearner
@@ -314,14 +315,15 @@ def trials(
 ) -> dict[str, dict[int, Trial]]:
     """Return the trials that predict an experiment's training trials, arm -> seed -> trial.
 
-    Arms without a counterpart are left out, and so is everything that is not trained on digits.
+    Left out are arms without a counterpart, the untrained encoder, and all that is not trained on digits.
     """
     if experiment.kind == "exact" or experiment.scale != "digits":
         return {}
     found: dict[str, dict[int, Trial]] = {}
     for arm, of_seed in experiment.trials(seeds, quick).items():
         for seed, trained in of_seed.items():
-            trial = prediction(resolve(trained.arguments))
+            settings = resolve(trained.arguments)
+            trial = None if is_still(settings) else prediction(settings)
             if trial is not None and seed is not None:
                 found.setdefault(arm, {})[seed] = trial
     return found

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 import numpy as np
 
+from stopgrad.lab.ledger.control import is_still
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import Result, canonical
 from stopgrad.lab.ledger.store import Record
@@ -133,6 +134,8 @@ def collect(rows: Iterable[Row]) -> Collected:
 def _take(found: Collected, experiment: str, arm: str, record: Record, predicted: Record | None) -> None:
     """Add a trained trial to ``found``."""
     settings = validate(record.spec["settings"])
+    if is_still(settings):  # it cannot collapse, so to predict that is no success of the theory
+        return
     theirs = counterpart(settings)
     if isinstance(theirs, NoCounterpart):
         found.none.setdefault(theirs.reason, set()).add(f"{experiment} {arm}")
