@@ -128,6 +128,24 @@ def test_a_rule_that_was_corrected_says_so(store, fill):
         assert html_says in html.experiment(row)
 
 
+@pytest.mark.parametrize(
+    ("better", "worse", "shown"), [("plain", "learned", True), ("learned", "plain", False)]
+)
+def test_what_was_tried_is_shown_only_while_a_claim_does_not_hold(store, fill, better, worse, shown):
+    experiment = trained(rule=Greater(better, worse, "linear_probe"), tried="a <b>larger</b> rate")
+    fill(experiment)
+    (row,) = read(store, experiment)
+    assert ("\nWhat was tried: a \\<b>larger\\</b> rate\n" in markdown.render([row])) == shown
+    assert ("<b>What was tried.</b> a &lt;b&gt;larger&lt;/b&gt; rate" in html.experiment(row)) == shown
+
+
+def test_every_claim_that_does_not_hold_on_the_committed_page_says_what_was_tried():
+    sections = (ROOT / command.PAGE).read_text(encoding="utf-8").split("\n### ")
+    failed = [section for section in sections if "\nVerdict: **does not hold here**" in section]
+    assert failed
+    assert [section.split()[0] for section in failed if "\nWhat was tried: " not in section] == []
+
+
 def test_what_theory_says_stands_in_the_row(store, fill):
     arms = (Arm("learned", {"method": "byol-lp"}), Arm("plain", {"method": "simsiam-mirror"}))
     experiment = trained(arms=arms, base={"data": {"name": "digits"}})

@@ -1,4 +1,4 @@
-"""The parts of an experiment of the ledger. All are constants, fixed before the run.
+"""The parts of an experiment of the ledger. Arms and rules are fixed before the run.
 
 If a reading of the paper shows later that an experiment did not test its claim, it is corrected, and says so
 (`Experiment.corrected`).
@@ -181,6 +181,8 @@ class Experiment:
         rule_at: name of a scale -> the rule there, if it cannot be ``rule``.
         corrected: what was wrong with arms or rule when results were first seen, and is right now; empty if
             they are as before the first run.
+        tried: if the claim does not hold on digits: what was tried, what came out, and what was not tried.
+            It is written after the run, and decides nothing.
         arms_at: name of a scale -> further arms there.
         scale: name of the scale, see `at`.
         images: see `Trial`.
@@ -206,6 +208,7 @@ class Experiment:
     memory_gib: float = 0.5
     rule_at: Mapping[str, Rule] = field(default_factory=dict)
     corrected: str = ""
+    tried: str = ""
     arms_at: Mapping[str, tuple[Arm, ...]] = field(default_factory=dict)
     scale: str = "digits"
     images: str | None = None
@@ -325,6 +328,7 @@ class Experiment:
             "claim": self.claim,
             "rule": str(self.rule),
             "corrected": self.corrected,
+            "tried": self.tried,
             "kind": self.kind,
             "base": dict(self.base),
             "arms": {arm.name: dict(arm.changes) for arm in self.arms},

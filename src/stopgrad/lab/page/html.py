@@ -50,7 +50,7 @@ def render(rows: Sequence[Row], beside: Sequence[str] = ()) -> str:
     for paper, own in papers.items():
         parts.append(_of(section(paper, tables.NAMES[paper], _claims(own)), f"paper of-{paper}"))
         parts += [experiment(row) for row in own]
-    made = f"<p>Made by <code>{escape(tables.COMMAND)}</code> from the store of finished trials alone.</p>"
+    made = f"<p>Made by <code>{escape(tables.COMMAND)}</code> from the store of finished trials.</p>"
     return frame("The ledger of claims", header, [*parts, *beside], made)
 
 
@@ -130,6 +130,7 @@ def experiment(row: Row) -> str:
         + ("" if there is None else _verdict(there, "On photographs: "))
         + f"<p><b>Claim.</b> {escape(own.claim)} "
         f'<span class="note">{escape(own.section)}</span></p>'
+        + (f"<p><b>What was tried.</b> {escape(tried)}</p>" if (tried := tables.tried(row)) else "")
         + _drawing(row)
         + ("" if there is None else f"<h3>On photographs</h3>{_drawing(there)}")
         + (table(numbers) if len(numbers.head) > 1 else "")

@@ -10,10 +10,11 @@ from stopgrad.lab.page import tables
 HEAD = f"""# The ledger of claims
 
 Written by `{tables.COMMAND}` from the finished trials in `results/ledger`, which
-`stopgrad reproduce all` makes; nothing here is written by hand. Every theorem, table and figure of the papers
-is an experiment whose rule was fixed before the run, and the rule alone gives the verdict. Where a rule had
-to be corrected later, the experiment says what was wrong. Where networks are trained it is on `digits`, with
-the papers' numbers, of their own data, beside ours.
+`stopgrad reproduce all` makes. Only the notes "What was tried" are written by hand, after the run.
+
+Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
+the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong. Networks
+are trained on `digits`. The papers' numbers stand beside ours, but they are from other data.
 `stopgrad reproduce ID --scale photographs --data-dir FOLDER` tests a claim on photographs. Accuracies are of
 linear probes on test images; ± is the standard deviation over seeds, an interval the bootstrap's of 95 % of a
 paired difference. Collapse is never read from an accuracy. The pictures are on the HTML page that the same
@@ -85,6 +86,7 @@ def _experiment(row: Row) -> str:
         "",
         _verdict("Verdict", row),
         "",
+        *((f"What was tried: {plain(tried)}", "") if (tried := tables.tried(row)) else ()),
         *(() if row.photographs is None else (_verdict("On photographs", row.photographs), "")),
         *(table(arms) if len(arms.head) > 1 else []),
         "",

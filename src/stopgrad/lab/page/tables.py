@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, HoldsIf, Outcome, Rule, Verdict
+from stopgrad.lab.ledger.rules import FAILS, All, HoldsIf, Outcome, Rule, Verdict
 from stopgrad.lab.ledger.schema import Trial, canonical
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import MeanAndStd, summarise
@@ -122,6 +122,11 @@ def why(row: Row) -> str:
     if row.so_far is None:
         return said
     return f"{said}; on the seeds that all arms have: {row.so_far.outcome} ({row.so_far.why})"
+
+
+def tried(row: Row) -> str:
+    """Return what was tried for a claim that does not hold here; empty for any other outcome."""
+    return row.experiment.tried if outcome(row) == FAILS else ""
 
 
 def on_photographs(row: Row) -> str:

@@ -111,4 +111,8 @@ LPI = Experiment(
     corrected=CORRECTED,
     cost_minutes=5 * MINUTES,
     memory_gib=1.0,
+    tried="The uniformity after every epoch, first of the projections and then of the encoder's vectors, "
+    "which the rule reads. The projections crowd together in the first epoch and then slowly spread, but "
+    "not as far as at the start. The encoder's vectors spread in the first epoch and change little after "
+    "it. Not tried: the paper's 300 epochs (ours are 24), and measurements within the first epoch.",
 )

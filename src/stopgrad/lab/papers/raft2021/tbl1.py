@@ -52,4 +52,8 @@ TBL1 = Trained(
         ),
     ),
     corrected=f"{CORRECTED}; the untrained encoder was not that of the other claims",
+    tried="All nine pairs of method and predictor. Only one part of the rule fails: that BYOL' and RAFT "
+    "with a linear predictor are within 3 points of each other. Their means differ by less than a point, "
+    "but five seeds give an interval that is wider than the margin. So the runs do not contradict the "
+    "paper. Not tried: more seeds.",
 )

@@ -77,4 +77,8 @@ FIG6 = Trained(
     picture=draw,
     rule=_rescue(CRASH),
     rule_at={"photographs": _rescue(CRASH_ON_PHOTOGRAPHS)},
+    tried="alpha_p of 2, 5 and 10, each with both kinds of weight decay. The symmetric predictor already "
+    "works at alpha_p 1, so there is nothing to rescue. No faster predictor is clearly better. Most are "
+    "much worse, and some differ widely between seeds. Not tried: a lower learning rate, which would show "
+    "whether the predictor's steps are simply too large.",
 )

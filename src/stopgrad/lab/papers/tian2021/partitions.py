@@ -35,4 +35,8 @@ PARTITIONS = Trained(
         ),
         Greater("partitions", "directpred", PROBE),
     ),
+    tried="Both readings of the method: that of the authors' code and that of the paper's text. Both are "
+    "within one point of plain DirectPred, and below it on average. The paper's gain is 0.3 points, which "
+    "is too small for our five seeds to show reliably. Not tried: other numbers of partitions, and more "
+    "seeds.",
 )

@@ -53,6 +53,10 @@ TBL3 = Trained(
     },
     rule=_one_layer(CRASH),
     rule_at={"photographs": _one_layer(CRASH_ON_PHOTOGRAPHS)},
+    tried="A free and a symmetric predictor, each with and without EMA and with and without bias. The "
+    "symmetric one is better in all four cases, and it does not crash. It does not crash without weight "
+    "decay either (tian2021-tbl5). The linear theory, with the statistics of digits, predicts no collapse "
+    "for these settings. Not tried: the authors' constant learning rate and loss, and longer runs.",
 )
 
 TBL3_MLP = Trained(
@@ -74,4 +78,7 @@ TBL3_MLP = Trained(
     },
     rule=_two_layers(CRASH),
     rule_at={"photographs": _two_layers(CRASH_ON_PHOTOGRAPHS)},
+    tried="Free and tied layers, each with and without EMA and with and without bias. With EMA, tied layers "
+    "are better. Without EMA, the linear theory predicts their collapse, but the real networks learn about "
+    "as well as with free layers. Not tried: the authors' constant learning rate and loss, and longer runs.",
 )

@@ -65,4 +65,8 @@ TBL5 = Trained(
     },
     rule=_rescue(CRASH),
     rule_at={"photographs": _rescue(CRASH_ON_PHOTOGRAPHS)},
+    tried="No weight decay, and decay on the predictor only (3e-3, to make up for our fewer steps), for a "
+    "free and a symmetric predictor, with and without bias. The symmetric predictor does not fail without "
+    "decay, so there is nothing to rescue. Decay on the predictor lowers the accuracy in all four cases. "
+    "Not tried: the paper's own decay of 4e-4 on the predictor only, and longer runs.",
 )

@@ -16,4 +16,8 @@ MSE = Trained(
     arms=(SIMSIAM, Arm("unnormalised MSE", {"method": "simsiam", "distance": "euclidean"})),
     picture=partial(arms.draw, names=(PROBE, "z.std", "p.std")),
     rule=Greater("SimSiam", "unnormalised MSE", PROBE, by=0.05),
+    tried="One setting, with SimSiam's learning rate. The numbers agree with the paper: some runs diverged, "
+    "and the others are worse than the untrained encoder. The rule fails only because it needs an accuracy "
+    "of every run. We saw this after the run, and left the rule as it was. Not tried: a lower learning "
+    "rate.",
 )

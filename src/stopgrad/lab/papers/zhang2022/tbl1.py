@@ -31,4 +31,8 @@ TBL1 = Trained(
     # 25 views take twice the time of 10, and more than a run on photographs may have
     rule_at={"photographs": HoldsIf(_CONDITION, All(Survives(AVERAGE), Collapses(MEAN_10)), _WITHOUT_BN)},
     cost_minutes=5 * (2 + 2 * 1.6 + 3) * MINUTES,
+    tried="Means of 10 and of 25 views, and the projector with and without its last batch normalisation. "
+    "With it, the mean of views reaches a much lower rank than the moving average, but rarely collapses. "
+    "Without it, both the mean of 10 views and the moving average collapse. So neither projector separates "
+    "the two targets as the paper does. Not tried: longer runs.",
 )
