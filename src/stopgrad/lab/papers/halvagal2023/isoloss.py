@@ -27,7 +27,7 @@ ISOLOSS = Trained(
         Arm("IsoLoss, no EMA", {"method": "isoloss", **EPS, **SAME}),
     ),
     rule=HoldsIf(
-        "with an EMA target",
+        "the target is an EMA",
         All(
             Greater("IsoLoss", "DirectPred", PROBE),
             Greater("IsoLoss, no EMA", "DirectPred, no EMA", PROBE),

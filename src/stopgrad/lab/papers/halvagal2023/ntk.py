@@ -126,7 +126,8 @@ NTK = Experiment(
         Arm("two layers with ReLU", {"layers": "relu"}),
     ),
     rule=HoldsIf(
-        "the linear network has one layer, and of the mean of a cluster: its images pull each other along",
+        "the linear network has one layer, and we look at the mean of a cluster, because its images move "
+        "each other",
         All(
             *_DYNAMICS,
             *_INVARIANT,

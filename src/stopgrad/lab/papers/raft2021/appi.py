@@ -76,8 +76,8 @@ APPI = Experiment(
     "is what prevents collapse.",
     function=fixed_encoders,
     rule=HoldsIf(
-        "existence alone: theta = 0 is a fixed point as well, and starts with a negative predictor fall into "
-        "it",
+        "we only ask that the fixed point exists; theta = 0 is one too, and starts with a negative "
+        "predictor end there",
         All(*EXIST, Always("all", "left", low=0.1)),
         All(*EXIST, Always("all", "left_positive", low=0.1)),
     ),

@@ -76,7 +76,7 @@ FIG4 = Trained(
     paper_numbers={arm: TABLE1[arm] for arm in ("untrained", "BYOL, MLP", "BYOL, linear", "BYOL, none")},
     picture=draw,
     rule=HoldsIf(
-        "of uniformity and alignment, not of the probes",
+        "we only look at uniformity and alignment, not at the accuracy",
         All(
             *APART,
             Indistinguishable("BYOL, MLP", "BYOL, linear", PROBE, margin=0.05),

@@ -100,7 +100,7 @@ LPI = Experiment(
     arms=(Arm("all", {"changes": settings("BYOL", "identity start")}),),
     seeds=SEEDS,
     rule=HoldsIf(
-        "of the recovery, wherever it sets out from",
+        "we only ask that the vectors spread during training, not that they first crowd together",
         All(
             Within("all", "deterioration", low=0.05),
             Within("all", "recovery", low=0.5),

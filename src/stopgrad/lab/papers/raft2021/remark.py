@@ -46,8 +46,8 @@ REMARK = Experiment(
     "is tangential to the sphere, and teaches what ||Z - T||^2 does.",
     function=rescaled,
     rule=HoldsIf(
-        "tangential at the teacher's vector T, as in appendix H, not at Z; normalisation by autograd then "
-        "removes the part along Z as well",
+        "the gradient is tangential at the teacher's vector T, as in appendix H, not at Z; normalisation by "
+        "autograd then removes the part along Z as well",
         All(*(Always("all", name, high=1e-8) for name in ("at_teacher", "at_own", "gradient_error"))),
         All(*(Always("all", name, high=1e-8) for name in ("at_teacher", "gradient_error"))),
     ),

@@ -19,7 +19,7 @@ TBL3 = Trained(
     paper_numbers=TABLE3,
     picture=TABLE,
     rule=HoldsIf(
-        "of the runs without a predictor alone",
+        "we only look at the runs without a predictor",
         All(
             *RESTRAINED,
             Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 0.1", PROBE),

@@ -155,9 +155,7 @@ def _like_the_data(arm: str, *shares: str) -> tuple[Rule, ...]:
 
 
 _FREE = {decay: _like_the_data(f"eta {decay:g}", *_SHARES) for decay in DECAYS}
-_CONDITION = (
-    "weight decay of 1e-3 or more in a run as short as ours, as its product with rate and steps counts"
-)
+_CONDITION = "the weight decay is 1e-3 or more, to make up for our short runs"
 # the figure's lower row
 _SYMMETRIC = Arm("eta 0.003, symmetric", {"weight_decay": SCALED_DECAY, "symmetric": True})
 _KEPT = _like_the_data(_SYMMETRIC.name, "negative_left")

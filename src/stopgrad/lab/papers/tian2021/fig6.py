@@ -56,7 +56,7 @@ CURVES = {
 
 def _rescue(crash: float) -> Rule:
     return HoldsIf(
-        "with the theory's weight decay, and of a gain alone: alpha_p 1 need not fail",
+        "we only ask that a faster predictor is better, with the theory's weight decay",
         All(
             Greater("alpha_p 5", "alpha_p 1", PROBE, by=crash),
             Greater("alpha_p 5, decay of a group", "alpha_p 1", PROBE, by=crash),

@@ -28,7 +28,7 @@ PARTITIONS = Trained(
         "two layers": {PROBE: 0.7885},
     },
     rule=HoldsIf(
-        "every part has a W_p of its own, as in the authors' code; not one from their sum, as in the text",
+        "every part has its own W_p, as in the authors' code (the text computes one W_p from their sum)",
         All(
             Greater("partitions", "directpred", PROBE),
             Greater("partitions, as in the text", "directpred", PROBE),

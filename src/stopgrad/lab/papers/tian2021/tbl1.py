@@ -38,7 +38,7 @@ TBL1 = Trained(
         "optimal every 5, no EMA": {PROBE: 0.3222},
     },
     rule=HoldsIf(
-        "with an EMA target",
+        "the target is an EMA",
         All(
             *(Greater("learned", f"optimal every {freq}", PROBE) for freq in FREQUENCIES),
             *(Greater("learned, no EMA", f"optimal every {freq}, no EMA", PROBE) for freq in FREQUENCIES),

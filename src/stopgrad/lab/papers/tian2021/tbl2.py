@@ -35,6 +35,6 @@ TBL2 = Trained(
         "no EMA, no bias": {PROBE: 0.7285},
         "no EMA, bias": {PROBE: 0.7213},
     },
-    rule=HoldsIf("with an EMA target", All(*map(_helps, FORMS)), All(*map(_helps, FOLLOWING))),
+    rule=HoldsIf("the target is an EMA", All(*map(_helps, FORMS)), All(*map(_helps, FOLLOWING))),
     corrected="the arms with decay had 3e-3, and the paper's is 4e-4",
 )

@@ -20,7 +20,7 @@ def _crashes(by: float) -> tuple[Rule, ...]:
 
 def _one_layer(crash: float) -> Rule:
     return HoldsIf(
-        "without an EMA target, and of the order alone: symmetric is worse, a crash or not",
+        "we only ask that the symmetric predictor is worse without an EMA target, not that it crashes",
         All(*(Greater(f"{column}, symmetric", column, PROBE) for column in FOLLOWING), *_crashes(crash)),
         All(*_crashes(0.0)),
     )
@@ -28,7 +28,7 @@ def _one_layer(crash: float) -> Rule:
 
 def _two_layers(crash: float) -> Rule:
     return HoldsIf(
-        "without an EMA target, and of the order alone: tied is worse, a crash or not",
+        "we only ask that tied layers are worse without an EMA target, not that they crash",
         All(*(Greater(column, f"{column}, symmetric", PROBE) for column in FOLLOWING), *_crashes(crash)),
         All(*_crashes(0.0)),
     )

@@ -32,7 +32,7 @@ _RESCUED = {column: f"{column}, symmetric, decay predictor" for column in WITHOU
 
 def _rescue(crash: float) -> Rule:
     return HoldsIf(
-        "of a gain by decay on the predictor, whether or not the symmetric predictor fails without it",
+        "we only ask that weight decay on the symmetric predictor helps, not that it fails without",
         All(
             *(Greater(f"{column}, decay none", _FAILING[column], PROBE, by=crash) for column in WITHOUT),
             *(Greater(_RESCUED[column], _FAILING[column], PROBE, by=crash) for column in WITHOUT),

@@ -36,7 +36,7 @@ TBL6 = Trained(
         "eps 0.5, rho 0.5": {PROBE: 0.7522},
     },
     rule=HoldsIf(
-        "of the comparison with the learned predictor alone, not of the order of eps and rho",
+        "we only compare with the learned predictor, and not the values of eps and rho with each other",
         All(
             Greater("eps 0, rho 0.3", "learned", PROBE),
             Greater("eps 0.1, rho 0.3", "eps 0, rho 0.3", PROBE),

@@ -33,7 +33,7 @@ TBL8 = Trained(
         "freq 5, 300 epochs": {PROBE: 0.7990},
     },
     rule=HoldsIf(
-        "of the lead over a learned predictor alone, not of freq 5 over freq 1",
+        "we only compare with the learned predictor, and not freq 5 with freq 1",
         All(
             *(Greater(f"freq {freq}, 300 epochs", "learned, 300 epochs", PROBE) for freq in (1, 5)),
             Greater("freq 5, 300 epochs", "freq 1, 300 epochs", PROBE),

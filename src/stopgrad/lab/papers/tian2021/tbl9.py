@@ -22,7 +22,7 @@ TBL9 = Trained(
         "directpred": {PROBE: 0.724, TOP5: 0.910},
     },
     rule=HoldsIf(
-        "on digits in place of ImageNet, and of the lead over the learned linear predictor alone",
+        "we use digits instead of ImageNet, and only compare with the learned linear predictor",
         All(
             *_LEADS,
             _EQUAL,

@@ -19,7 +19,7 @@ FIG3 = Trained(
         see="The paper: with a learned inverse SimSiam still trains, slightly below SimSiam itself.",
     ),
     rule=HoldsIf(
-        "of its being trainable and at most slightly worse, not of its being worse",
+        "we only ask that it trains and is at most a little worse, not that it is worse",
         All(
             Survives("inverse predictor"),
             Greater("SimSiam", "inverse predictor", PROBE),

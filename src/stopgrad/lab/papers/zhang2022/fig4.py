@@ -108,7 +108,7 @@ FIG4 = Experiment(
     ),
     seeds=SEEDS,
     rule=HoldsIf(
-        "without batch normalisation at the projector's end, which keeps the mean of z at 0",
+        "the projector does not end with batch normalisation, which keeps the mean of z at 0",
         All(_pushed(""), _pushed(", no final BN")),
         _pushed(", no final BN"),
     ),

@@ -118,8 +118,8 @@ FIG5A = Experiment(
     seeds=SEEDS,
     paper_numbers={"SimSiam": {"eta_p": -0.5, "eta_z": 0.2}},
     rule=HoldsIf(
-        "of SimSiam's share alone, for the two are no independent evidence: of shares with one positive the "
-        "other is negative, but both can be negative",
+        "we only look at SimSiam's share. The two shares are not independent: if one is positive the other "
+        "is negative, but both can be negative",
         All(Within("SimSiam", "eta_p", high=0.0), Within("SimSiam", "eta_z", low=0.0), *IDENTITIES),
         All(Within("SimSiam", "eta_p", high=0.0), *IDENTITIES),
     ),

@@ -105,7 +105,8 @@ FIG5C = Experiment(
     quick={"changes": {"epochs": 3}},
     seeds=SEEDS,
     rule=HoldsIf(
-        "of the range, not of the peak; a high temperature takes the length of r_e, not its direction",
+        "we only look at the range, not at the peak; a high temperature shortens r_e, but keeps its "
+        "direction",
         All(
             Within("all", "lowest", low=0.5),
             Within("all", "peak", low=0.1, high=0.2),

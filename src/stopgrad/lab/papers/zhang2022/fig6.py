@@ -39,7 +39,7 @@ FIG6 = Experiment(
     ),
     seeds=SEEDS,
     rule=HoldsIf(
-        "of InfoNCE with and without r_e, not of the course over the epochs",
+        "we only compare InfoNCE with and without r_e, and do not look at the change over the epochs",
         All(Within("SimSiam", "fall", low=0.1), Within("InfoNCE", "fall", low=0.1), HIGHER),
         HIGHER,
     ),

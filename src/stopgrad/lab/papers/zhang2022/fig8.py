@@ -53,7 +53,7 @@ FIG8 = Experiment(
     arms=tuple(Arm(f"temperature {t:g}", {"temperature": t}) for t in TEMPERATURES),
     seeds=SEEDS,
     rule=HoldsIf(
-        "of the covariance, not of the accuracy",
+        "we only look at the covariance, not at the accuracy",
         All(
             *MORE_CORRELATED,
             *(Greater("temperature 0.2", f"temperature {t:g}", PROBE) for t in TEMPERATURES[3:]),

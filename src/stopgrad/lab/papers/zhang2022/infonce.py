@@ -22,7 +22,7 @@ INFONCE = Trained(
     arms=(Arm("InfoNCE", {"method": "infonce"}), Arm("without r_e", {"method": "infonce-oe"})),
     picture=partial(arms.draw, names=(PROBE, "z.m_o", "z.effective_rank")),
     rule=HoldsIf(
-        "of centre and rank, not of the accuracy",
+        "we only look at centre and rank, not at the accuracy",
         All(*CENTRE_AND_RANK, Greater("InfoNCE", "without r_e", PROBE)),
         All(*CENTRE_AND_RANK),
     ),

@@ -6,7 +6,7 @@ from stopgrad.lab.papers.zhang2022.common import NO_BN, SQRT_WIDTH, reported
 
 AVERAGE, MEAN_10, MEAN_25 = "moving average", "mean of 10 views", "mean of 25 views"
 
-_CONDITION = "without batch normalisation at the projector's end"
+_CONDITION = "the projector does not end with batch normalisation"
 _WITHOUT_BN = All(Survives(f"{AVERAGE}, no final BN"), Collapses(f"{MEAN_10}, no final BN"))
 
 TBL1 = Trained(

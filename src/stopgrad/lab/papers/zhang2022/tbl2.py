@@ -33,7 +33,7 @@ TBL2 = Trained(
         "compares p, not z.",
     ),
     rule=HoldsIf(
-        "with the predictor on both paths its output p collapses, which the loss compares, not z",
+        "we look at the predictor's output p, not at z, when the predictor is on both paths",
         All(Survives("SimSiam"), *map(Collapses, (*ONE_SIDED, "symmetric predictor"))),
         All(
             Survives("SimSiam"),

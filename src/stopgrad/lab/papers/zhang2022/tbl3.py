@@ -25,7 +25,7 @@ TBL3 = Trained(
     },
     picture=partial(arms.draw, names=(PROBE, "z.m_o", "z.std")),
     rule=HoldsIf(
-        "of collapse alone, not of the accuracy",
+        "we only look at collapse, not at the accuracy",
         All(
             Survives("all"),
             Survives("without r_e"),

@@ -56,7 +56,7 @@ TBL4 = Trained(
     rule=HoldsIf(
         "the predictor learns from SimSiam's own loss, so that only the encoder loses a component",
         _claim(""),
-        HoldsIf("of collapse, not of the accuracy", _claim(OWN_LOSS), All(*_kept(OWN_LOSS))),
+        HoldsIf("we only look at collapse, not at the accuracy", _claim(OWN_LOSS), All(*_kept(OWN_LOSS))),
     ),
     corrected="the paper does not say what the predictor learns from, and the rule asked for both readings",
 )

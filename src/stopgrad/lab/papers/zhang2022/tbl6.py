@@ -65,7 +65,7 @@ TBL6 = Experiment(
     seeds=SEEDS,
     paper_numbers={"bias": {"cosine": 0.99}, "MLP": {"cosine": 0.89}},
     rule=HoldsIf(
-        "without batch normalisation at the projector's end, which leaves no centre to speak of",
+        "the projector does not end with batch normalisation, which leaves almost no centre",
         _along_the_center(),
         _along_the_center(", no final BN"),
     ),
