@@ -10,7 +10,7 @@ from starlette.testclient import TestClient
 from stopgrad.explorer.app import create_app
 from stopgrad.explorer.views import VIEWS
 from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.store import Store
+from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import html
 from stopgrad.lab.papers import EXPERIMENTS
 
@@ -22,7 +22,7 @@ SHOWN = ("tian2021-fig3", "tian2021-decoupled", "raft2021-thm4.1", "tian2021-pha
 
 
 def rows_of(store, *names):
-    return [read_row(EXPERIMENTS[name], Store(store), any_source=True) for name in names]
+    return [read_row(EXPERIMENTS[name], TrialStore(store), any_source=True) for name in names]
 
 
 @pytest.fixture(scope="module")

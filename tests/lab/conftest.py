@@ -10,7 +10,7 @@ import pytest
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Trial
-from stopgrad.lab.ledger.store import Store
+from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers.tian2021.integral import integral
 
 
@@ -39,8 +39,8 @@ def ran(monkeypatch: pytest.MonkeyPatch) -> list[Trial]:
 
 
 @pytest.fixture
-def store(tmp_path) -> Store:
-    return Store(
+def store(tmp_path) -> TrialStore:
+    return TrialStore(
         tmp_path / "store", lambda trial: {"training": "a", "exact": "b"}[trial.kind], {"python": "3"}
     )
 

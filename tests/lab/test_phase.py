@@ -32,7 +32,7 @@ from stopgrad.theory import sgd
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.predict import DataStatistics, predict
-from stopgrad.theory.statistics import Moments, gaussian_views
+from stopgrad.theory.statistics import ViewMoments, gaussian_views
 
 PANELS = [experiment for experiment in EXPERIMENTS if "-phase-" in experiment.id]
 FAR = (0.02, 0.4)
@@ -74,7 +74,7 @@ def test_the_same_trial_gives_the_same_numbers(linear):
 
 def test_the_modes_are_those_of_the_very_sample():
     _, x1, x2 = linear_start(3)
-    moments = Moments.empty(x1.shape[1])
+    moments = ViewMoments.empty(x1.shape[1])
     moments.update(x1, x2)
     data = DataModes.of(moments)
     X = (x1.T @ x2 + x2.T @ x1).numpy() / (2 * len(x1))
@@ -87,7 +87,7 @@ def test_the_modes_are_those_of_the_very_sample():
 
 def test_every_mode_of_the_linear_start_has_the_stated_size():
     W, x1, x2 = linear_start(0)
-    moments = Moments.empty(len(W))
+    moments = ViewMoments.empty(len(W))
     moments.update(x1, x2)
     p, s = DataModes.of(moments).sizes(W, P0 * torch.eye(len(W)))
     np.testing.assert_allclose(p, P0)

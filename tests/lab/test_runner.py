@@ -14,7 +14,7 @@ from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.rules import FAILS, HOLDS, Always, Greater
 from stopgrad.lab.ledger.schema import DIGITS, Arm, Result, Trial
-from stopgrad.lab.ledger.store import Store
+from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers.tian2021.decoupled import decoupled
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.progress import Phase
@@ -63,7 +63,7 @@ def test_progress_counts_the_trials_and_those_that_failed(ran, store, experiment
 def test_another_source_runs_it_again(ran, store, experiment):
     jobs = runner.plan([experiment()])
     runner.run(jobs, store)
-    runner.run(jobs, Store(store.folder, lambda trial: "new", store.environment))
+    runner.run(jobs, TrialStore(store.folder, lambda trial: "new", store.environment))
     assert len(ran) == 4
 
 
@@ -168,7 +168,7 @@ def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_
         rule=Always("free", "knn", low=0, high=1),
     )  # fmt: skip
     jobs = runner.plan([trained, experiment(arms=arms)])
-    stores = [Store(tmp_path / name) for name in ("here", "there")]
+    stores = [TrialStore(tmp_path / name) for name in ("here", "there")]
     with threadpool_limits(1):
         attempts = {identity: runner.attempt(job.trial) for identity, job in jobs.items()}
     for identity, outcome in attempts.items():
@@ -258,7 +258,7 @@ def test_a_row_reports_numbers_beside_the_papers(ran, store, experiment):
     assert said["numbers"]["free"]["drift"]["mean"] == row.numbers["free"][None]["drift"]
     assert said["verdict"]["outcome"] == FAILS
     # of a source that is gone
-    later = Store(store.folder, lambda trial: "new", store.environment)
+    later = TrialStore(store.folder, lambda trial: "new", store.environment)
     assert read_row(made, later).verdict is None
     assert read_row(made, later, any_source=True).verdict == row.verdict
 
@@ -279,7 +279,7 @@ def test_two_ray_workers_give_the_same_bits_as_two_processes(tmp_path, experimen
     jobs = runner.plan(
         [experiment(), experiment(id="tian2021-bad", arms=(Arm("free", {"c": "free", "t_end": -1}),))]
     )
-    stores = [Store(tmp_path / name) for name in runner.EXECUTORS]
+    stores = [TrialStore(tmp_path / name) for name in runner.EXECUTORS]
     for name, store in zip(runner.EXECUTORS, stores, strict=True):
         assert list(runner.run(jobs, store, at_once=2, executor=name).failed) == ["tian2021-bad free"]
     one, two = map(contents, stores)

@@ -11,7 +11,7 @@ from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.control import SEEN, untrained
 from stopgrad.lab.ledger.counterpart import prediction
 from stopgrad.lab.ledger.schema import Result, Trial
-from stopgrad.lab.ledger.store import Store, commit, here
+from stopgrad.lab.ledger.store import TrialStore, commit, here
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.lab.papers.tian2021.lemma1 import lemma1
 from stopgrad.training.settings import resolve
@@ -20,7 +20,7 @@ TRIAL = Trial("exact", {"c": "zero"}, integral)
 
 
 def source(exact="b", training="a"):
-    """What `Store` takes: the digest of the source of each trial."""
+    """What `TrialStore` takes: the digest of the source of each trial."""
     return lambda trial: exact if trial.kind == "exact" else training
 
 
@@ -51,24 +51,24 @@ def test_a_record_from_before_the_memory_was_measured_loads(store):
 
 
 def test_a_key_is_of_spec_source_and_environment(tmp_path):
-    key = Store(tmp_path, SOURCE, {"torch": "1"}).key
+    key = TrialStore(tmp_path, SOURCE, {"torch": "1"}).key
     others = [
-        Store(tmp_path, SOURCE, {"torch": "1"}).key(Trial("exact", {"c": "free"}, TRIAL.function)),
-        Store(tmp_path, SOURCE, {"torch": "1"}).key(Trial("exact", dict(TRIAL.arguments), lemma1)),
-        Store(tmp_path, source(exact="c"), {"torch": "1"}).key(TRIAL),
-        Store(tmp_path, SOURCE, {"torch": "2"}).key(TRIAL),
+        TrialStore(tmp_path, SOURCE, {"torch": "1"}).key(Trial("exact", {"c": "free"}, TRIAL.function)),
+        TrialStore(tmp_path, SOURCE, {"torch": "1"}).key(Trial("exact", dict(TRIAL.arguments), lemma1)),
+        TrialStore(tmp_path, source(exact="c"), {"torch": "1"}).key(TRIAL),
+        TrialStore(tmp_path, SOURCE, {"torch": "2"}).key(TRIAL),
     ]
-    assert key(TRIAL) == Store(tmp_path, SOURCE, {"torch": "1"}).key(
+    assert key(TRIAL) == TrialStore(tmp_path, SOURCE, {"torch": "1"}).key(
         Trial("exact", {"c": "zero"}, TRIAL.function)
     )
     # of training alone
-    assert key(TRIAL) == Store(tmp_path, source(training="c"), {"torch": "1"}).key(TRIAL)
+    assert key(TRIAL) == TrialStore(tmp_path, source(training="c"), {"torch": "1"}).key(TRIAL)
     assert len({key(TRIAL), *others}) == 5
 
 
 @given(st.dictionaries(st.text(max_size=5), st.integers(-(10**6), 10**6), min_size=1))
 def test_the_order_of_literals_does_not_matter_their_values_do(tmp_path_factory, arguments):
-    key = Store(tmp_path_factory.getbasetemp(), SOURCE, {}).key
+    key = TrialStore(tmp_path_factory.getbasetemp(), SOURCE, {}).key
     whole = key(Trial("exact", arguments, integral))
     assert whole == key(Trial("exact", dict(reversed(arguments.items())), integral))
     name = next(iter(arguments))
@@ -95,10 +95,10 @@ def test_a_file_of_another_trial_is_named(store):
 
 
 def test_the_latest_of_any_source_is_of_the_same_spec(tmp_path):
-    old = Store(tmp_path, SOURCE, {})
+    old = TrialStore(tmp_path, SOURCE, {})
     old.put(TRIAL, Result({"drift": 1.0}), 1.0)
     old.put(Trial("exact", {"c": "free"}, integral), Result({"drift": 2.0}), 1.0)
-    new = Store(tmp_path, source("y", "x"), {})
+    new = TrialStore(tmp_path, source("y", "x"), {})
     assert new.get(TRIAL) is None
     assert new.latest(TRIAL).result.numbers == {"drift": 1.0}
     # the arguments of one arm may be part of another's
@@ -108,33 +108,33 @@ def test_the_latest_of_any_source_is_of_the_same_spec(tmp_path):
 
 def test_a_setting_that_came_later_does_not_part_a_training_and_its_record(tmp_path):
     trial = Trial("training", {"method": "byol"})
-    store = Store(tmp_path, SOURCE, {})
+    store = TrialStore(tmp_path, SOURCE, {})
     path = store.put(trial, Result({"knn": 0.5}), 1.0)
     content = json.loads(path.read_text())
     del content["spec"]["settings"]["accumulate"]
     path.write_text(json.dumps(content))
     assert store.latest(trial).result.numbers == {"knn": 0.5}
-    assert Store(tmp_path, SOURCE, {}).latest(Trial("training", {"method": "simsiam"})) is None
+    assert TrialStore(tmp_path, SOURCE, {}).latest(Trial("training", {"method": "simsiam"})) is None
 
 
 def test_a_setting_that_came_later_parts_them_if_it_is_not_the_default(tmp_path):
-    store = Store(tmp_path, SOURCE, {})
+    store = TrialStore(tmp_path, SOURCE, {})
     path = store.put(Trial("training", {"method": "byol"}), Result({"knn": 0.5}), 1.0)
     content = json.loads(path.read_text())
     del content["spec"]["settings"]["encoder"]["batch_norm"]
     path.write_text(json.dumps(content))
     assert store.latest(Trial("training", {"method": "byol"})) is not None
     fixed = {"method": "byol", "encoder": {"batch_norm": "fixed"}}
-    assert Store(tmp_path, SOURCE, {}).latest(Trial("training", fixed)) is None
+    assert TrialStore(tmp_path, SOURCE, {}).latest(Trial("training", fixed)) is None
 
 
 def test_a_setting_that_came_later_does_not_part_a_prediction_and_its_record(tmp_path):
     trial, other = (prediction(resolve({"method": "byol-lp", "seed": seed})) for seed in (1, 2))
-    path = Store(tmp_path, SOURCE, {}).put(trial, Result({"rank": 2.0}), 1.0)
+    path = TrialStore(tmp_path, SOURCE, {}).put(trial, Result({"rank": 2.0}), 1.0)
     content = json.loads(path.read_text())
     del content["spec"]["arguments"]["settings"]["accumulate"]
     path.write_text(json.dumps(content))
-    store = Store(tmp_path, SOURCE, {})
+    store = TrialStore(tmp_path, SOURCE, {})
     assert store.latest(trial).result.numbers == {"rank": 2.0}
     assert store.latest(other) is None
 
@@ -142,11 +142,11 @@ def test_a_setting_that_came_later_does_not_part_a_prediction_and_its_record(tmp
 def test_a_setting_that_came_later_does_not_part_an_untrained_encoder_and_its_record(tmp_path):
     seen = resolve({"method": "byol"}).model_dump(mode="json", include=SEEN)
     trial = Trial("exact", {"seed": 1, "settings": seen}, untrained, images="some photographs")
-    path = Store(tmp_path, SOURCE, {}).put(trial, Result({"knn": 0.5}), 1.0)
+    path = TrialStore(tmp_path, SOURCE, {}).put(trial, Result({"knn": 0.5}), 1.0)
     content = json.loads(path.read_text())
     del content["spec"]["arguments"]["settings"]["evaluation"]["raw"]
     path.write_text(json.dumps(content))
-    assert Store(tmp_path, SOURCE, {}).latest(trial).result.numbers == {"knn": 0.5}
+    assert TrialStore(tmp_path, SOURCE, {}).latest(trial).result.numbers == {"knn": 0.5}
 
 
 def test_the_newest_record_wins(store):
@@ -155,7 +155,7 @@ def test_the_newest_record_wins(store):
     for name, finished, newest in (("f", "2001-01-01", "b"), ("0", "2999-01-01", "0")):
         changed = first | {"finished": finished, "source": name}
         (store.folder / f"{name}.json").write_text(json.dumps(changed))
-        assert Store(store.folder, SOURCE, {}).latest(TRIAL).source == newest
+        assert TrialStore(store.folder, SOURCE, {}).latest(TRIAL).source == newest
 
 
 def test_the_commit_says_when_files_have_changed(tmp_path):

@@ -231,7 +231,7 @@ def trained():
     return training, [float(nodes.loss) for nodes in training.train(1)]
 
 
-def test_a_short_training_is_the_main_jobs(trained, tmp_path, monkeypatch):
+def test_a_short_training_equals_that_of_pretrain(trained, tmp_path, monkeypatch):
     training, losses = trained
     monkeypatch.setattr(session, "evaluate_run", lambda *args, **ended: ended)
     ended = pretrain.run(training.session.settings, tmp_path / "run", show_progress=False)

@@ -12,7 +12,7 @@ from stopgrad.parts.predictors import Identity, Linear
 from stopgrad.parts.target import Ema, Same
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.sgd import learner_of, method_of, optimizer_of, train
-from stopgrad.theory.statistics import Moments, gaussian_views
+from stopgrad.theory.statistics import ViewMoments, gaussian_views
 from stopgrad.training.optimizer import OptimizerSettings, PredictorOptimizerSettings, build_optimizer
 
 SAMPLES = 2**16
@@ -35,7 +35,7 @@ def some_flow(seed=0, n2=4, **changes):
 
 def of_sample(flow, x1, x2):
     """The flow of the sample's own moments."""
-    moments = Moments.empty(x1.shape[1])
+    moments = ViewMoments.empty(x1.shape[1])
     moments.update(x1, x2)
     return replace(flow, X=moments.X, X_prime=moments.X_prime)
 

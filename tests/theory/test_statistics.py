@@ -13,7 +13,7 @@ from stopgrad.data.views import preset
 from stopgrad.errors import UsageError
 from stopgrad.theory import statistics
 from stopgrad.theory.flow import Flow
-from stopgrad.theory.statistics import Moments, estimate, gaussian_views
+from stopgrad.theory.statistics import ViewMoments, estimate, gaussian_views
 
 
 def pairs(seed, count=40, dim=3, shift=2.0):
@@ -34,7 +34,7 @@ def direct(x1, x2, centred):
 
 
 def seen(x1, x2, **options):
-    moments = Moments.empty(x1[0].numel(), **options)
+    moments = ViewMoments.empty(x1[0].numel(), **options)
     moments.update(x1, x2)
     return moments
 
@@ -66,12 +66,12 @@ def test_any_split_in_any_order_merges_to_the_whole(cuts, order, centred):
     bounds = [0, *sorted(cuts), 40]
     parts = [seen(x1[a:b], x2[a:b]) for a, b in itertools.pairwise(bounds)]
     order.shuffle(parts)
-    whole = Moments.empty(3, centred=centred)
-    whole.merge(Moments.empty(3))
+    whole = ViewMoments.empty(3, centred=centred)
+    whole.merge(ViewMoments.empty(3))
     for part in parts:
         whole.merge(part)
-    whole.merge(Moments.empty(3))
-    streamed = Moments.empty(3, centred=centred)
+    whole.merge(ViewMoments.empty(3))
+    streamed = ViewMoments.empty(3, centred=centred)
     for a, b in itertools.pairwise(bounds):
         streamed.update(x1[a:b], x2[a:b])
     assert_same(whole, seen(x1, x2, centred=centred), rtol=1e-11)
@@ -84,7 +84,7 @@ def test_small_differences_of_large_values_are_not_lost():
     x1 = 1e6 + noise[0]
     x2 = x1 + 1e-3 * noise[1]
     gap = x1 - x2
-    moments = Moments.empty(2, centred=True)
+    moments = ViewMoments.empty(2, centred=True)
     for a in range(0, 1000, 100):
         moments.update(x1[a : a + 100], x2[a : a + 100])
     np.testing.assert_allclose(moments.X_prime, (gap.T @ gap / 2000).numpy(), rtol=1e-9)
@@ -137,7 +137,7 @@ def part(count=23, channels=1):
 
 def test_an_estimate_is_the_moments_of_the_pipelines_views(monkeypatch):
     views = preset("digits", 8)
-    expected = Moments.empty(64, centred=True)
+    expected = ViewMoments.empty(64, centred=True)
     for draw in range(3):
         x1, x2 = views(images(), torch.arange(23), seed=5, epoch=draw)
         expected.update((x1 - 0.4) / 0.3, (x2 - 0.4) / 0.3)
@@ -160,11 +160,14 @@ def test_draws_of_colour_images_fill_the_space_between_views():
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        (lambda: Moments.empty(3).X, "moments: no views"),
-        (lambda: Moments.empty(3).merge(Moments.empty(2)), "moments: of 2 values a view, these are of 3"),
+        (lambda: ViewMoments.empty(3).X, "moments: no views"),
+        (
+            lambda: ViewMoments.empty(3).merge(ViewMoments.empty(2)),
+            "moments: of 2 values a view, these are of 3",
+        ),
         (lambda: seen(torch.ones(2, 3), torch.ones(3, 3)), "views: two batches of 3 values"),
-        (lambda: Moments.empty(3).update(torch.ones(2, 2), torch.ones(2, 2)), "views: two batches of 3"),
-        (lambda: Moments.empty(3).update(torch.ones(0, 3), torch.ones(0, 3)), "views: two batches of 3"),
+        (lambda: ViewMoments.empty(3).update(torch.ones(2, 2), torch.ones(2, 2)), "views: two batches of 3"),
+        (lambda: ViewMoments.empty(3).update(torch.ones(0, 3), torch.ones(0, 3)), "views: two batches of 3"),
         (lambda: seen(torch.ones(2, 3), torch.full((2, 3), torch.nan)), "views: not all values are finite"),
         (lambda: gaussian_views(np.eye(2), -np.eye(2), 1, 0), "X_prime: has the eigenvalue -1"),
         (lambda: gaussian_views(-np.eye(2), np.eye(2), 1, 0), "X: no two views"),

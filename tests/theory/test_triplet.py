@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from stopgrad.errors import UsageError
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.triplet import (
-    Triplet,
+    WeightTriplet,
     slopes,
     triplet_jacobian,
     triplet_stability,
@@ -25,7 +25,7 @@ reasonable = st.floats(0.1, 2.0)
     sign=st.sampled_from([-1, 1]),
 )  # fmt: skip
 def test_triplet_is_an_isotropic_mode(w_p, w, w_a, l_d, noise, alpha_p, beta, eta, sign):
-    triplet = Triplet(w_p, sign * w, sign * w_a, l_d, l_d + noise, alpha_p, beta, eta)
+    triplet = WeightTriplet(w_p, sign * w, sign * w_a, l_d, l_d + noise, alpha_p, beta, eta)
     t = np.linspace(0, 5, 6)
     course = triplet.trajectory(t)
     modes, scale = triplet.as_isotropic()
@@ -37,7 +37,7 @@ def test_triplet_is_an_isotropic_mode(w_p, w, w_a, l_d, noise, alpha_p, beta, et
 
 
 def test_simsiam_triplet_is_a_mode_with_tau_held():
-    triplet = Triplet(0.2, 0.5, l_d=0.7, l_s=1.3, alpha_p=2.0, eta=0.03)
+    triplet = WeightTriplet(0.2, 0.5, l_d=0.7, l_s=1.3, alpha_p=2.0, eta=0.03)
     t = np.linspace(0, 30, 4)
     course = triplet.trajectory(t)
     modes, scale = triplet.as_isotropic()
@@ -53,7 +53,7 @@ def test_simsiam_triplet_is_a_mode_with_tau_held():
 )  # fmt: skip
 def test_a_predictor_of_the_wrong_sign_collapses(w_p, share, w_a, alpha_p, beta):
     w = share * w_p / np.sqrt(alpha_p)
-    triplet = Triplet(-w_p, w, w_a, alpha_p=alpha_p, beta=beta)
+    triplet = WeightTriplet(-w_p, w, w_a, alpha_p=alpha_p, beta=beta)
     course = triplet.trajectory([0.0, 300.0])
     assert abs(course.w[-1]) < 1e-6
     assert abs(course.w_a[-1]) < 1e-6
@@ -62,10 +62,10 @@ def test_a_predictor_of_the_wrong_sign_collapses(w_p, share, w_a, alpha_p, beta)
 
 
 def test_just_off_the_basin_the_triplet_escapes_the_origin():
-    course = Triplet(-0.5, 0.51, 0.5).trajectory([0.0, 2e3])
+    course = WeightTriplet(-0.5, 0.51, 0.5).trajectory([0.0, 2e3])
     assert course.w_p[-1] == pytest.approx(0.5)
     assert abs(course.w[-1]) > 0.1
-    course = Triplet(-0.5, 0.5, 0.5).trajectory([0.0, 2e3])
+    course = WeightTriplet(-0.5, 0.5, 0.5).trajectory([0.0, 2e3])
     assert max(abs(course.w_p[-1]), abs(course.w[-1]), abs(course.w_a[-1])) < 1e-3
 
 
@@ -101,29 +101,29 @@ def test_fixed_points_with_decay_and_their_fate():
     for (w_p, w), stable in zip(points, (True, False, False, True, True), strict=True):
         assert triplet_stability(w_p, w, w, **numbers).stable == stable
         shift = [value * (1 + 1e-6) for value in (w_p, w, w)]
-        end = Triplet(*shift, **numbers).trajectory([0.0, 400.0])
+        end = WeightTriplet(*shift, **numbers).trajectory([0.0, 400.0])
         assert (abs(end.w_p[-1] - w_p) < 1e-9) == stable
 
 
 def test_tied_weights_stay_tied_on_the_right_ray():
-    tied = Triplet(0.3, 0.3, 0.1).trajectory([0.0, 1.0, 5.0])
+    tied = WeightTriplet(0.3, 0.3, 0.1).trajectory([0.0, 1.0, 5.0])
     assert np.allclose(tied.w, tied.w_p, rtol=1e-10)
-    loose = Triplet(0.3, 0.3, 0.1, alpha_p=3.0).trajectory([0.0, 1.0, 5.0])
+    loose = WeightTriplet(0.3, 0.3, 0.1, alpha_p=3.0).trajectory([0.0, 1.0, 5.0])
     assert abs(loose.w[-1] - loose.w_p[-1]) > 0.01
-    ray = Triplet(0.3, 0.3 / np.sqrt(3), 0.1, alpha_p=3.0).trajectory([0.0, 1.0, 5.0])
+    ray = WeightTriplet(0.3, 0.3 / np.sqrt(3), 0.1, alpha_p=3.0).trajectory([0.0, 1.0, 5.0])
     assert np.allclose(ray.w_p, np.sqrt(3) * ray.w, rtol=1e-10)
 
 
 @pytest.mark.parametrize(
     ("call", "named"),
     [
-        (lambda: Triplet(0.1, 0.1, l_d=2.0, l_s=1.0), "l_d"),
-        (lambda: Triplet(0.1, 0.1, alpha_p=0.0), "alpha_p"),
-        (lambda: Triplet(0.1, float("nan")), "w0"),
-        (lambda: Triplet(0.1, 0.0, 1.0).as_isotropic(), "w0"),
-        (lambda: Triplet(0.1, 1.0, 1.0, l_d=0.0).as_isotropic(), "l_d"),
-        (lambda: Triplet([0.1, 0.2], 1.0).trajectory([0, 1]), "trajectory"),
-        (lambda: Triplet(0.1, 1.0).trajectory([1, 2]), "t:"),
+        (lambda: WeightTriplet(0.1, 0.1, l_d=2.0, l_s=1.0), "l_d"),
+        (lambda: WeightTriplet(0.1, 0.1, alpha_p=0.0), "alpha_p"),
+        (lambda: WeightTriplet(0.1, float("nan")), "w0"),
+        (lambda: WeightTriplet(0.1, 0.0, 1.0).as_isotropic(), "w0"),
+        (lambda: WeightTriplet(0.1, 1.0, 1.0, l_d=0.0).as_isotropic(), "l_d"),
+        (lambda: WeightTriplet([0.1, 0.2], 1.0).trajectory([0, 1]), "trajectory"),
+        (lambda: WeightTriplet(0.1, 1.0).trajectory([1, 2]), "t:"),
         (lambda: triplet_stability(0.3, 1, 1, l_d=0.5, l_s=1, alpha_p=1, beta=1), "w_p"),
         (lambda: triplet_stability(0.5, 1, 1, l_d=0.5, l_s=1, alpha_p=1, beta=0), "beta"),
     ],

@@ -79,13 +79,13 @@ def reproduce(
 
     from stopgrad.lab.ledger import runner
     from stopgrad.lab.ledger.rows import read_row
-    from stopgrad.lab.ledger.store import DEFAULT, Store
+    from stopgrad.lab.ledger.store import DEFAULT, TrialStore
     from stopgrad.progress import display
 
     if there is not None and any(experiment.trains for experiment in chosen):
         found = there.found(download)
         chosen = [experiment.at(found) for experiment in chosen]
-    results = Store(store or DEFAULT)
+    results = TrialStore(store or DEFAULT)
     trials = runner.plan(chosen, seeds, quick)
     with display(not quiet):
         done = runner.run(trials, results, at_once=jobs, executor=executor)

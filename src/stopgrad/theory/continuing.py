@@ -1,13 +1,13 @@
 """Continue training from pretrained weights: which features are kept, and which are learned.
 
-A feature of the network is a `stopgrad.theory.triplet.Triplet` whose weight w is not near 0 when training
-begins. Its target network starts as a copy, w_a(0) = w(0). After that, the target stays fixed (beta = 0),
-follows at the rate beta, or is the network itself. In the new photographs, l_s is the variance of the
-feature, and l_d is the part of it that two views of a photograph share. docs/theory/continuing.md compares
-the targets, and has the final states. They follow from Eqs. 104-106 of Tian et al. 2021.
+A feature of the network is a `stopgrad.theory.triplet.WeightTriplet` whose weight w is not near 0 when
+training begins. Its target network starts as a copy, w_a(0) = w(0). After that, the target stays fixed
+(beta = 0), follows at the rate beta, or is the network itself. In the new photographs, l_s is the variance of
+the feature, and l_d is the part of it that two views of a photograph share. docs/theory/continuing.md
+compares the targets, and has the final states. They follow from Eqs. 104-106 of Tian et al. 2021.
 
-Shapes: arguments are numbers or arrays, broadcast to one shape, float64. `Triplet` explains l_d, l_s, alpha_p
-and eta.
+Shapes: arguments are numbers or arrays, broadcast to one shape, float64. `WeightTriplet` explains l_d, l_s,
+alpha_p and eta.
 """
 
 from typing import Any
@@ -17,7 +17,7 @@ from torch import Tensor
 
 from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, reals, together
 from stopgrad.theory.fixed_points import roots
-from stopgrad.theory.triplet import Triplet
+from stopgrad.theory.triplet import WeightTriplet
 
 
 def strength_with_held_target(w_a: Any, l_d: Any, *, l_s: Any = 1.0, alpha_p: Any = 1.0, eta: Any) -> Tensor:
@@ -73,7 +73,7 @@ def strength_after(
         w_p: the predictor's initial weight.
     """
     target = {} if beta is None else {"w_a0": w, "beta": beta}
-    modes, pace = Triplet(w_p, w, l_d=l_d, l_s=l_s, alpha_p=alpha_p, eta=eta, **target).as_isotropic()
+    modes, pace = WeightTriplet(w_p, w, l_d=l_d, l_s=l_s, alpha_p=alpha_p, eta=eta, **target).as_isotropic()
     return modes.final(reals("t", t, NONNEGATIVE) * pace).s.sqrt()
 
 

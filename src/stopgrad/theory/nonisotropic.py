@@ -140,7 +140,7 @@ def decoupled_modes(sigma_d: Any, sigma_s: Any) -> tuple[np.ndarray, np.ndarray,
 
     Returns:
         l_d and l_s (n1,), and the eigenvectors in rows (n1, n1), in descending order of rho = l_d / l_s. Each
-        row is the mode of a :class:`stopgrad.theory.triplet.Triplet`.
+        row is the mode of a :class:`stopgrad.theory.triplet.WeightTriplet`.
     """
     sigma_d, sigma_s = _statistics(sigma_d, sigma_s)
     gap = np.abs(sigma_d @ sigma_s - sigma_s @ sigma_d).max()

@@ -185,7 +185,7 @@ def expected_cosine(
     return ExpectedCosine(float((total * measure).sum()), direct + by_p, lam * direct + by_z)
 
 
-class Trajectory(NamedTuple):
+class WeightTrajectory(NamedTuple):
     """Weights of a network during training.
 
     Attributes:
@@ -245,7 +245,7 @@ class Siamese:
         change = cosine.by_lam if self.variant == "isoloss" else lam * cosine.by_lam
         return 2 * (change + cosine.by_mu if self.variant == "no-stop-gradient" else change)
 
-    def flow(self, w0: Any, t: Any, *, rtol: float = 1e-10) -> Trajectory:
+    def flow(self, w0: Any, t: Any, *, rtol: float = 1e-10) -> WeightTrajectory:
         """Solve the expected gradient flow of a linear network by `scipy.integrate.solve_ivp` (DOP853).
 
         Args:
@@ -271,7 +271,7 @@ class Siamese:
         s = np.maximum(path.y.T, 0.0)
         rank = len(values)
         w = np.einsum("mk,tk,kn->tmn", left[:, -rank:], np.sqrt(s[:, -rank:]), right[rank - 1 :: -1])
-        return Trajectory(times, w, np.sort(s, axis=1))
+        return WeightTrajectory(times, w, np.sort(s, axis=1))
 
     def descend(
         self,
@@ -284,7 +284,7 @@ class Siamese:
         correlation: Correlation = "weights",
         every: int = 10,
         seed: int = 0,
-    ) -> Trajectory:
+    ) -> WeightTrajectory:
         """Train by stochastic gradient descent on new Gaussian views, as in the published figures.
 
         Raises UsageError for an argument outside its domain.
@@ -316,7 +316,7 @@ class Siamese:
                 recorded.append(w.copy())
         weights = np.stack(recorded)
         s = np.linalg.eigvalsh(weights @ weights.transpose(0, 2, 1))
-        return Trajectory(size * every * np.arange(len(weights)), weights, s)
+        return WeightTrajectory(size * every * np.arange(len(weights)), weights, s)
 
     def update(
         self,

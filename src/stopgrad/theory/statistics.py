@@ -36,10 +36,10 @@ TOGETHER = 1024
 
 
 @dataclass
-class Moments:
+class ViewMoments:
     """Running sums of pairs of views; they take 2 n1^2 + n1 float64 numbers.
 
-    Merging two `Moments` gives the same result as adding all pairs to one.
+    Merging two `ViewMoments` gives the same result as adding all pairs to one.
 
     Attributes:
         count: number of pairs added.
@@ -49,7 +49,7 @@ class Moments:
         centred: whether X and Sigma_s are about the mean of both views.
 
     Examples:
-        >>> moments = Moments.empty(2)
+        >>> moments = ViewMoments.empty(2)
         >>> moments.update(torch.eye(2), torch.eye(2))
         >>> moments.X.tolist(), moments.X_prime.tolist()
         ([[0.5, 0.0], [0.0, 0.5]], [[0.0, 0.0], [0.0, 0.0]])
@@ -102,9 +102,9 @@ class Moments:
         u, v = (first + second) / 2, (first - second) / 2
         mean = u.mean(dim=0)
         u -= mean
-        self.merge(Moments(float(len(u)), mean, u.T @ u, v.T @ v))
+        self.merge(ViewMoments(float(len(u)), mean, u.T @ u, v.T @ v))
 
-    def merge(self, other: "Moments") -> None:
+    def merge(self, other: "ViewMoments") -> None:
         """Add the pairs of ``other``; ``centred`` does not change.
 
         Raises:
@@ -170,7 +170,7 @@ def estimate(
     centred: bool = False,
     mean: Sequence[float] | None = None,
     std: Sequence[float] | None = None,
-) -> Moments:
+) -> ViewMoments:
     """Estimate the moments of images under an augmentation pipeline.
 
     Raises UsageError if there are no images, or ``draws`` is less than 1.
@@ -179,7 +179,7 @@ def estimate(
         part: the images, a part of a data set.
         views: how the two views are made; n1 = C * views.size ** 2.
         draws: number of pairs of views drawn from each image, >= 1.
-        centred: see `Moments`.
+        centred: see `ViewMoments`.
         mean, std: per channel, for images in [0, 1]: the values that training subtracts and divides by
             (``Dataset.mean``, ``Dataset.std``). By default, images are not normalised.
 
@@ -193,7 +193,7 @@ def estimate(
     batches = Batches(part, views, size, seed=seed)
     shift, scale = (torch.tensor(values or [empty])[:, None, None]
                     for values, empty in ((mean, 0.0), (std, 1.0)))  # fmt: skip
-    moments = Moments.empty(part.channels * views.size**2, centred=centred)
+    moments = ViewMoments.empty(part.channels * views.size**2, centred=centred)
     try:
         for draw in range(draws):
             for batch in batches.epoch(draw):

@@ -25,7 +25,7 @@ from stopgrad.theory.modes import Modes
 
 
 @dataclass(frozen=True)
-class Triplet:
+class WeightTriplet:
     """One decoupled mode: weights of the predictor, online and target network (tian2021, Eqs. 104-106).
 
     Arguments are numbers or arrays, broadcast to one shape. Raises UsageError for one outside its domain.
@@ -105,7 +105,7 @@ class Triplet:
 class TripletTrajectory:
     """Trajectory of one triplet; t, w_p, w and w_a are of shape (N,)."""
 
-    triplet: Triplet
+    triplet: WeightTriplet
     t: np.ndarray
     w_p: np.ndarray
     w: np.ndarray
@@ -176,7 +176,7 @@ def triplet_stability(
 
     Args:
         w_p, w, w_a: the point.
-        l_d, l_s, alpha_p, beta, eta: see :class:`Triplet`, with l_d > 0 and beta > 0.
+        l_d, l_s, alpha_p, beta, eta: see :class:`WeightTriplet`, with l_d > 0 and beta > 0.
 
     Raises:
         UsageError: if an argument is outside its domain or the point is not a fixed point.

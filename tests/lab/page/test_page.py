@@ -13,7 +13,7 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result, Trial
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import summarise
-from stopgrad.lab.ledger.store import Record, Store
+from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.lab.page import __main__ as command
 from stopgrad.lab.page import arms, html, markdown, measures, tables
 from stopgrad.lab.page.series import drawn
@@ -79,7 +79,7 @@ def fill(store) -> Callable[..., None]:
     return put
 
 
-def read(store: Store, *experiments: Experiment) -> list[Row]:
+def read(store: TrialStore, *experiments: Experiment) -> list[Row]:
     return [read_row(experiment, store, any_source=True) for experiment in experiments]
 
 
@@ -155,7 +155,7 @@ def test_what_theory_says_stands_in_the_row(store, fill):
     for seed, trial in counterpart.trials(experiment)["learned"].items():
         said = {"reached": 1.0, "collapsed": float(seed == 2), "rank": 10.0 * seed, "epochs": 12.0}
         store.put(trial, Result(said), 1.0)
-    (row,) = read(Store(store.folder), experiment)
+    (row,) = read(TrialStore(store.folder), experiment)
     assert row.to_dict()["predicted"]["learned"]["rank"]["mean"] == 15.0
     page = markdown.render([row])
     assert cells(page, "learned")[-3:] == ["1 of 2", "15 ± 7.1", "12 ± 0"]
@@ -212,7 +212,7 @@ def test_a_run_that_diverged_is_counted(store, fill):
 
 def test_two_builds_give_equal_bytes(store, fill):
     fill(trained(), exact())
-    first, second = (read(Store(store.folder), trained(), exact()) for _ in range(2))
+    first, second = (read(TrialStore(store.folder), trained(), exact()) for _ in range(2))
     assert markdown.render(first) == markdown.render(second)
     assert html.render(first) == html.render(second)
 
@@ -302,7 +302,7 @@ def pages(store, fill, tmp_path, monkeypatch) -> Path:
     return tmp_path / "docs/results"
 
 
-def change(store: Store, old: str, new: str) -> None:
+def change(store: TrialStore, old: str, new: str) -> None:
     (path,) = [path for path in store.folder.glob("*.json") if old in path.read_text()]
     path.write_text(path.read_text().replace(old, new))
 

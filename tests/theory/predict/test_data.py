@@ -10,7 +10,7 @@ from stopgrad.method import Method
 from stopgrad.parts.predictors import Identity, Linear
 from stopgrad.theory.predict import NoClosedForm, predict
 from stopgrad.theory.predict.data import joint_modes
-from stopgrad.theory.statistics import Moments, gaussian_views
+from stopgrad.theory.statistics import ViewMoments, gaussian_views
 
 SIMSIAM = Method(predictor=Linear(), distance="euclidean")
 
@@ -32,7 +32,7 @@ def test_statistics_from_matrices(found, rotation):
 
 def test_sampled_statistics_need_a_tolerance(found):
     x1, x2 = gaussian_views(np.diag([1.0, 0.4]), np.diag([0.5, 0.1]), 4000, seed=0)
-    moments = Moments.empty(2)
+    moments = ViewMoments.empty(2)
     moments.update(x1, x2)
     answer = predict(SIMSIAM, moments, lr=1e-3, eta=0.02)
     assert isinstance(answer, NoClosedForm)

@@ -67,7 +67,7 @@ from stopgrad.parts.predictors.learned import LinearPredictor
 from stopgrad.postmortem.counterpart import NoCounterpart, Rates, counterpart, rates_of, without_momentum
 from stopgrad.theory.predict import DataStatistics, NoClosedForm, Prediction, predict
 from stopgrad.theory.predict.data import joint_modes
-from stopgrad.theory.statistics import Moments
+from stopgrad.theory.statistics import ViewMoments
 from stopgrad.training.settings import RunSettings, resolve, validate
 
 if TYPE_CHECKING:
@@ -202,7 +202,7 @@ def start_of(run: RunSettings, theory: Method, facts: "DataFacts", images: Array
     assert isinstance(learner, SiameseLearner)
     assert run.distance is not None
     h, before, z, p = _nodes(learner, run, facts, images)
-    moments = Moments.empty(h.shape[-1], centred=True)
+    moments = ViewMoments.empty(h.shape[-1], centred=True)
     moments.update(*h)
     W = _last_linear(learner).weight.detach().double().numpy()
     common = 1.0

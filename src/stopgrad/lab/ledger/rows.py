@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
-from stopgrad.lab.ledger.rules import Numbers, Rule, Verdict
+from stopgrad.lab.ledger.rules import DecisionRule, Numbers, Verdict
 from stopgrad.lab.ledger.schema import Experiment, Trial
 from stopgrad.lab.ledger.statistics import summarise
-from stopgrad.lab.ledger.store import Record, Store
+from stopgrad.lab.ledger.store import Record, TrialStore
 
 Seed = TypeVar("Seed", int, int | None)
 """Type of seeds: `int`, or `int | None` for trials that may have no seed."""
@@ -81,7 +81,7 @@ def _summaries(records: Iterable[Record]) -> dict[str, dict[str, float]]:
 
 def read_row(
     experiment: Experiment,
-    store: Store,
+    store: TrialStore,
     *,
     seeds: int | None = None,
     quick: bool = False,
@@ -90,8 +90,8 @@ def read_row(
     """Return the row of an experiment. ``seeds`` and ``quick`` are those of `Experiment.trials`.
 
     With ``any_source``, the newest trial with the same spec is used, whatever source code made it
-    (`Store.latest`). Pages of committed results need this. A trial from before a measure that the rule reads
-    counts as missing.
+    (`TrialStore.latest`). Pages of committed results need this. A trial from before a measure that the rule
+    reads counts as missing.
 
     Raises:
         LookupError: if the rule reads a measure that its arms do not have.
@@ -123,7 +123,9 @@ def _finished(trials: Mapping[Seed, Trial], look: Callable[[Trial], Record | Non
     return {seed: found for seed, trial in trials.items() if (found := look(trial)) is not None}
 
 
-def _answering(records: Mapping[int | None, Record], rule: Rule, arm: str) -> dict[int | None, Record]:
+def _answering(
+    records: Mapping[int | None, Record], rule: DecisionRule, arm: str
+) -> dict[int | None, Record]:
     """Return the records of an arm that have all measures that the rule reads of it, or that diverged."""
     read = {measure for name, measure in rule.reads() if name == arm}
     return {
@@ -133,7 +135,7 @@ def _answering(records: Mapping[int | None, Record], rule: Rule, arm: str) -> di
     }
 
 
-def _so_far(rule: Rule, numbers: Numbers) -> Verdict | None:
+def _so_far(rule: DecisionRule, numbers: Numbers) -> Verdict | None:
     """Apply the rule to the seeds that all arms have; None if there are fewer than two."""
     shared = set.intersection(*(set(of_seed) for of_seed in numbers.values()))
     if len(shared) < 2:

@@ -48,7 +48,7 @@ class Undecided(Exception):
         self.verdict = Verdict(outcome, why)
 
 
-class Rule(ABC):
+class DecisionRule(ABC):
     """Decides a claim from the numbers of its arms."""
 
     @abstractmethod
@@ -85,7 +85,7 @@ class Rule(ABC):
 
 
 @dataclass(frozen=True)
-class _Compared(Rule):
+class _Compared(DecisionRule):
     """Compares a measure of the arms ``a`` and ``b``, seed by seed."""
 
     a: str
@@ -93,7 +93,7 @@ class _Compared(Rule):
     measure: str
 
     def reads(self) -> tuple[tuple[str, str], ...]:
-        """See `Rule.reads`."""
+        """See `DecisionRule.reads`."""
         return ((self.a, self.measure), (self.b, self.measure))
 
 
@@ -147,7 +147,7 @@ class Indistinguishable(_Compared):
 
 
 @dataclass(frozen=True)
-class _Bounded(Rule):
+class _Bounded(DecisionRule):
     """Reads whether a measure of an arm lies in [low, high]."""
 
     arm: str
@@ -156,7 +156,7 @@ class _Bounded(Rule):
     high: float = float("inf")
 
     def reads(self) -> tuple[tuple[str, str], ...]:
-        """See `Rule.reads`."""
+        """See `DecisionRule.reads`."""
         return ((self.arm, self.measure),)
 
 
@@ -195,7 +195,7 @@ class Always(_Bounded):
 
 
 @dataclass(frozen=True)
-class Pooled(Rule):
+class Pooled(DecisionRule):
     """The mean of a measure over all trials of several arms, taken as one sample, lies in [low, high]."""
 
     pooled: tuple[str, ...]
@@ -208,7 +208,7 @@ class Pooled(Rule):
         return f"{self.measure}, mean over {of} {_range(self.low, self.high)}"
 
     def reads(self) -> tuple[tuple[str, str], ...]:
-        """See `Rule.reads`."""
+        """See `DecisionRule.reads`."""
         return tuple((arm, self.measure) for arm in self.pooled)
 
     def _decide(self, numbers: Numbers) -> Verdict:
@@ -222,7 +222,7 @@ class Pooled(Rule):
 
 
 @dataclass(frozen=True)
-class _Ends(Rule):
+class _Ends(DecisionRule):
     """At least a share ``fraction`` of an arm's seeds ends as the rule says.
 
     ``node`` is the output that is judged: "z" is the projection and "p" the prediction. For "z_train" and
@@ -241,7 +241,7 @@ class _Ends(Rule):
         return f"{self.node} of {self.arm} {self.VERB} on at least {self.fraction:.0%} of the seeds"
 
     def reads(self) -> tuple[tuple[str, str], ...]:
-        """See `Rule.reads`."""
+        """See `DecisionRule.reads`."""
         return ((self.arm, f"{self.node}.{self.EVENT}"),)
 
     def _decide(self, numbers: Numbers) -> Verdict:
@@ -265,15 +265,15 @@ class Survives(_Ends):
 
 
 @dataclass(frozen=True)
-class All(Rule):
+class All(DecisionRule):
     """All of the rules hold.
 
     The outcome is the worst one among the rules, see `WORST_FIRST`.
     """
 
-    rules: tuple[Rule, ...]
+    rules: tuple[DecisionRule, ...]
 
-    def __init__(self, *rules: Rule):
+    def __init__(self, *rules: DecisionRule):
         if not rules:
             raise ValueError("All: give at least one rule")
         object.__setattr__(self, "rules", rules)
@@ -282,7 +282,7 @@ class All(Rule):
         return "; and ".join(map(str, self.rules))
 
     def reads(self) -> tuple[tuple[str, str], ...]:
-        """See `Rule.reads`."""
+        """See `DecisionRule.reads`."""
         return tuple(pair for rule in self.rules for pair in rule.reads())
 
     def _decide(self, numbers: Numbers) -> Verdict:
@@ -302,7 +302,7 @@ class All(Rule):
 
 
 @dataclass(frozen=True)
-class HoldsIf(Rule):
+class HoldsIf(DecisionRule):
     """A claim that may hold in general, or only under a condition.
 
     ``general`` decides whether the claim holds. If it does not, ``conditional`` decides whether it holds
@@ -310,14 +310,14 @@ class HoldsIf(Rule):
     """
 
     condition: str
-    general: Rule
-    conditional: Rule
+    general: DecisionRule
+    conditional: DecisionRule
 
     def __str__(self) -> str:
         return f"{self.general}. Under the condition '{self.condition}': {self.conditional}"
 
     def reads(self) -> tuple[tuple[str, str], ...]:
-        """See `Rule.reads`."""
+        """See `DecisionRule.reads`."""
         return self.general.reads() + self.conditional.reads()
 
     def _decide(self, numbers: Numbers) -> Verdict:
@@ -335,7 +335,7 @@ class HoldsIf(Rule):
 
 
 @dataclass(frozen=True)
-class Unreachable(Rule):
+class Unreachable(DecisionRule):
     """No run here can decide the claim; ``why`` says what would be needed."""
 
     why: str

@@ -20,7 +20,7 @@ from typing import Any
 from stopgrad.errors import UsageError, require, unknown
 from stopgrad.lab.ledger import control, counterpart
 from stopgrad.lab.ledger.schema import Experiment, Result, Trial
-from stopgrad.lab.ledger.store import THREADS, Store
+from stopgrad.lab.ledger.store import THREADS, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.progress import note, phase
 
@@ -102,7 +102,9 @@ def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[
             yield name if seed is None else f"{name}, seed {seed}", trial, each
 
 
-def run(jobs: Mapping[str, Job], store: Store, *, at_once: int = 1, executor: str = "processes") -> Finished:
+def run(
+    jobs: Mapping[str, Job], store: TrialStore, *, at_once: int = 1, executor: str = "processes"
+) -> Finished:
     """Run the trials that are not in the store, and store each one as soon as it ends.
 
     A trial that raises is not stored, and its error is printed on stderr at once; the others go on. After an

@@ -3,9 +3,9 @@
 If a reading of the paper shows later that an experiment did not test its claim, it is corrected, and says so
 (`Experiment.corrected`).
 
-An `Experiment` has base settings, one change per `Arm`, a claim, and the `Rule` that decides the claim. Each
-arm is run once per seed. All arms have the same seeds, so that they can be compared in pairs. One run is a
-`Trial`.
+An `Experiment` has base settings, one change per `Arm`, a claim, and the `DecisionRule` that decides the
+claim. Each arm is run once per seed. All arms have the same seeds, so that they can be compared in pairs. One
+run is a `Trial`.
 """
 
 import json
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Literal
 
-from stopgrad.lab.ledger.rules import Rule
+from stopgrad.lab.ledger.rules import DecisionRule
 
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
@@ -195,7 +195,7 @@ class Experiment:
     section: str
     title: str
     claim: str
-    rule: Rule
+    rule: DecisionRule
     arms: tuple[Arm, ...] = (Arm("all"),)
     base: Mapping[str, Any] = field(default_factory=dict)
     function: Function | None = None
@@ -206,7 +206,7 @@ class Experiment:
     paper_numbers: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     cost_minutes: float = 0.1
     memory_gib: float = 0.5
-    rule_at: Mapping[str, Rule] = field(default_factory=dict)
+    rule_at: Mapping[str, DecisionRule] = field(default_factory=dict)
     corrected: str = ""
     tried: str = ""
     arms_at: Mapping[str, tuple[Arm, ...]] = field(default_factory=dict)

@@ -58,7 +58,7 @@ class Record:
     peak_gib: float | None = None
 
 
-class Store:
+class TrialStore:
     """The finished trials in ``folder`` that match this source code and environment.
 
     Args:

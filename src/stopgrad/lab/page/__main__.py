@@ -18,7 +18,7 @@ from stopgrad.files import write_text
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES, Scale
 from stopgrad.lab.ledger.schema import Experiment
-from stopgrad.lab.ledger.store import DEFAULT, Store
+from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import html, markdown, tables, theory_vs_runs
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
@@ -61,7 +61,7 @@ def read(folder: Path) -> list[Row]:
     """Return the rows of all experiments from a store; `UsageError` if it cannot be read."""
     if not folder.is_dir():
         raise UsageError(f"--store: no folder '{folder}'; `stopgrad reproduce all` makes it")
-    store = Store(folder)
+    store = TrialStore(folder)
     rows = [_row(experiment, store) for experiment in EXPERIMENTS.values()]
     if store.images is None:
         return rows
@@ -86,7 +86,7 @@ def pages(rows: Sequence[Row]) -> dict[Path, str]:
     return found
 
 
-def _row(experiment: Experiment, store: Store) -> Row:
+def _row(experiment: Experiment, store: TrialStore) -> Row:
     try:
         row = read_row(experiment, store, any_source=True)
         for of_seed in row.records.values():
@@ -100,7 +100,7 @@ def _row(experiment: Experiment, store: Store) -> Row:
     return row
 
 
-def _beside_photographs(row: Row, store: Store, scale: Scale) -> Row:
+def _beside_photographs(row: Row, store: TrialStore, scale: Scale) -> Row:
     """Return the row with that of the same experiment on photographs, if any of its trials are there."""
     there = _row(row.experiment.at(scale), store)
     return replace(row, photographs=there) if any(there.records.values()) else row

@@ -1,6 +1,6 @@
 """How measures are named, ordered and rounded on the ledger's pages, and which of them a rule reads."""
 
-from stopgrad.lab.ledger.rules import Rule
+from stopgrad.lab.ledger.rules import DecisionRule
 from stopgrad.lab.ledger.statistics import MeanAndStd
 
 ACCURACIES = {
@@ -61,6 +61,6 @@ def spread(measure: str, found: MeanAndStd) -> str:
     return f"{found.mean:.3g} ± {found.std:.2g}"
 
 
-def read_by(rule: Rule) -> tuple[str, ...]:
+def read_by(rule: DecisionRule) -> tuple[str, ...]:
     """Return the measures that a rule reads, each once, in the order of the rule."""
     return tuple(dict.fromkeys(measure for _, measure in rule.reads()))

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import FAILS, All, HoldsIf, Outcome, Rule, Verdict
+from stopgrad.lab.ledger.rules import FAILS, All, DecisionRule, HoldsIf, Outcome, Verdict
 from stopgrad.lab.ledger.schema import Trial, canonical
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import MeanAndStd, summarise
@@ -252,13 +252,13 @@ def older(row: Row) -> str:
     return f"Older source code than today's has made {count} of these {len(made)} trials." if count else ""
 
 
-def parts(rule: Rule, verdict: Verdict | None) -> list[Part]:
+def parts(rule: DecisionRule, verdict: Verdict | None) -> list[Part]:
     """Return the parts of a rule, each with its outcome if there is a verdict."""
     return list(_parts(rule, asdict(verdict) if verdict else None, 0))
 
 
 def _parts(
-    rule: Rule, verdict: Mapping[str, Any] | None, depth: int, said: Sequence[Rule] = ()
+    rule: DecisionRule, verdict: Mapping[str, Any] | None, depth: int, said: Sequence[DecisionRule] = ()
 ) -> Iterator[Part]:
     """Yield the parts of a rule. Parts in ``said`` were listed before, so only their number is given."""
     statistics = {} if verdict is None else verdict["statistics"]

@@ -14,7 +14,7 @@ from stopgrad.theory.linear_algebra import joint_eigenbasis
 
 
 class HasMoments(Protocol):
-    """Data statistics as matrices, such as `stopgrad.theory.statistics.Moments`."""
+    """Data statistics as matrices, such as `stopgrad.theory.statistics.ViewMoments`."""
 
     @property
     def X(self) -> Any:

@@ -7,12 +7,12 @@ from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.halvagal2023.common import EIGENVALUE, TIME, apart
 from stopgrad.theory.domain import whole
 from stopgrad.theory.figures import style
-from stopgrad.theory.representation import Loss, Siamese, Trajectory
+from stopgrad.theory.representation import Loss, Siamese, WeightTrajectory
 
 LOSSES: dict[str, Loss] = {"Euclidean": "euclidean", "cosine": "cosine"}
 
 
-def flows(loss: Loss, points: int = 151, seed: int = 2) -> list[Trajectory]:
+def flows(loss: Loss, points: int = 151, seed: int = 2) -> list[WeightTrajectory]:
     """Return the expected flow of two neurons from three starts.
 
     The settings are those of the published code: 6 inputs, lam = s, no noise on the query, noise of 0.1 on

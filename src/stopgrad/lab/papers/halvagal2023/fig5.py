@@ -4,12 +4,12 @@ from typing import Any
 
 import numpy as np
 
-from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.halvagal2023.common import EIGENVALUE, TIME
 from stopgrad.theory.domain import whole
 from stopgrad.theory.figures import style
-from stopgrad.theory.representation import Activation, Correlation, Loss, Siamese, Trajectory, Variant
+from stopgrad.theory.representation import Activation, Correlation, Loss, Siamese, Variant, WeightTrajectory
 
 STEPS, BATCH, SEED = 750, 200, 2
 
@@ -23,7 +23,7 @@ def descend(
     steps: int = STEPS,
     batch: int = BATCH,
     seed: int = SEED,
-) -> Trajectory:
+) -> WeightTrajectory:
     """Train ten neurons on 15 inputs by gradient descent. Time ends at 15, as in the figure.
 
     The initial weights have variance 1/15; the published value is not known.
@@ -109,7 +109,7 @@ STILL = tuple(name for name in PANELS if "no predictor" in name)
 MOVING = tuple(name for name in PANELS if name not in STILL)
 
 
-def _as_linear(*arms: str) -> tuple[Rule, ...]:
+def _as_linear(*arms: str) -> tuple[DecisionRule, ...]:
     """Return rules: with ReLU, eigenvalues change in the same direction as without, at a similar speed."""
     alike = (Always(arm, "alike", low=0.8) for arm in arms)
     return (*alike, *(Always(arm, "pace", low=0.25, high=4) for arm in arms))

@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 from torch.func import functional_call, jacrev, jvp
 
-from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.halvagal2023.common import ROUNDING, M, apart, pair_rates
 
@@ -104,10 +104,12 @@ def _apart(found: Tensor, expected: Tensor) -> float:
 
 ONE_LAYER = ("orthogonal images", "clusters", "random images")
 TWO_LAYERS = ("two linear layers", "two layers with ReLU")
-_DYNAMICS: tuple[Rule, ...] = tuple(
+_DYNAMICS: tuple[DecisionRule, ...] = tuple(
     Always(arm, "dynamics_error", high=ROUNDING) for arm in (*ONE_LAYER, *TWO_LAYERS)
 )
-_INVARIANT: tuple[Rule, ...] = tuple(Always(arm, "invariance_error", high=ROUNDING) for arm in ONE_LAYER)
+_INVARIANT: tuple[DecisionRule, ...] = tuple(
+    Always(arm, "invariance_error", high=ROUNDING) for arm in ONE_LAYER
+)
 _ALONE = Always("orthogonal images", "image_error", high=ROUNDING)
 
 NTK = Experiment(

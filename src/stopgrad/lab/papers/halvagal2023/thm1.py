@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.halvagal2023.common import (
     PLAIN_AND_ISO,
@@ -60,7 +60,7 @@ def theorem1(q: float = 0.0, k: float = 0.01, seed: int = 0) -> Result:
     return Result(numbers, {"s": small.tolist(), "plain": plain.tolist(), "isoloss": isotropic.tolist()})
 
 
-def _exact_rates(arm: str) -> tuple[Rule, ...]:
+def _exact_rates(arm: str) -> tuple[DecisionRule, ...]:
     """Return rules for what Theorem 1 and C.4.1 claim besides Eq. 9."""
     return (
         Always(arm, "pair_error", high=ROUNDING),

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, Always, DecisionRule, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.halvagal2023.common import (
     PLAIN_AND_ISO,
@@ -86,7 +86,7 @@ def _near_uniform(s: np.ndarray) -> tuple[float, float]:
     return float(np.linalg.norm(exact - share * equation) / np.linalg.norm(exact)), share
 
 
-def _coupled_rates(modes: int) -> tuple[Rule, ...]:
+def _coupled_rates(modes: int) -> tuple[DecisionRule, ...]:
     """Return rules for Theorem 2, its asymptotic analysis and C.4.2, except for the size of Eq. 11."""
     arm = f"{modes} modes"
     return (

@@ -1,7 +1,7 @@
 """Fig. 4 of Shi et al. 2020: BYOL with four predictors, epoch by epoch."""
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Indistinguishable, Rule
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Indistinguishable
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.page.series import names
@@ -54,7 +54,7 @@ def _colours(row: Row) -> dict[str, str]:
 
 LEARNED = ("MLP", "linear", "identity start")
 """The predictors that have weights."""
-APART: tuple[Rule, ...] = (
+APART: tuple[DecisionRule, ...] = (
     *(Greater("BYOL, none", f"BYOL, {predictor}", UNIFORMITY) for predictor in LEARNED),
     *(Greater("untrained", f"BYOL, {predictor}", UNIFORMITY) for predictor in LEARNED),
     *(Greater(f"BYOL, {predictor}", "BYOL, none", ALIGNMENT) for predictor in LEARNED),

@@ -1,7 +1,7 @@
 """Fig. 5 of Shi et al. 2020: alignment and uniformity over training, by the weight beta."""
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Rule, Within
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Within
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
@@ -60,7 +60,7 @@ AGREE = 0.02
 paper."""
 
 
-def _panel_rules(betas: tuple[float, ...], of_linear: tuple[float, ...]) -> tuple[Rule, ...]:
+def _panel_rules(betas: tuple[float, ...], of_linear: tuple[float, ...]) -> tuple[DecisionRule, ...]:
     """Return rules for what the panels show, for values of beta without and with a linear predictor."""
     return (
         *(Within(f"BYOL', none, beta {beta:g}", ALIGNMENT, high=AGREE) for beta in betas),

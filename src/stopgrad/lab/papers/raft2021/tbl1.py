@@ -1,6 +1,6 @@
 """Table 1 of Shi et al. 2020: BYOL, BYOL' and RAFT with an MLP, a linear predictor, and none."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Indistinguishable, Rule
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Indistinguishable
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
@@ -17,7 +17,7 @@ from stopgrad.lab.papers.raft2021.common import (
     settings,
 )
 
-SPREAD: tuple[Rule, ...] = (
+SPREAD: tuple[DecisionRule, ...] = (
     *(Greater(f"{method}, {predictor}", "untrained", PROBE) for method in METHODS for predictor in TAUGHT),
     *(
         Greater(f"{method}, none", f"{method}, {predictor}", UNIFORMITY)

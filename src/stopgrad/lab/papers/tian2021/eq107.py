@@ -5,7 +5,7 @@ import torch
 
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.theory.triplet import Triplet, energy, slopes
+from stopgrad.theory.triplet import WeightTriplet, energy, slopes
 
 L_D, L_S, W_A = 0.5, 1.0, 1.0
 """As in the left panel of Fig. 10."""
@@ -45,7 +45,7 @@ def descent(alpha_p: float = 1.0, starts: int = 16, t_end: float = 100.0, seed: 
 
 def _energies(w_p: float, w: float, alpha_p: float, t_end: float) -> np.ndarray:
     """Return E over time, with a target that does not move. (T,)"""
-    mode = Triplet(w_p0=w_p, w0=w, w_a0=W_A, l_d=L_D, l_s=L_S, alpha_p=alpha_p, beta=0.0)
+    mode = WeightTriplet(w_p0=w_p, w0=w, w_a0=W_A, l_d=L_D, l_s=L_S, alpha_p=alpha_p, beta=0.0)
     path = mode.trajectory(np.linspace(0, t_end, 200))
     return np.asarray(energy(path.w_p, path.w, path.w_a, l_d=L_D, l_s=L_S))
 

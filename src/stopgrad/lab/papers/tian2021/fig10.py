@@ -12,7 +12,7 @@ from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.theory.domain import POSITIVE, number, whole
 from stopgrad.theory.figures import style
-from stopgrad.theory.triplet import Triplet, slopes
+from stopgrad.theory.triplet import WeightTriplet, slopes
 
 L_D, L_S = 0.5, 1.0
 """As in Fig. 10, with alpha_p = beta = 1."""
@@ -104,10 +104,10 @@ def panels(
 
     Args:
         l_d, l_s: eigenvalues of Sigma_d and Sigma_s, 0 < l_d < l_s.
-        alpha_p, beta: see :class:`stopgrad.theory.triplet.Triplet`; beta > 0.
+        alpha_p, beta: see :class:`stopgrad.theory.triplet.WeightTriplet`; beta > 0.
         points: grid points along an axis.
     """
-    Triplet(1.0, 1.0, 1.0, l_d, l_s, alpha_p, beta)  # checks the numbers together
+    WeightTriplet(1.0, 1.0, 1.0, l_d, l_s, alpha_p, beta)  # checks the numbers together
     l_d, beta = number("l_d", l_d, POSITIVE), number("beta", beta, POSITIVE)
     numbers = {"l_d": l_d, "l_s": l_s, "alpha_p": alpha_p, "beta": beta}
     ratio, root = l_d / l_s, alpha_p**0.5

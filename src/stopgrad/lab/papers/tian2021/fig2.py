@@ -11,7 +11,7 @@ from torch import Tensor
 
 from stopgrad import diagnostics
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, HoldsIf, Rule, Within
+from stopgrad.lab.ledger.rules import All, DecisionRule, HoldsIf, Within
 from stopgrad.lab.ledger.schema import DIGITS, MINUTES, QUICK, SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.lab.page.series import colours, drawn, records, series
@@ -146,7 +146,7 @@ DECAYS = (RECIPE_DECAY, SCALED_DECAY)
 _SHARES = ("asymmetry_left", "negative_left")
 
 
-def _like_the_data(arm: str, *shares: str) -> tuple[Rule, ...]:
+def _like_the_data(arm: str, *shares: str) -> tuple[DecisionRule, ...]:
     """Return the rules that W_p loses half of these shares, and that it aligns with F."""
     return (
         *(Within(arm, measure, high=0.5) for measure in shares),

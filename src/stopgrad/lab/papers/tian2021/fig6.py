@@ -3,7 +3,7 @@
 from statistics import fmean
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.arms import CRASH, CRASH_ON_PHOTOGRAPHS, PROBE, SAME, column_arm
@@ -54,7 +54,7 @@ CURVES = {
 """Curve of the figure -> its arms."""
 
 
-def _rescue(crash: float) -> Rule:
+def _rescue(crash: float) -> DecisionRule:
     return HoldsIf(
         "we only ask that a faster predictor is better, with the theory's weight decay",
         All(

@@ -14,7 +14,7 @@ from stopgrad.lab.page.series import courses
 from stopgrad.lab.papers.tian2021.common import N1, random_flow
 from stopgrad.theory import sgd
 from stopgrad.theory.flow import Flow
-from stopgrad.theory.statistics import Moments, gaussian_views
+from stopgrad.theory.statistics import ViewMoments, gaussian_views
 
 
 def lemma1(lrs: Sequence[float] = (0.04, 0.02, 0.01), t_end: float = 3.0, seed: int = 0) -> Result:
@@ -27,7 +27,7 @@ def lemma1(lrs: Sequence[float] = (0.04, 0.02, 0.01), t_end: float = 3.0, seed: 
     random = np.random.default_rng(seed)
     flow = random_flow(random, beta=0.6)
     x1, x2 = gaussian_views(flow.X, flow.X_prime, 200, seed)
-    moments = Moments.empty(N1)
+    moments = ViewMoments.empty(N1)
     moments.update(x1, x2)
     flow = replace(flow, X=moments.X, X_prime=moments.X_prime)
     errors = []

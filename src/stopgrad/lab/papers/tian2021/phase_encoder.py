@@ -21,7 +21,7 @@ from stopgrad.lab.ledger.trials import rounded
 from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, axis, draw, modes_of, panel
 from stopgrad.method import SiameseLearner
 from stopgrad.parts.predictors.learned import LinearPredictor
-from stopgrad.theory.statistics import Moments
+from stopgrad.theory.statistics import ViewMoments
 
 if TYPE_CHECKING:
     from stopgrad.data.sources import ArrayPart
@@ -185,7 +185,7 @@ class EncoderRow:
         from stopgrad.diagnostics.submodules import mode
         from stopgrad.parts.precision import threads_of_an_operation
 
-        moments = Moments.empty(_last(learner).in_features)
+        moments = ViewMoments.empty(_last(learner).in_features)
         with (
             torch.no_grad(),
             mode(learner, training=True),

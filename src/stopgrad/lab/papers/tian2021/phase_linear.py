@@ -14,7 +14,7 @@ from torch import Tensor
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, axis, draw, modes_of, panel
 from stopgrad.theory.basins import collapses
-from stopgrad.theory.statistics import Moments, gaussian_views
+from stopgrad.theory.statistics import ViewMoments, gaussian_views
 
 # Eigenvalues of X and of X', in the same random basis
 SHARED = (1.0, 0.8, 0.6, 0.45, 0.3, 0.2)
@@ -43,7 +43,7 @@ def linear_row(
     """
     W, x1, x2 = linear_start(seed)
     W_p = P0 * torch.eye(len(W), dtype=torch.float64)
-    moments = Moments.empty(len(W))
+    moments = ViewMoments.empty(len(W))
     moments.update(x1, x2)
     data = DataModes.of(moments)
     p0, s0 = data.sizes(W, W_p)

@@ -27,7 +27,7 @@ from stopgrad.lab.ledger.rules import Pooled
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.theory.figures import style
 from stopgrad.theory.modes import Modes
-from stopgrad.theory.statistics import Moments
+from stopgrad.theory.statistics import ViewMoments
 
 POINTS = 20
 """Number of points on each axis."""
@@ -80,7 +80,7 @@ class DataModes:
     center: int
 
     @classmethod
-    def of(cls, moments: Moments) -> "DataModes":
+    def of(cls, moments: ViewMoments) -> "DataModes":
         """Return the modes of a sample."""
         X, X_prime = torch.from_numpy(moments.X), torch.from_numpy(moments.X_prime)
         l_d, v = torch.linalg.eigh(X)

@@ -1,6 +1,6 @@
 """Table 2 of Tian et al. 2021: training without weight decay, on `digits`."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import FOLLOWING, FORMS, PROBE, column_arm
 
@@ -13,7 +13,7 @@ def _without(column: str) -> Arm:
     return Arm(f"{column}, no decay", arm.changes)
 
 
-def _helps(column: str) -> Rule:
+def _helps(column: str) -> DecisionRule:
     return Greater(column, f"{column}, no decay", PROBE)
 
 

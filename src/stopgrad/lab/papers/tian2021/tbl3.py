@@ -1,6 +1,6 @@
 """Table 3 of Tian et al. 2021: symmetric predictors with one layer and with two, trained on `digits`."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
@@ -13,12 +13,12 @@ from stopgrad.lab.papers.tian2021.arms import (
 )
 
 
-def _crashes(by: float) -> tuple[Rule, ...]:
+def _crashes(by: float) -> tuple[DecisionRule, ...]:
     """Return the rules that without EMA a symmetric predictor is worse by more than ``by``."""
     return tuple(Greater(column, f"{column}, symmetric", PROBE, by=by) for column in WITHOUT)
 
 
-def _one_layer(crash: float) -> Rule:
+def _one_layer(crash: float) -> DecisionRule:
     return HoldsIf(
         "we only ask that the symmetric predictor is worse without an EMA target, not that it crashes",
         All(*(Greater(f"{column}, symmetric", column, PROBE) for column in FOLLOWING), *_crashes(crash)),
@@ -26,7 +26,7 @@ def _one_layer(crash: float) -> Rule:
     )
 
 
-def _two_layers(crash: float) -> Rule:
+def _two_layers(crash: float) -> DecisionRule:
     return HoldsIf(
         "we only ask that tied layers are worse without an EMA target, not that they crash",
         All(*(Greater(column, f"{column}, symmetric", PROBE) for column in FOLLOWING), *_crashes(crash)),

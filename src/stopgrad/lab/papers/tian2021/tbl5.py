@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
@@ -30,7 +30,7 @@ _FAILING = {column: f"{column}, symmetric, decay none" for column in WITHOUT}
 _RESCUED = {column: f"{column}, symmetric, decay predictor" for column in WITHOUT}
 
 
-def _rescue(crash: float) -> Rule:
+def _rescue(crash: float) -> DecisionRule:
     return HoldsIf(
         "we only ask that weight decay on the symmetric predictor helps, not that it fails without",
         All(

@@ -1,6 +1,6 @@
 """Table 7 of Tian et al. 2021: DirectPred with a constant c under the root, trained on `digits`."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Rule
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import PROBE
 
@@ -13,7 +13,7 @@ def _offset(c: float, freq: int) -> Arm:
     return Arm(f"c {c:g}, freq {freq}", {"method": "directpred", "predictor": predictor})
 
 
-def _hurts(freq: int) -> tuple[Rule, ...]:
+def _hurts(freq: int) -> tuple[DecisionRule, ...]:
     """Return the rules that a positive c is worse than a small negative one."""
     return tuple(Greater(f"c -0.05, freq {freq}", f"c {c:g}, freq {freq}", PROBE) for c in OFFSETS[:2])
 

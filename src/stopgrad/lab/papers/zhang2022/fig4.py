@@ -13,7 +13,7 @@ from torch import Tensor
 
 from stopgrad.diagnostics import center_norm, decompose, residual_norm, unit
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Rule, Within
+from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ENDS, RUN_GIB, SHORT, ending_colours
@@ -82,7 +82,7 @@ def draw(row: Row) -> style.Figure:
     return figure
 
 
-def _pushed(end: str) -> Rule:
+def _pushed(end: str) -> DecisionRule:
     """Return Conjecture 1 as a rule, for one kind of projector."""
     return All(
         Within(f"o{end}", "m_o_change", low=1e-3),

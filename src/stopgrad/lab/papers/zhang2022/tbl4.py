@@ -2,7 +2,15 @@
 
 from functools import partial
 
-from stopgrad.lab.ledger.rules import All, Collapses, Greater, HoldsIf, Indistinguishable, Rule, Survives
+from stopgrad.lab.ledger.rules import (
+    All,
+    Collapses,
+    DecisionRule,
+    Greater,
+    HoldsIf,
+    Indistinguishable,
+    Survives,
+)
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import PROBE, reported
@@ -11,12 +19,12 @@ KEPT = {"o_e": "simsiam-oe", "r_e": "simsiam-re", "none": "simsiam-no-extra"}
 OWN_LOSS = ", predictor's own loss"
 
 
-def _kept(end: str) -> tuple[Rule, ...]:
+def _kept(end: str) -> tuple[DecisionRule, ...]:
     """Return the rules that each component alone prevents collapse, and that p collapses without both."""
     return Survives("both"), Survives(f"o_e{end}"), Survives(f"r_e{end}"), Collapses(f"none{end}", node="p")
 
 
-def _claim(end: str) -> Rule:
+def _claim(end: str) -> DecisionRule:
     """Return the rule for the whole claim, for one reading of what the predictor learns from."""
     return All(
         *_kept(end),

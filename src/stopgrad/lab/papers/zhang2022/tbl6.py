@@ -11,7 +11,7 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.diagnostics import decompose, unit
-from stopgrad.lab.ledger.rules import All, HoldsIf, Rule, Within
+from stopgrad.lab.ledger.rules import All, DecisionRule, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import RUN_GIB, SHORT
@@ -42,7 +42,7 @@ def _last_bias(predictor: nn.Module) -> Tensor:
     return biases[-1].detach().cpu()
 
 
-def _along_the_center(end: str = "") -> Rule:
+def _along_the_center(end: str = "") -> DecisionRule:
     """Return the rule for the direction of both biases."""
     return All(Within(f"bias{end}", "cosine", low=0.95), Within(f"MLP{end}", "cosine", low=0.8))
 
