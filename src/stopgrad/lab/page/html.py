@@ -18,8 +18,8 @@ SUMMARY = (
     "Every theorem, table and figure of the papers is an experiment whose rule was fixed before the run, and "
     "the rule alone gives the verdict. Where a rule had to be corrected later, the experiment says what was "
     "wrong. Networks are trained on digits; runs on photographs have a column of their own. The papers' "
-    "numbers are of their own data. ± is the standard deviation over seeds, an interval the bootstrap's of "
-    "95 % of a paired difference."
+    "numbers are from other data. ± is the standard deviation over seeds. Intervals are 95 % bootstrap "
+    "intervals, of paired differences where two arms are compared."
 )
 SHORT: dict[str, str] = {HOLDS: "holds", CONDITIONAL: "condition", FAILS: "fails", UNREACHABLE: "not"}
 """Verdict -> CSS class of its elements; experiments that have not been run have "open"."""

@@ -15,10 +15,10 @@ Written by `{tables.COMMAND}` from the finished trials in `results/ledger`, whic
 Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
 the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong. Networks
 are trained on `digits`. The papers' numbers stand beside ours, but they are from other data.
-`stopgrad reproduce ID --scale photographs --data-dir FOLDER` tests a claim on photographs. Accuracies are of
-linear probes on test images; ± is the standard deviation over seeds, an interval the bootstrap's of 95 % of a
-paired difference. Collapse is never read from an accuracy. The pictures are on the HTML page that the same
-command writes.
+`stopgrad reproduce ID --scale photographs --data-dir FOLDER` tests a claim on photographs. Accuracies are
+from linear probes on test images. ± is the standard deviation over seeds. Intervals are 95 % bootstrap
+intervals, of paired differences where two arms are compared. A low accuracy never counts as collapse. The
+pictures are on the HTML page that the same command writes.
 """
 
 LEDGER = "../results/ledger.md"

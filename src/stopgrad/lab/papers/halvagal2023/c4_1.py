@@ -46,9 +46,9 @@ C41 = Experiment(
     id="halvagal2023-c4.1",
     section="appendix C.4.1, Eq. 15",
     title="Two Euclidean IsoLosses with one gradient",
-    claim="The alternative Euclidean IsoLoss, with its stop-gradients elsewhere, teaches the same as Eq. 15 "
-    "(up to a factor of 2), and both teach what the plain loss does if the predictor passes gradients "
-    "straight through.",
+    claim="The alternative Euclidean IsoLoss has its stop-gradients in other places, but the same gradient "
+    "as Eq. 15, up to a factor of 2. Both have the gradient of the plain loss with a predictor that passes "
+    "gradients straight through.",
     function=isolosses,
     rule=All(
         Always("all", "published_error", high=ROUNDING), Always("all", "alternative_error", high=ROUNDING)

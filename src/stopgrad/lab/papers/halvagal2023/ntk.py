@@ -116,9 +116,9 @@ NTK = Experiment(
     id="halvagal2023-ntk",
     section="appendix B, Lemmas 2 and 3, Eqs. 6, 19 and 21",
     title="Representations move by the tangent kernel, alone or in clusters",
-    claim="Gradient descent moves the representations by the tangent kernel times the loss's gradients; for "
-    "a linear network the kernel is the same in every basis of the outputs, so that orthogonal images move "
-    "on their own, and those of a cluster of P images P times as fast.",
+    claim="Gradient descent moves the representations by the tangent kernel times the gradients of the loss. "
+    "For a linear network, the kernel is the same in every basis of the outputs. So orthogonal images move "
+    "independently, and a cluster of P images moves P times as fast.",
     function=kernel,
     arms=(
         Arm("orthogonal images"),

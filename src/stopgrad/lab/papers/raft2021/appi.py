@@ -72,8 +72,8 @@ APPI = Experiment(
     id="raft2021-appi",
     section="appendix I",
     title="Encoders that a linear predictor holds still",
-    claim="W theta = theta B A^-1 has a theta beside 0 exactly if W and B A^-1 share an eigenvalue, and this "
-    "is what prevents collapse.",
+    claim="W theta = theta B A^-1 has a solution other than theta = 0 if and only if W and B A^-1 share an "
+    "eigenvalue. This is what prevents collapse.",
     function=fixed_encoders,
     rule=HoldsIf(
         "we only ask that the fixed point exists; theta = 0 is one too, and starts with a negative "

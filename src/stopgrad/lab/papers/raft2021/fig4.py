@@ -65,9 +65,9 @@ FIG4 = Trained(
     id="raft2021-fig4",
     section="section 3, appendix F.2, Fig. 4",
     title="BYOL with four predictors, epoch by epoch",
-    claim="Whatever the learned predictor, an MLP, linear, or linear from the identity, the encoder's "
-    "vectors h become more uniform than at the start and the probes are close; without one they crowd "
-    "together and the views agree.",
+    claim="With each learned predictor (an MLP, a linear one, or a linear one that starts at the identity), "
+    "the encoder's vectors h become more uniform than at the start, and the accuracies are close. Without a "
+    "predictor, the vectors crowd together and the views agree.",
     base=ADAM,
     arms=(
         UNTRAINED,

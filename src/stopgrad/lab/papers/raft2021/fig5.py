@@ -73,8 +73,9 @@ FIG5 = Trained(
     id="raft2021-fig5",
     section="section 4.2, appendix F.2, Fig. 5",
     title="Alignment and uniformity over training, by beta",
-    claim="Without a predictor BYOL' lets the views agree whatever beta, while RAFT keeps them apart, the "
-    "more the larger beta; with a linear predictor RAFT makes the encoder's vectors more uniform.",
+    claim="Without a predictor, the views agree for every beta with BYOL'. RAFT keeps them apart, and "
+    "further apart with a larger beta. With a linear predictor, RAFT makes the encoder's vectors more "
+    "uniform.",
     base=ADAM,
     arms=(UNTRAINED, *SHOWN.values()),
     paper_numbers={

@@ -91,8 +91,8 @@ LPI = Experiment(
     id="raft2021-lpi",
     section="section 3, Fig. 4, BYOL-LPI",
     title="A linear predictor that starts at the identity",
-    claim="From W = I, where no predictor is as good as one, the encoder's vectors first crowd together and "
-    "then, within the training, spread further than at the start.",
+    claim="A predictor that starts at W = I first acts like no predictor, and the encoder's vectors crowd "
+    "together. Later in the training, they spread further than at the start.",
     function=identity_start,
     picture=draw,
     quick={"changes": QUICK},

@@ -42,8 +42,8 @@ REMARK = Experiment(
     id="raft2021-remark",
     section="section 5, remark on Theorem 5.1; appendix H, Eqs. 34 and 35",
     title="A rescaled loss with a tangential gradient",
-    claim="||Z - lam T||^2 / lam, lam the cosine without gradient, keeps only the part of the gradient that "
-    "is tangential to the sphere, and teaches what ||Z - T||^2 does.",
+    claim="Let lam be the cosine of Z and T, without gradient. The loss ||Z - lam T||^2 / lam keeps only the "
+    "part of the gradient that is tangential to the sphere, and trains the network like ||Z - T||^2.",
     function=rescaled,
     rule=HoldsIf(
         "the gradient is tangential at the teacher's vector T, as in appendix H, not at Z; normalisation by "

@@ -20,8 +20,9 @@ TAN = Trained(
     id="raft2021-tan",
     section="section 5, remark on Theorem 5.1, Table 1",
     title="The tangential part of the gradient alone",
-    claim="Leaving out of the gradient what is normal to the sphere changes none of the three methods: l2 "
-    "normalisation by autograd has no such part (the gradients themselves are compared for Theorem 5.1).",
+    claim="Removing the part of the gradient that is normal to the sphere changes none of the three methods, "
+    "because the gradient through an l2 normalisation has no such part. (raft2021-thm5.1 compares the "
+    "gradients themselves.)",
     base=ADAM,
     arms=(
         UNTRAINED,

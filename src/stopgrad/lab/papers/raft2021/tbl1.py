@@ -33,9 +33,9 @@ TBL1 = Trained(
     id="raft2021-tbl1",
     section="sections 3 and 4, Table 1",
     title="BYOL, BYOL' and RAFT x MLP, linear and no predictor",
-    claim="With an MLP or a linear predictor all three learn and keep the encoder's vectors spread, without "
-    "one none does; BYOL' and RAFT, one method where there is a predictor, do equally well with one and "
-    "differ without, where RAFT alone keeps the views apart.",
+    claim="With an MLP or a linear predictor, all three methods learn and keep the encoder's vectors spread. "
+    "Without a predictor, none does. With a predictor, BYOL' and RAFT are the same method and do equally "
+    "well. Without one they differ: only RAFT keeps the views apart.",
     base=ADAM,
     arms=(
         UNTRAINED,

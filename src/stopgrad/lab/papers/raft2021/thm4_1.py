@@ -45,8 +45,8 @@ THM41 = Experiment(
     id="raft2021-thm4.1",
     section="section 4.1, Theorem 4.1, Eq. 7; appendix G",
     title="BYOL' bounds BYOL from above",
-    claim="L_BYOL <= (1/a + 1/b) L_BYOL' for all a, b > 0, and no smaller constant will do; a + b, as a scan "
-    "of Eq. 7 reads, is none.",
+    claim="L_BYOL <= (1/a + 1/b) L_BYOL' for all a, b > 0, and this fails for every smaller constant. The "
+    "constant a + b, which our scan of Eq. 7 shows, does not give a bound.",
     function=bound,
     rule=All(
         Always("all", "largest", high=1 + 1e-9),

@@ -60,9 +60,9 @@ EQ107 = Experiment(
     id="tian2021-eq107",
     section="appendix D.4, Eq. 107",
     title="The energy of one mode before a fixed target",
-    claim="While the target stands still, predictor and encoder of a mode descend E = l_s / 2 (w_a l_d / l_s "
-    "- w_p w)^2, where alpha_p = 1 by its plain gradient: it falls to 0 from almost every start, past the "
-    "origin, which is a saddle.",
+    claim="With a fixed target, predictor and encoder of a mode lower E = l_s / 2 (w_a l_d / l_s - w_p w)^2. "
+    "For alpha_p = 1 they follow its plain gradient. The origin is a saddle point, and E falls to 0 from "
+    "almost every start.",
     function=descent,
     arms=tuple(Arm(name, {"alpha_p": alpha_p}) for name, alpha_p in ARMS.items()),
     rule=All(

@@ -123,8 +123,9 @@ FIG3 = Experiment(
     id="tian2021-fig3",
     section="section 3.2, Fig. 3",
     title="Where starts go: eta 0, 0.01 and 1",
-    claim="Without decay starts end on two lines of fixed points and those with s > p^2 / alpha_p escape; "
-    "weak decay draws all onto the parabola, to 0 or to p+; strong decay leaves 0 alone.",
+    claim="Without weight decay, training ends on two lines of fixed points, and starts with s > p^2 / "
+    "alpha_p escape collapse. Weak decay moves every start to the parabola, where it ends at 0 or at p+. "
+    "With strong decay, 0 is the only fixed point.",
     function=figure3,
     figure=figure,
     arms=tuple(Arm(f"eta {eta:g}", {"eta": eta}) for eta in ETAS),

@@ -116,8 +116,8 @@ FIG4 = Experiment(
     id="tian2021-fig4",
     section="section 3.2, Eq. 16, Fig. 4",
     title="Threshold of the weight decay",
-    claim="On the parabola p has the fixed points 0, p- and p+ for eta < tau^2 / (4 (1 + sigma^2)) and 0 "
-    "alone beyond; p- parts the basins of 0 and p+.",
+    claim="On the parabola, p has the fixed points 0, p- and p+ if eta < tau^2 / (4 (1 + sigma^2)). With a "
+    "larger eta, only 0 is left. p- separates the starts that end at 0 from those that end at p+.",
     function=figure4,
     figure=figure,
     rule=All(

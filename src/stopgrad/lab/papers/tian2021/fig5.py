@@ -108,8 +108,8 @@ FIG5 = Experiment(
     id="tian2021-fig5",
     section="section 3.2, Fig. 5",
     title="What weight decay and a slow target do to k",
-    claim="More weight decay lifts k above 0 at the price of a smaller p, or of collapse; a slower target "
-    "lifts it at the price of time.",
+    claim="More weight decay raises k above 0, but makes p smaller or causes a collapse. A slower target "
+    "also raises k, but training takes longer.",
     function=figure5,
     figure=figure,
     arms=(

@@ -95,8 +95,8 @@ FIG8 = Experiment(
     id="tian2021-fig8",
     section="appendix B, Eqs. 62 and 63, Fig. 8",
     title="The antisymmetric part of the predictor vanishes",
-    claim="With decay the antisymmetric part of W_p vanishes for every eta and tau although its gradient is "
-    "left as it is; the symmetric part goes with it only for much decay and a small tau.",
+    claim="With weight decay, the antisymmetric part of W_p goes to 0 for every eta and tau, although its "
+    "gradient is not changed. The symmetric part only goes to 0 if the decay is large and tau is small.",
     function=figure8,
     figure=figure,
     arms=tuple(Arm(f"eta {eta:g}", {"eta": eta}) for eta in ETAS),

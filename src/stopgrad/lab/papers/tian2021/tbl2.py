@@ -21,8 +21,8 @@ TBL2 = Trained(
     id="tian2021-tbl2",
     section="section 2, Table 2",
     title="Weight decay 0",
-    claim="Without weight decay BYOL with a learned linear predictor is worse than with it, bias or not, EMA "
-    "or not.",
+    claim="BYOL with a learned linear predictor is worse without weight decay than with it. This holds with "
+    "and without bias, and with and without EMA.",
     arms=(*map(_without, FORMS), *(column_arm(column, symmetric=False) for column in FORMS)),
     paper_numbers={
         "EMA, no bias, no decay": {PROBE: 0.7062},

@@ -39,7 +39,7 @@ TBL3 = Trained(
     section="section 3, Table 3, one layer",
     title="A symmetric linear predictor, EMA and bias",
     claim="Keeping the linear predictor symmetric helps a little with an EMA target, and makes training "
-    "crash without one, with bias or not.",
+    "crash without one. This holds with and without bias.",
     arms=tuple(column_arm(column, symmetric) for column in FORMS for symmetric in (False, True)),
     paper_numbers={
         "EMA, no bias": {PROBE: 0.7451},
@@ -63,8 +63,8 @@ TBL3_MLP = Trained(
     id="tian2021-tbl3-mlp",
     section="section 3, Table 3, two layers",
     title="A two-layer predictor with tied layers, EMA and bias",
-    claim="With two layers, BN and ReLU, tying them (W_2 = W_1^T) makes training crash without an EMA "
-    "target, and by the table's numbers is no gain with one, with bias or not.",
+    claim="Tying the two layers of a predictor with BN and ReLU (W_2 = W_1^T) makes training crash without "
+    "an EMA target. With one, the table's numbers show no gain. This holds with and without bias.",
     arms=tuple(column_arm(column, symmetric, "byol") for column in FORMS for symmetric in (False, True)),
     paper_numbers={
         "EMA, no bias": {PROBE: 0.7885},

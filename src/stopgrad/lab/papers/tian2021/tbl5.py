@@ -45,8 +45,8 @@ TBL5 = Trained(
     id="tian2021-tbl5",
     section="section 3.3, Table 5",
     title="Weight decay on the predictor only, no EMA",
-    claim="Without an EMA target and without weight decay a symmetric linear predictor fails where a free "
-    "one works; weight decay on the predictor alone rescues it, with bias or not.",
+    claim="Without an EMA target and without weight decay, a symmetric linear predictor fails and a free one "
+    "works. Weight decay on the predictor only is enough to rescue it. This holds with and without bias.",
     arms=tuple(
         _decays(column, symmetric, which)
         for which in DECAYS

@@ -22,8 +22,8 @@ TBL7 = Trained(
     id="tian2021-tbl7",
     section="section 4, Table 7",
     title="DirectPred: the constant c x freq",
-    claim="In p = sqrt(max(s - c, 0)) a positive c hurts, for it sends small modes into the collapsed basin; "
-    "a small negative c does not.",
+    claim="In p = sqrt(max(s - c, 0)), a positive c hurts, because small modes then collapse. A small "
+    "negative c does not hurt.",
     arms=tuple(_offset(c, freq) for freq in (1, 2) for c in OFFSETS),
     paper_numbers={
         "c 0.1, freq 1": {PROBE: 0.4657},

@@ -17,8 +17,9 @@ TBL8 = Trained(
     id="tian2021-tbl8",
     section="section 4, Table 8",
     title="Longer training, and gradient steps between",
-    claim="DirectPred keeps its lead over a learned linear predictor in longer training, and with gradient "
-    "steps between (freq 5) it ends better still. Epochs are the paper's; ours are 24 for 100.",
+    claim="DirectPred is still better than a learned linear predictor in longer training. With gradient "
+    "steps between its updates (freq 5), it is even better. The arms are named by the paper's epochs; we "
+    "train 24 for every 100.",
     arms=tuple(
         _long(name, method, epochs)
         for epochs in LENGTHS

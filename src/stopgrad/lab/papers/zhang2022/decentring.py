@@ -50,8 +50,9 @@ DECENTRING = Experiment(
     id="zhang2022-decentring",
     section="section 3.3, relation to prior works",
     title="De-centring in W-MSE, Barlow Twins and DINO",
-    claim="W-MSE, Barlow Twins and DINO bring an o_e into the gradient that points away from the centre: the "
-    "first two leave no pull towards it, and DINO's centred targets take away from it for every image.",
+    claim="The gradients of W-MSE, Barlow Twins and DINO have an o_e that points away from the centre. In "
+    "the first two, no pull towards the centre is left. DINO's centred targets reduce this pull for every "
+    "image.",
     function=decentring,
     arms=(
         Arm("W-MSE", {"distance": "wmse"}),

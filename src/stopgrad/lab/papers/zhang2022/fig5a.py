@@ -109,8 +109,8 @@ FIG5A = Experiment(
     id="zhang2022-fig5a",
     section="section 3.3, Fig. 5a",
     title="How much of the centre is in o_e",
-    claim="SimSiam's o_e = o_z - o_p takes o_p away (eta_p < 0), that of its mirror image adds o_z "
-    "(eta_z > 0). Both shares have closed forms with (1 + eta_p)(1 + eta_z) = cos^2(o_z, o_p).",
+    claim="SimSiam's o_e = o_z - o_p subtracts o_p (eta_p < 0), and that of mirror SimSiam adds o_z (eta_z > "
+    "0). Both shares have closed forms, with (1 + eta_p)(1 + eta_z) = cos^2(o_z, o_p).",
     function=figure5a,
     picture=draw,
     quick={"changes": {"epochs": 3}},

@@ -17,7 +17,7 @@ INFONCE = Trained(
     id="zhang2022-infonce",
     section="section 3.5; A.7, Eq. 6",
     title="InfoNCE without r_e",
-    claim="InfoNCE's o_e alone keeps the centre from taking over; without r_e the dimensions stay correlated "
+    claim="InfoNCE's o_e is enough to keep the centre small. Without r_e, the dimensions stay correlated "
     "(lower effective rank), and the accuracy is lower.",
     arms=(Arm("InfoNCE", {"method": "infonce"}), Arm("without r_e", {"method": "infonce-oe"})),
     picture=partial(arms.draw, names=(PROBE, "z.m_o", "z.effective_rank")),

@@ -37,8 +37,9 @@ TBL4 = Trained(
     id="zhang2022-tbl4",
     section="section 3.3, Eq. 4, Table 4",
     title="SimSiam with o_e, r_e, both and none of its extra gradient",
-    claim="SimSiam's extra gradient prevents collapse by its centre alone as well as by its residual alone; "
-    "with neither the prediction collapses; o_e alone is worse than both, r_e alone is not much.",
+    claim="The centre o_e of SimSiam's extra gradient is enough to prevent collapse, and so is its residual "
+    "r_e. Without both, the prediction collapses. With only o_e, the accuracy is lower than with both. With "
+    "only r_e, it is not much lower.",
     arms=(
         Arm("both", {"method": "simsiam"}),
         *(Arm(name, {"method": method}) for name, method in KEPT.items()),

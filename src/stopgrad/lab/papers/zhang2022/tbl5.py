@@ -10,8 +10,8 @@ TBL5 = Trained(
     id="zhang2022-tbl5",
     section="section 4, Table 5",
     title="Simpler predictors: two FC layers, one within tanh, a bias",
-    claim="Two linear layers, or one within tanh, do nearly as well as the MLP as the predictor of "
-    "l2-normalised z; a single bias prevents collapse, and does worse.",
+    claim="For l2-normalised z, a predictor of two linear layers, or of one with tanh on its weights, is "
+    "nearly as good as the MLP. A predictor that is only a bias prevents collapse, but is worse.",
     arms=(
         Arm("MLP", {"method": "simsiam"}),
         Arm("two FC", {"method": "simsiam-two-fc"}),

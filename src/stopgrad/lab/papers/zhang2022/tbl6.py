@@ -51,8 +51,8 @@ TBL6 = Experiment(
     id="zhang2022-tbl6",
     section="section 4, Table 6; A.8, Eqs. 9-14",
     title="The predictor's bias and the centre",
-    claim="A bias alone as the predictor comes to rest along the centre o_z (cosine at least 0.95); the last "
-    "bias of an MLP is near it as well (at least 0.8).",
+    claim="If the predictor is only a bias, it ends up pointing along the centre o_z (cosine at least 0.95). "
+    "The last bias of an MLP points in a similar direction (at least 0.8).",
     function=bias_to_center,
     picture=partial(arms.draw, names=("cosine", "m_o")),
     quick={"changes": {"epochs": 3}},
