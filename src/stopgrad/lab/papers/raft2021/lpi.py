@@ -100,7 +100,8 @@ LPI = Experiment(
     arms=(Arm("all", {"changes": settings("BYOL", "identity start")}),),
     seeds=SEEDS,
     rule=HoldsIf(
-        "we only ask that the vectors spread during training, not that they first crowd together",
+        "we only ask that the vectors end clearly more spread than after their worst epoch, and more than "
+        "at the start",
         All(
             Within("all", "deterioration", low=0.05),
             Within("all", "recovery", low=0.5),

@@ -187,6 +187,6 @@ FIG2 = Experiment(
     tried="A weight decay of 4e-4 as in the paper, and 3e-3 to make up for our fewer steps. With the larger "
     "one the predictor does become symmetric and positive semi-definite. The alignment is too low with "
     "both, because the rule averages over all 64 eigenvectors. The 8 leading ones are well aligned. The "
-    "last 48 hold less than 1 % of the variance of z and are not aligned. We saw this after the run, and "
-    "left the rule as it was. Not tried: longer runs, and a mean weighted by the eigenvalues.",
+    "last 48 have less than 1 % of the sum of the eigenvalues and are not aligned. We saw this after the "
+    "run, and left the rule as it was. Not tried: longer runs, and a mean weighted by the eigenvalues.",
 )
