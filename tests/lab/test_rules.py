@@ -52,6 +52,7 @@ def test_greater_needs_an_interval_above_zero():
 def test_greater_says_when_it_is_the_other_way_round():
     rule = Greater("a", "b", "m")
     assert "other way round" in rule.judge(numbers(a=0.4, b=0.5)).why
+    assert '"a" minus "b" is -0.1' in rule.judge(numbers(a=0.4, b=0.5)).why
     assert "other way round" not in rule.judge(numbers(a=[0.1, 0.3], b=[0.3, 0.1])).why
 
 

@@ -105,8 +105,8 @@ def test_the_page_has_each_verdict_and_number(store, fill):
     assert cells(page, tables.CONTROL)[1] == "51.5 ± 0.7 %"
     assert cells(page, "less") == ["less", "0.123"]
     assert cells(page, "more") == ["more", "0.00789"]
-    assert "left of less \\<= 0.01, every trial: 0.1235: **does not hold here**" in page
-    assert "left of more \\<= 0.01, every trial: 0.00789: **holds**" in page
+    assert 'left of "less" must be \\<= 0.01 in every trial: 0.1235: **does not hold here**' in page
+    assert 'left of "more" must be \\<= 0.01 in every trial: 0.00789: **holds**' in page
     assert "- trials: 8\n" in page
     assert "- seeds of training: 1, 2\n" in page
     assert f"- time: {(6 * 90 + 2) / 3600:.3g} hours of a core" in page
@@ -183,7 +183,7 @@ def test_a_rule_is_read_so_far_on_the_seeds_that_all_arms_have(store, fill):
     assert row.verdict is None
     assert row.so_far.outcome == "holds"  # seed 3 of the plain arm, which would refute it, has no pair yet
     page = markdown.render([row])
-    assert "5 of 6 trials are there; on the seeds that all arms have: holds (all 3 parts hold)" in page
+    assert "5 of 6 trials are there; on the seeds that all arms have: holds (all 3 checks pass)" in page
 
 
 def test_missing_trials_are_told_and_what_is_there_is_shown(store, fill):

@@ -96,6 +96,11 @@ class _Compared(DecisionRule):
         """See `DecisionRule.reads`."""
         return ((self.a, self.measure), (self.b, self.measure))
 
+    @property
+    def _subject(self) -> str:
+        """The difference in words. The quotes are needed because the name of an arm may contain commas."""
+        return f'{self.measure} of "{self.a}" minus "{self.b}"'
+
 
 @dataclass(frozen=True)
 class Greater(_Compared):
@@ -107,16 +112,14 @@ class Greater(_Compared):
     by: float = 0.0
 
     def __str__(self) -> str:
-        by = f" by more than {self.by:g}" if self.by else ""
-        return f"{self.measure}: {self.a} > {self.b}{by} (paired difference, its interval above {self.by:g})"
+        return f"{self._subject}: the interval of the mean must be > {self.by:g}"
 
     def _decide(self, numbers: Numbers) -> Verdict:
         gap = _difference(numbers, self.a, self.b, self.measure)
-        what = f"{self.measure} of {self.a} over {self.b}: {_said(gap)}"
-        if gap.low > self.by:
-            return Verdict(HOLDS, what, asdict(gap))
-        against = "it is the other way round" if gap.high < min(self.by, 0) else f"not above {self.by:g}"
-        return Verdict(FAILS, f"{what}: {against}", asdict(gap))
+        what = _said(self._subject, gap, f"> {self.by:g}")
+        if gap.high < min(self.by, 0):
+            what += " (the effect goes the other way round)"
+        return Verdict(HOLDS if gap.low > self.by else FAILS, what, asdict(gap))
 
 
 @dataclass(frozen=True)
@@ -134,15 +137,12 @@ class Indistinguishable(_Compared):
             raise ValueError(f"margin: {self.margin:g} is outside its domain (0, inf)")
 
     def __str__(self) -> str:
-        return (
-            f"{self.measure}: {self.a} = {self.b} within {self.margin:g} (the interval of the paired "
-            "difference within the margin)"
-        )
+        return f"{self._subject}: the interval of the mean must be within ±{self.margin:g}"
 
     def _decide(self, numbers: Numbers) -> Verdict:
         gap = _difference(numbers, self.a, self.b, self.measure)
         within = -self.margin < gap.low and gap.high < self.margin
-        what = f"{self.measure} of {self.a} over {self.b}: {_said(gap)}, margin {self.margin:g}"
+        what = _said(self._subject, gap, f"within ±{self.margin:g}")
         return Verdict(HOLDS if within else FAILS, what, asdict(gap))
 
 
@@ -159,20 +159,25 @@ class _Bounded(DecisionRule):
         """See `DecisionRule.reads`."""
         return ((self.arm, self.measure),)
 
+    @property
+    def _subject(self) -> str:
+        """The measure and its arm in words."""
+        return f'{self.measure} of "{self.arm}"'
+
 
 @dataclass(frozen=True)
 class Within(_Bounded):
     """The mean of a measure lies in [low, high], with its whole interval."""
 
     def __str__(self) -> str:
-        return f"{self.measure} of {self.arm}: the interval of the mean {_range(self.low, self.high)}"
+        return f"{self._subject}: the interval of the mean must be {_range(self.low, self.high)}"
 
     def _decide(self, numbers: Numbers) -> Verdict:
         of_seed = _values(numbers, self.arm, self.measure)
         _enough(of_seed)
         found = estimate(list(of_seed.values()))
         inside = self.low <= found.low and found.high <= self.high
-        what = f"{self.measure} of {self.arm}: {_said(found)}, asked {_range(self.low, self.high)}"
+        what = _said(self._subject, found, _range(self.low, self.high))
         return Verdict(HOLDS if inside else FAILS, what, asdict(found))
 
 
@@ -181,13 +186,13 @@ class Always(_Bounded):
     """A measure lies in [low, high] in every trial of an arm, as a theorem requires."""
 
     def __str__(self) -> str:
-        return f"{self.measure} of {self.arm} {_range(self.low, self.high)}, every trial"
+        return f"{self._subject} must be {_range(self.low, self.high)} in every trial"
 
     def _decide(self, numbers: Numbers) -> Verdict:
         values = list(_values(numbers, self.arm, self.measure).values())
         lowest, highest = min(values), max(values)
         span = f"{lowest:.4g}" if lowest == highest else f"{lowest:.4g} to {highest:.4g}"
-        what = f"{self.measure} of {self.arm}: {span}, asked {_range(self.low, self.high)}"
+        what = f"{self._subject} is {span}, must be {_range(self.low, self.high)}"
         inside = self.low <= lowest and highest <= self.high
         return Verdict(
             HOLDS if inside else FAILS, what, {"n": len(values), "smallest": lowest, "largest": highest}
@@ -204,8 +209,8 @@ class Pooled(DecisionRule):
     high: float = float("inf")
 
     def __str__(self) -> str:
-        of = self.pooled[0] if len(self.pooled) == 1 else f"all {len(self.pooled)} arms"
-        return f"{self.measure}, mean over {of} {_range(self.low, self.high)}"
+        of = f'"{self.pooled[0]}"' if len(self.pooled) == 1 else f"all {len(self.pooled)} arms"
+        return f"the mean of {self.measure} over {of} must be {_range(self.low, self.high)}"
 
     def reads(self) -> tuple[tuple[str, str], ...]:
         """See `DecisionRule.reads`."""
@@ -214,9 +219,8 @@ class Pooled(DecisionRule):
     def _decide(self, numbers: Numbers) -> Verdict:
         values = [v for arm in self.pooled for v in _values(numbers, arm, self.measure).values()]
         mean = fmean(values)
-        what = (
-            f"{self.measure}, mean of {len(values)} trials: {mean:.4g}, asked {_range(self.low, self.high)}"
-        )
+        asked = _range(self.low, self.high)
+        what = f"the mean of {self.measure} over {len(values)} trials is {mean:.4g}, must be {asked}"
         statistics = {"trials": len(values), "mean": mean, "smallest": min(values), "largest": max(values)}
         return Verdict(HOLDS if self.low <= mean <= self.high else FAILS, what, statistics)
 
@@ -238,7 +242,7 @@ class _Ends(DecisionRule):
     VERB: ClassVar[str]
 
     def __str__(self) -> str:
-        return f"{self.node} of {self.arm} {self.VERB} on at least {self.fraction:.0%} of the seeds"
+        return f'{self.node} of "{self.arm}" {self.VERB} on at least {self.fraction:.0%} of the seeds'
 
     def reads(self) -> tuple[tuple[str, str], ...]:
         """See `DecisionRule.reads`."""
@@ -247,7 +251,7 @@ class _Ends(DecisionRule):
     def _decide(self, numbers: Numbers) -> Verdict:
         values = list(_values(numbers, self.arm, f"{self.node}.{self.EVENT}").values())
         yes = round(sum(values))
-        what = f"{self.arm} {self.VERB} on {yes} of {len(values)} seeds, needed {self.fraction:.0%}"
+        what = f'"{self.arm}" {self.VERB} on {yes} of {len(values)} seeds, {self.fraction:.0%} are needed'
         holds = yes >= self.fraction * len(values) - 1e-9
         return Verdict(HOLDS if holds else FAILS, what, {"n": len(values), "yes": yes})
 
@@ -289,12 +293,13 @@ class All(DecisionRule):
         verdicts = [rule.judge(numbers) for rule in self.rules]
         outcome = min((verdict.outcome for verdict in verdicts), key=WORST_FIRST.index)
         deciding = [verdict.why for verdict in verdicts if verdict.outcome == outcome]
-        counted = "" if len(verdicts) == 1 else f"{len(deciding)} of {len(verdicts)} parts: "
-        why = (
-            f"all {len(verdicts)} parts hold"
-            if counted and outcome == HOLDS
-            else counted + "; ".join(deciding)
-        )
+        if len(verdicts) == 1:
+            why = deciding[0]
+        elif outcome == HOLDS:
+            why = f"all {len(verdicts)} checks pass"
+        else:
+            verb = {FAILS: "failed", UNREACHABLE: "could not be made", CONDITIONAL: "needed a condition"}
+            why = f"{len(deciding)} of {len(verdicts)} checks {verb[outcome]}: {'; '.join(deciding)}"
         parts = [
             {"rule": str(rule), **asdict(verdict)} for rule, verdict in zip(self.rules, verdicts, strict=True)
         ]
@@ -330,8 +335,9 @@ class HoldsIf(DecisionRule):
         if general.outcome == HOLDS:
             return Verdict(HOLDS, general.why, statistics)
         if conditional.outcome in (HOLDS, CONDITIONAL):
-            return Verdict(CONDITIONAL, f"{self.condition}: {conditional.why}", statistics)
-        return Verdict(general.outcome, f"{general.why}; nor if {self.condition}", statistics)
+            return Verdict(CONDITIONAL, f"{self.condition}. With this, {conditional.why}", statistics)
+        why = f"{general.why}. Under the condition '{self.condition}': {conditional.outcome}"
+        return Verdict(general.outcome, why, statistics)
 
 
 @dataclass(frozen=True)
@@ -382,7 +388,9 @@ def _range(low: float, high: float) -> str:
     return f">= {low:g}" if high == float("inf") else f"in [{low:g}, {high:g}]"
 
 
-def _said(found: Estimate) -> str:
+def _said(subject: str, found: Estimate, asked: str) -> str:
+    """Say what was found, and what the rule asks."""
     if found.n == 1:
-        return f"{found.mean:.4g}"
-    return f"{found.mean:.4g} (95 % interval {found.low:.4g} to {found.high:.4g}, n = {found.n})"
+        return f"{subject} is {found.mean:.4g}, must be {asked}"
+    interval = f"95 % interval {found.low:.4g} to {found.high:.4g}, n = {found.n}"
+    return f"{subject} is {found.mean:.4g} ({interval}), the interval must be {asked}"

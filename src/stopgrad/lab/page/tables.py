@@ -264,13 +264,13 @@ def _parts(
     statistics = {} if verdict is None else verdict["statistics"]
     reached = None if verdict is None else verdict["outcome"]
     if isinstance(rule, All):
-        yield Part(depth, "all of", reached)
+        yield Part(depth, "all of these checks", reached)
         own = statistics.get("parts", [None] * len(rule.rules))
         new = [pair for pair in zip(rule.rules, own, strict=True) if pair[0] not in said]
         for part, found in new:
             yield from _parts(part, found, depth + 1)
         if len(new) < len(own):
-            yield Part(depth + 1, f"{len(own) - len(new)} of the parts above")
+            yield Part(depth + 1, f"{len(own) - len(new)} of the checks above")
     elif isinstance(rule, HoldsIf):
         above = rule.general.rules if isinstance(rule.general, All) else ()
         yield Part(depth, "the claim as it stands")

@@ -96,10 +96,11 @@ def draw(row: Row) -> style.Figure:
     """Draw the spectra of W_p and of F over training, their alignment, and how symmetric W_p is."""
     figure = style.canvas(
         "What training makes of a linear predictor",
-        "The first three panels show one seed. Each line is an epoch, the thicker the later. Leading "
-        "eigenvalues of both matrices grow, the rest goes to 0; W<sub>p</sub> turns the eigenvectors u of F "
-        "less and less (cosine 1: not at all). The last panel shows every seed: both shares fall where "
-        "W<sub>p</sub> becomes symmetric and positive semi-definite.",
+        "The first three panels show one seed. Each line is an epoch, the thicker the later (older trials "
+        "have stored only the last one). Leading eigenvalues of both matrices grow, the rest goes to 0; "
+        "W<sub>p</sub> turns the eigenvectors u of F less and less (cosine 1: not at all). The last panel "
+        "shows every seed: both shares fall where W<sub>p</sub> becomes symmetric and positive "
+        "semi-definite.",
         panels=[
             "eigenvalues of W<sub>p</sub>",
             "eigenvalues of F",
