@@ -351,11 +351,14 @@ def place_of(photos: Photographs) -> str:
 
 
 def by_place(results: Results) -> dict[str, Results]:
-    """The rows of each data set on each machine, beginning with the place where the most was measured."""
+    """The rows of each data set on each machine, in the order in which they were first measured.
+
+    So new runs never change which kind of line a machine has in the picture. The README names these lines.
+    """
     places: dict[str, dict[str, dict[str, Any]]] = {}
-    for key, row in sorted(results.items()):
+    for key, row in results.items():
         places.setdefault(key.rpartition(": ")[0], {})[key] = row
-    return dict(sorted(places.items(), key=lambda place: -len(place[1])))
+    return places
 
 
 def _tables(results: Results) -> str:
