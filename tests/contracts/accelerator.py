@@ -28,6 +28,7 @@ from stopgrad import jobs
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.losses import byol_loss
 from stopgrad.networks.encoders import Encoder
+from stopgrad.networks.patches import PatchEncoder
 from stopgrad.postmortem.diagnose import diagnose
 from stopgrad.theory.sweep import sweep
 from stopgrad.training.build import build_learner
@@ -153,6 +154,15 @@ def precise(settings, facts, start=None):
     return learner
 
 
+def fit_precisely(encoder, images, fit=PatchEncoder.fit):
+    """`PatchEncoder.fit` in float64, like the learner. The hook of `precise` does not see its images."""
+    torch.set_default_dtype(torch.float64)
+    try:
+        fit(encoder, images.double())
+    finally:
+        torch.set_default_dtype(torch.float32)
+
+
 def loaded(learners, *given, loss, **ended):
     """For a run that goes on, instead of a second evaluation: its loss, and the norm of each weight."""
     weights = learners["trained"].state_dict()
@@ -160,6 +170,7 @@ def loaded(learners, *given, loss, **ended):
 
 
 @mock.patch("stopgrad.training.session.build_learner", precise)
+@mock.patch.object(PatchEncoder, "fit", fit_precisely)
 @mock.patch.multiple("stopgrad.evaluation.linear", DOUBLE_UP_TO=0, GRID=(1.0,), MAX_ITERATIONS=5)
 def results(out, name):
     """What a run of two steps says of itself, gone on with, diagnosed and embedded; probes on the device."""
