@@ -153,6 +153,16 @@ def test_c_is_the_best_on_validation():
     assert result.validation_accuracy == pytest.approx(max(scores), abs=0.004)
 
 
+def test_the_search_for_c_goes_on_after_the_accuracy_has_fallen():
+    """The classes lie in weak directions, as in a nearly collapsed encoder. Small values of C only guess."""
+    labels = torch.arange(600) % 4
+    for seed in range(6):
+        noise = torch.randn(600, 3, generator=torch.Generator().manual_seed(seed))
+        features = torch.cat([noise * torch.tensor([1.0, 0.3, 0.1]), 0.01 * torch.eye(4)[labels]], dim=1)
+        held = features[100:], labels[100:]
+        assert linear_probe(features[:100], labels[:100], *held, held, standardise=False).accuracy > 0.9
+
+
 @settings(max_examples=10, deadline=None)
 @given(st.integers(0, 2**31), st.booleans(), st.booleans())
 def test_the_test_part_chooses_nothing(seed, given, standardise):

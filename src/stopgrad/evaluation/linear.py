@@ -23,8 +23,6 @@ from stopgrad.evaluation.vectors import check_labels, check_vectors
 
 GRID = tuple(10.0**exponent for exponent in range(-4, 3))
 """Inverse regularisation strengths tried, for features scaled to unit variance."""
-PATIENCE = 2
-"""After this many values in a row that are worse than the best, the rest is skipped: it takes the longest."""
 HELD_OUT = 0.2
 """Fraction of each class's training images that is held out to choose C if there is no validation part."""
 MAX_ITERATIONS = 500
@@ -124,9 +122,8 @@ def linear_probe(
     """Fit on the training part by L-BFGS, choose C without the test part, score on the test part.
 
     C is the value of :data:`GRID` with the best accuracy on the validation part. Ties go to the strongest
-    regularisation, and the search ends early if the accuracy falls. Without a validation part, a stratified
-    fifth of the training part is used for this choice. The final classifier is fitted on the whole training
-    part.
+    regularisation. Without a validation part, a stratified fifth of the training part is used for this
+    choice. The final classifier is fitted on the whole training part.
 
     Args:
         train: (N, D) features.
@@ -246,18 +243,18 @@ class _Solver:
     def choose(
         self, fit_part: _Part, score_part: _Part, standard: tuple[Tensor, Tensor]
     ) -> tuple[float, float]:
-        """Return the strength of the grid that is best on ``score_part``, and the accuracy there."""
-        best, highest, worse = GRID[0], -1.0, 0
+        """Return the strength of the grid that is best on ``score_part``, and the accuracy there.
+
+        All strengths are tried. If the classes lie in weak directions, the accuracy can fall before it rises.
+        """
+        best, highest = GRID[0], -1.0
         rows = self.rows(fit_part, standard)
         # Every fit starts from zero. If it started from the previous solution, a weakly regularised fit would
         # stop there, and would be chosen for the accuracy of the previous one.
         for strength in GRID:
             accuracy = _Classifier(self, standard, _minimise(rows, strength, ROUGH)).score(score_part)
-            worse = worse + 1 if accuracy < highest else 0
             if accuracy > highest:
                 best, highest = strength, accuracy
-            if worse == PATIENCE:
-                break
         return best, highest
 
     def fit(self, part: _Part, standard: tuple[Tensor, Tensor], strength: float) -> "_Classifier":
