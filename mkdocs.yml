@@ -89,6 +89,8 @@ nav:
       - "Zhang et al. 2022: SimSiam's analysis": papers/zhang2022.md
   - Results:
       - The ledger of claims: results/ledger.md
+      - Will I get the same numbers?: results/repeating.md
+      - The ledger at two commits: benchmarks/ledger_changes.md
       - Accuracy for time: benchmarks/speedrun.md
       - From pretrained weights: benchmarks/starts.md
       - Other ways to continue: benchmarks/fine_tuning.md
