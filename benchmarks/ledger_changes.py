@@ -31,7 +31,7 @@ from byol_epoch.table import header
 from speedrun import markdown
 from stopgrad.files import write_text
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.training.probes import LINEAR
+from stopgrad.training.probes import LINEAR, TOP5
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "benchmarks/results/ledger_changes.md"
@@ -97,7 +97,7 @@ def page(before: Numbers, today: Numbers, since: str) -> str:
     """Return both tables as Markdown."""
     found = changes(before, today)
     commit = subprocess.check_output(["git", "describe", "--always"], cwd=ROOT, text=True).strip()
-    training = [change for change in found if change.measure not in LINEAR]
+    training = [change for change in found if change.measure not in (*LINEAR, TOP5)]
     return f"""# The ledger's numbers at two commits
 
 Written by `python benchmarks/ledger_changes.py --since {since} --write` at commit {commit}, for the
