@@ -168,20 +168,36 @@ def photo(height: int, width: int, seed: int) -> Image.Image:
     return Image.fromarray((out + 120).clip(0, 255).astype(np.uint8))
 
 
-@pytest.mark.parametrize("sides", [(37, 53), (203, 301)])
+@pytest.mark.parametrize("sides", [(37, 53), (803, 901)])
 @pytest.mark.parametrize("mode", ["RGB", "L"])
-@pytest.mark.parametrize("orientation", range(1, 9))
+@pytest.mark.parametrize("orientation", [None, *range(1, 9)])
 def test_native_jpegs_are_bit_by_bit_those_of_pillow(orientation, mode, sides, tmp_path: Path, monkeypatch):
     exif = Image.Exif()
-    exif[0x0112] = orientation
+    exif[0x0112] = orientation or 1
     path = tmp_path / "x.jpg"
-    photo(*sides, orientation).convert(mode).save(path, quality=100, exif=exif)
+    photo(*sides, orientation or 0).convert(mode).save(path, quality=100, exif=exif if orientation else b"")
     assert (path.stat().st_size > decode._SMALL) == (sides[0] > 100)
+    assert (decode._small_jpeg(str(path)) is not None) == (sides[0] < 100 and orientation is None)
     native = read_image(str(path), 3)
     assert decode._native_jpeg(path.read_bytes()) is not None
     monkeypatch.setattr(decode, "_native_jpeg", lambda encoded: None)
     assert np.array_equal(native, read_image(str(path), 3))
     assert check_image(str(path)) == native.shape[1:]
+
+
+def test_a_small_jpeg_is_shrunk_if_the_caller_allows_it(tmp_path: Path):
+    photo(64, 96, 0).save(path := str(tmp_path / "x.jpg"))
+    assert decode._small_jpeg(path) is not None
+    assert read_image(path, 3, shrink=lambda height, width: 1).shape == (3, 64, 96)
+    assert read_image(path, 3, shrink=lambda height, width: 4).shape == (3, 16, 24)
+
+
+def test_a_small_jpeg_that_claims_billions_of_pixels_is_refused(tmp_path: Path):
+    photo(64, 96, 0).save(path := tmp_path / "x.jpg")
+    size = (64).to_bytes(2) + (96).to_bytes(2)
+    path.write_bytes(path.read_bytes().replace(size, (60_000).to_bytes(2) * 2, 1))
+    with pytest.raises(UnreadableImage, match="exceeds limit"):
+        check_image(str(path))
 
 
 def test_without_torchvision_pillow_decodes(tmp_path: Path, monkeypatch):

@@ -156,8 +156,7 @@ def _fit(part: Part, settings: DataSettings, limit: int | None = None) -> Part:
     images = part.images
     if settings.channels is not None and settings.channels != part.channels:
         images = images.expand(-1, 3, -1, -1).contiguous() if settings.channels == 3 else _luma(images)
-    if settings.image_size is not None:
-        size = settings.image_size
+    if (size := settings.image_size) is not None and images.shape[2:] != (size, size):
         images = torch.cat([resize_square(chunk, size) for chunk in images.split(_CHUNK)])
     return replace(part, images=images)
 

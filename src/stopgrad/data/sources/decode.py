@@ -13,9 +13,9 @@ How a file is converted:
 - CMYK, palette, 1-bit and other images are converted by Pillow. Grey is luma, ITU-R BT.601.
 
 RGB JPEGs are decoded by torchvision. The pixels are the same as Pillow's, bit for bit, in less time
-(``benchmarks/decode.py``). Small JPEGs are not opened with Pillow at all, because it takes longer to read
-their header than torchvision takes to decode them. Callers that do not need all pixels pass ``shrink``: a
-JPEG can be decoded at a half, a quarter or an eighth of its size with a fraction of the work.
+(``benchmarks/decode.py``). Small JPEGs without EXIF data are not opened with Pillow at all, because it is
+slow to read their header. Callers that do not need all pixels pass ``shrink``: a JPEG can be decoded at a
+half, a quarter or an eighth of its size with a fraction of the work.
 """
 
 import importlib
@@ -43,7 +43,8 @@ Shrink = Callable[[int, int], int]
 _ORIENTATION = 0x0112  # EXIF tag; 5 to 8 are images on their side
 _JPEG = ("JPEG", "MPO")  # MPO: several images in one file, written by phones
 _END = 1 << 16  # bytes at the end of a file that are searched for its end marker
-_SMALL = 1 << 13  # files up to this many bytes are decoded faster than Pillow reads their header
+_SMALL = 1 << 16  # for files up to this many bytes, Pillow's header takes about as long as the decoding
+_SMALL_PIXELS = 1 << 22  # a small file that claims more pixels is left to Pillow, which limits their number
 
 
 class UnreadableImage(Exception):
@@ -80,8 +81,10 @@ def read_image(source: str | IO[bytes], channels: int, shrink: Shrink | None = N
     Raises:
         UnreadableImage: if it is empty, truncated, damaged, larger than Pillow allows, or of an unknown kind.
     """
-    if channels == 3 and (encoded := _small_jpeg(source)) and (small := _native_jpeg(encoded)) is not None:
-        return small
+    if channels == 3 and (small := _small_jpeg(source)) is not None:
+        encoded, size = small
+        if (shrink is None or shrink(*size) == 1) and (native := _native_jpeg(encoded)) is not None:
+            return native
     with _opened(source) as (file, image):
         if image.format in _JPEG:
             factor = 1 if shrink is None else shrink(*_upright(image))
@@ -102,8 +105,8 @@ def check_image(source: str | IO[bytes]) -> tuple[int, int]:
     Raises:
         UnreadableImage: as ``read_image``.
     """
-    if (encoded := _small_jpeg(source)) and (size := _size_of_jpeg(encoded)) is not None:
-        return size
+    if (small := _small_jpeg(source)) is not None:
+        return small[1]
     with _opened(source) as (file, image):
         if _is_whole(file, image.format):
             return _upright(image)
@@ -164,16 +167,19 @@ def _upright(image: "Image") -> tuple[int, int]:
     return image.size if on_its_side else image.size[::-1]
 
 
-def _small_jpeg(source: str | IO[bytes]) -> bytes | None:
-    """Return the content of a file if it is a small JPEG, else None."""
+def _small_jpeg(source: str | IO[bytes]) -> tuple[bytes, tuple[int, int]] | None:
+    """Return the content of a small, complete JPEG, and its height and width. None if Pillow is needed."""
     if not isinstance(source, str):
         return None
     try:
-        with open(source, "rb") as file:
-            encoded = file.read(_SMALL + 1)
+        if os.path.getsize(source) > _SMALL:
+            return None
+        with open(source, "rb", buffering=0) as file:
+            encoded = file.readall()
     except OSError:
         return None
-    return encoded if len(encoded) <= _SMALL and encoded.startswith(b"\xff\xd8") else None
+    size = _size_of_jpeg(encoded) if encoded.startswith(b"\xff\xd8") else None
+    return (encoded, size) if size is not None and 0 < size[0] * size[1] <= _SMALL_PIXELS else None
 
 
 def _size_of_jpeg(encoded: bytes) -> tuple[int, int] | None:
