@@ -13,6 +13,7 @@ from stopgrad import jobs
 from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
+from stopgrad.networks.patches import PatchEncoder
 from stopgrad.run import RunFolder
 from stopgrad.training import pretrain
 from stopgrad.training.checkpoint import load_checkpoint
@@ -124,3 +125,11 @@ def test_a_plan_writes_nothing(tmp_path, monkeypatch):
 def test_time_and_epochs_are_one_choice():
     with pytest.raises(UsageError, match="--time and --epochs"):
         jobs.pretrain(time="5m", epochs=3)
+
+
+def test_a_plan_times_the_patterns_without_searching_for_them(tmp_path, monkeypatch):
+    for number, pixels in enumerate(np.random.default_rng(0).integers(0, 256, (24, 32, 32, 3), np.uint8)):
+        Image.fromarray(pixels).save(tmp_path / f"{number}.png")
+    monkeypatch.setattr(PatchEncoder, "fit", lambda *_: pytest.fail("a plan does not need the patterns"))
+    settings = resolve({"data": {"name": str(tmp_path)}, "device": "cpu"})
+    assert pretrain.plan(settings).pace.teacher > 0

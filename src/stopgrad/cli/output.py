@@ -1,8 +1,11 @@
 """Functions for output, and options that several commands share."""
 
+import atexit
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
+from types import ModuleType
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -35,12 +38,25 @@ def at_work(quiet: bool = False) -> Iterator[Any]:
 
     with display(not quiet):
         with phase("Starting", kept=False):
-            gc.disable()  # torch creates many objects that stay, so searching them for garbage is in vain
-            try:
-                from stopgrad import jobs
-            finally:
-                gc.enable()
+            jobs = _import_jobs()
         yield jobs
+
+
+@cache
+def _import_jobs() -> ModuleType:
+    """Import `stopgrad.jobs`, and exclude all objects that exist then from garbage collection.
+
+    torch creates very many objects that are never garbage. Python would search them again and again, during
+    this import and all later ones.
+    """
+    gc.disable()
+    try:
+        from stopgrad import jobs
+    finally:
+        gc.enable()
+    gc.freeze()
+    atexit.register(gc.unfreeze)  # otherwise libraries report their frozen objects as leaks
+    return jobs
 
 
 def console() -> Any:

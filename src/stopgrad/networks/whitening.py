@@ -2,7 +2,6 @@
 
 import torch
 from torch import Tensor, nn
-from torch.nn import functional
 
 from stopgrad.errors import UsageError
 
@@ -29,8 +28,9 @@ def whiten_first_layer(network: nn.Module, images: Tensor) -> None:
     layer = next((m for m in network.modules() if isinstance(m, nn.Conv2d)), None)
     if layer is None:
         raise UsageError("encoder.first_layer: whitened needs a network with a convolution; use random")
-    side = layer.kernel_size
-    patches = functional.unfold(images, side, stride=side).transpose(1, 2).flatten(0, 1)
+    high, wide = layer.kernel_size
+    # (N, C, rows, columns, high, wide) -> one row for each patch; `functional.unfold` is much slower
+    patches = images.unfold(2, high, high).unfold(3, wide, wide).movedim(1, 3).flatten(3).flatten(0, 2)
     patches = patches - patches.mean(0)
     variances, components = torch.linalg.eigh(patches.T @ patches / len(patches))
     filters = (components / (variances + FAINT).sqrt()).T.flip(0)[: layer.out_channels // 2]

@@ -104,7 +104,7 @@ class Session:
     def pace(self) -> tuple[Pace, int]:
         """Measure the speed of this machine with some real steps; also count the encoder's weights."""
         weights = sum(w.numel() for w in self.learner.encoder.parameters())
-        step = self.trainer(None, None).pace()
+        step = self.trainer(None, None, only_speed=True).pace()
         began, part = time.perf_counter(), self.dataset.val
         self.embedder.embed_evaluating(self._evaluated(), part)
         embedded = time.perf_counter()
@@ -117,10 +117,12 @@ class Session:
         modes = 1 if same_in_both_modes(self._evaluated(), self.embedder, two) else 2
         return Pace(*self.fabric.broadcast((step, image, teacher, modes))), weights
 
-    def trainer(self, folder: RunFolder | None, checkpoint: dict[str, Any] | None) -> Trainer:
-        """Create the training loop at the step of the checkpoint, and set up the run folder.
+    def trainer(
+        self, folder: RunFolder | None, checkpoint: dict[str, Any] | None, *, only_speed: bool = False
+    ) -> Trainer:
+        """Create the training loop at the step of the checkpoint, and set up the run folder, if there is one.
 
-        Without a folder, the loop only serves to measure the speed.
+        With ``only_speed``, a teacher keeps its random weights: its steps take as long, but teach nothing.
         """
         settings, fabric = self.settings, self.fabric
         begins = folder is not None and checkpoint is None
@@ -137,7 +139,7 @@ class Session:
             assert folder is not None
             read = Run(folder.path).monitored
             monitor.readings = [reading for reading in read if (reading.step or 0) <= state.step]
-        taught = self._ask_teacher(fresh=checkpoint is None)
+        taught = self._ask_teacher(fresh=checkpoint is None and not only_speed)
         side_by_side = None if threads is None else SideBySide(self.learner, fabric, threads)
         metrics = None
         if fabric.is_global_zero and folder is not None:

@@ -45,7 +45,7 @@ log = logging.getLogger(__name__)
 
 LOG_EVERY = 20
 """Optimiser steps between two step rows of the log."""
-TRIED, FEW_TRIED = 16, 6
+TRIED, FEW_TRIED = 16, 3
 """Maximum number of steps for measuring the speed, and the number after which `TRIED_SECONDS` applies."""
 TRIED_SECONDS, SLOW_SECONDS = 1.5, 12.0
 """Time limits of this measurement in seconds: after `FEW_TRIED` steps, and before."""
