@@ -81,7 +81,9 @@ DRAWN = {
     f"{STABLE}'s example": (f"{STABLE}'s example", "#aaaaaa"),
 }
 """The sides in the picture: label and colour."""
-LINES = (("solid", "circle"), ("dash", "diamond-open"), ("dot", "square-open"))
+LINES = (
+    ("solid", "circle"), ("dash", "diamond-open"), ("dot", "square-open"), ("dashdot", "triangle-up-open"),
+)  # fmt: skip
 """The machines in the picture: kind of line and of point."""
 
 
