@@ -91,6 +91,7 @@ nav:
       - The ledger of claims: results/ledger.md
       - Will I get the same numbers?: results/repeating.md
       - The ledger at two commits: benchmarks/ledger_changes.md
+      - The ledger's verdicts at two commits: benchmarks/ledger_verdicts.md
       - Accuracy for time: benchmarks/speedrun.md
       - From pretrained weights: benchmarks/starts.md
       - Other ways to continue: benchmarks/fine_tuning.md

@@ -23,6 +23,7 @@ import tempfile
 import zipfile
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import fmean
 from typing import Any, NamedTuple
@@ -48,6 +49,22 @@ class Change(NamedTuple):
     arm: str
     measure: str
     by: float
+
+
+@contextmanager
+def source_at(commit: str, parser: argparse.ArgumentParser) -> Iterator[Path]:
+    """Yield a temporary folder with the package of a commit. Exit with status 2 if it does not exist."""
+    command = ["git", "archive", "--format=zip", commit, "src"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        parser.exit(2, f"--since: no commit '{commit}'; `git log --oneline` lists them\n")
+    with tempfile.TemporaryDirectory() as place:
+        zipfile.ZipFile(io.BytesIO(archive.stdout)).extractall(place)
+        yield Path(place) / "src"
+
+
+def this_commit() -> str:
+    return subprocess.check_output(["git", "describe", "--always"], cwd=ROOT, text=True).strip()
 
 
 def reproduce(source: Path, *arguments: str) -> list[dict[str, Any]]:
@@ -96,7 +113,7 @@ def by_measure(found: Sequence[Change]) -> Iterator[list[str]]:
 def page(before: Numbers, today: Numbers, since: str) -> str:
     """Return both tables as Markdown."""
     found = changes(before, today)
-    commit = subprocess.check_output(["git", "describe", "--always"], cwd=ROOT, text=True).strip()
+    commit = this_commit()
     training = [change for change in found if change.measure not in (*LINEAR, TOP5)]
     return f"""# The ledger's numbers at two commits
 
@@ -127,13 +144,7 @@ def main() -> None:
     parser.add_argument("--since", required=True, help="the earlier commit")
     parser.add_argument("--write", action="store_true", help=f"write {PAGE.relative_to(ROOT)}")
     given = parser.parse_args()
-    command = ["git", "archive", "--format=zip", given.since, "src"]
-    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        parser.exit(2, f"--since: no commit '{given.since}'; `git log --oneline` lists them\n")
-    with tempfile.TemporaryDirectory() as place, ThreadPoolExecutor(1) as pool:
-        zipfile.ZipFile(io.BytesIO(archive.stdout)).extractall(place)
-        earlier = Path(place) / "src"
+    with source_at(given.since, parser) as earlier, ThreadPoolExecutor(1) as pool:
         shared = [row["id"] for row in reproduce(earlier, "list") if row["id"] in EXPERIMENTS]
         if missing := set(given.names) - set(shared):
             parser.exit(2, f"{min(missing)}: not an experiment of both versions; leave it out\n")
