@@ -125,6 +125,13 @@ def test_every_other_fault_comes_before_a_loss_of_quality():
         assert examine(worse).verdict == verdict
 
 
+def test_a_run_that_learns_nothing_is_not_told_to_use_mild_views():
+    """With them, SimSiam, BYOL and RAFT learn next to nothing on photographs, but their quality rises."""
+    settings = {"views": "simclr-32", "epochs": 10, "optimizer": {"name": "muon", "lr": 0.012}}
+    found = examine(BROKEN["nothing-learned"], {"settings": settings})
+    assert [fix.flags for fix in found.fixes if fix.flags] == ["--set optimizer.lr=0.004", "--set epochs=20"]
+
+
 def test_the_quality_counts_until_it_is_measured_again():
     falls = {3: 0.5, 8: 0.2}
     readings = run()

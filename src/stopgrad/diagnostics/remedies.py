@@ -184,7 +184,6 @@ FIXES: dict[str, tuple[Fix, ...]] = {
     ),
     "nothing-learned": (
         LOWER_LR,
-        MILDER,
         Fix("start a new run with --method patches or --method isoloss",
             "without a GPU, encoders learned most with these methods", "docs/how_long.md"),
         LONGER,
