@@ -41,8 +41,8 @@ SIZE, IMAGES, BATCH, EPOCHS, OWN_EPOCHS = 32, 2000, 100, 10, 10
 NEIGHBOURS = 10_000
 """Training images among which kNN searches, for as many validation images or all. With 2,000 of each, the
 gain of a run that learns little was mostly chance."""
-SEEDS = (0, 300)
-"""The first seed of each half. The held-back half had 100, then 200: each led to a change of the rules."""
+SEEDS = (0, 400)
+"""The first seed of each half. The held-back half had 100, 200 and 300: each led to a change of the rules."""
 HIDDEN, WIDTH = 256, 64
 RATE = 100
 """By how much a learning rate is too high."""
