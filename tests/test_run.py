@@ -175,6 +175,25 @@ def test_a_run_whose_quality_falls_below_that_before_the_training_has_learned_no
     assert found.first_bad_step == since
 
 
+@pytest.mark.parametrize(
+    ("shares", "since"),
+    [
+        ((0.5, 0.6, 0.75), 200),
+        ((0.5, 0.75, 0.6), None),
+        ((0.3, 0.6, 0.6), None),
+        ((0.8, 0.85, 0.85), None),  # these images differ mostly in colour
+        ((None, 0.8, 0.8), None),
+    ],
+)
+def test_a_run_whose_features_become_colours_has_taken_a_shortcut(shares, since, tmp_path):
+    rows = [
+        {"kind": "epoch", "step": 100 * i, "epoch": i, "quality": 3.0 + i, "colour_share": share}
+        for i, share in enumerate(shares)
+    ]
+    found = write(tmp_path, [read(100), read(200), *rows]).diagnosis
+    assert (found.verdict, found.first_bad_step) == ("healthy" if since is None else "colour-shortcut", since)
+
+
 def test_nothing_is_judged_before_something_is_read(tmp_path):
     run = write(tmp_path, [{"kind": "epoch", "step": 0, "epoch": 0, "z": NODE}])
     assert (run.readings, run.diagnosis, run.series) == ((), None, ())

@@ -21,6 +21,8 @@ from stopgrad.files import JsonObject, json_lines
 
 FINAL = {"z": "z_train", "p": "p_train", "z_eval": "z", "p_eval": "p"}
 """Maps the nodes of a reading to their names in the summary. A reading's z and p are from training mode."""
+COMPARED = ("quality", "colour_share")
+"""The measures of an epoch's row that the doctor compares with those before training."""
 
 
 class RunFolder:
@@ -187,14 +189,13 @@ class Run:
 
     @cached_property
     def monitored(self) -> tuple[Reading, ...]:
-        """The monitor's readings of single training steps, in order, with `quality_fall` at evaluations."""
-        before = next((row.get("quality") for row in self.epochs if row["epoch"] == 0), None)
+        """The monitor's readings of single training steps, in order, with `changes_since` at evaluations."""
+        before = next((row for row in self.epochs if row["epoch"] == 0), {})
         warmup = self.settings.get("schedule", {}).get("warmup_epochs", 0)
-        falls = {
-            row["step"]: quality_fall(before, row.get("quality"), row["step"], row["epoch"] > warmup)
-            for row in self.epochs
+        changes = {
+            row["step"]: changes_since(before, row, row["step"], row["epoch"] > warmup) for row in self.epochs
         }
-        return tuple(_reading(row, falls.get(row["step"], {})) for row in self.steps if "reading" in row)
+        return tuple(_reading(row, changes.get(row["step"], {})) for row in self.steps if "reading" in row)
 
     @property
     def best_epoch(self) -> JsonObject | None:
@@ -277,15 +278,24 @@ class Run:
         return tuple(row for row in self.rows if row["kind"] == kind)
 
 
-def quality_fall(before: float | None, now: float | None, step: int, warm: bool) -> dict[str, float]:
-    """Return by how many bits the quality is lower than before training, as a named scalar of a reading.
+def changes_since(before: JsonObject, now: JsonObject, step: int, warm: bool) -> dict[str, float]:
+    """Compare an epoch's row with that before training; return the result as scalars of a reading.
 
-    It is empty if a quality is not known, or if it is too early to judge: within the first `SETTLED_AFTER`
-    steps, or before the learning rate is ``warm``.
+    ``quality_fall`` is in bits. ``colour_rise`` is the rise of ``colour_share``. What is not known is left
+    out. The result is empty if it is too early to judge: within the first `SETTLED_AFTER` steps, or before
+    the learning rate is ``warm``.
     """
-    if before is None or now is None or not math.isfinite(now) or not warm or step < SETTLED_AFTER:
+    if not warm or step < SETTLED_AFTER:
         return {}
-    return {"quality_fall": before - now}
+    (quality, colours), (first_quality, first_colours) = (
+        [math.nan if row.get(name) is None else row[name] for name in COMPARED] for row in (now, before)
+    )
+    found = {
+        "quality_fall": first_quality - quality,
+        "colour_share": colours,
+        "colour_rise": colours - first_colours,
+    }
+    return {name: value for name, value in found.items() if math.isfinite(value)}
 
 
 def _is_row(row: Any) -> bool:

@@ -52,6 +52,9 @@ BROKEN = {
     "shrinking-vectors": run(14, z__norm=lambda i: 0.9**i, view_correlation=after(1, 0.15, 0.25)),
     "noisy-views": run(pixel_correlation=after(4, 0.0, 0.9), sigma2=lambda i: 100.0),
     "nothing-learned": run(quality_fall=after(4, 0.5, -1.0)),
+    "colour-shortcut": run(
+        quality_fall=lambda i: -1.0, colour_share=after(4, 0.8, 0.5), colour_rise=lambda i: 0.3
+    ),
 }
 
 
@@ -121,7 +124,7 @@ def test_an_overflow_in_evaluation_mode_is_divergence_unless_the_growth_of_z_exp
 
 def test_every_other_fault_comes_before_a_loss_of_quality():
     for verdict, readings in BROKEN.items():
-        worse = [replace(r, scalars={**r.scalars, "quality_fall": 1.0}) for r in readings]
+        worse = [replace(r, scalars={"quality_fall": 1.0, **r.scalars}) for r in readings]
         assert examine(worse).verdict == verdict
 
 
@@ -130,6 +133,14 @@ def test_a_run_that_learns_nothing_is_not_told_to_use_mild_views():
     settings = {"views": "simclr-32", "epochs": 10, "optimizer": {"name": "muon", "lr": 0.012}}
     found = examine(BROKEN["nothing-learned"], {"settings": settings})
     assert [fix.flags for fix in found.fixes if fix.flags] == ["--set optimizer.lr=0.004", "--set epochs=20"]
+
+
+def test_a_rescue_from_a_colour_shortcut_tries_ever_stronger_views_and_then_no_more():
+    tried = ["mild"]
+    while flags := examine(BROKEN["colour-shortcut"], {"settings": {"views": tried[-1]}}).fixes[0].flags:
+        tried.append(flags.removeprefix("--set views="))
+        assert len(tried) < 5
+    assert tried == ["mild", "simclr-32", "simclr-96-strong"]
 
 
 def test_the_quality_counts_until_it_is_measured_again():

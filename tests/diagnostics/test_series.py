@@ -48,6 +48,14 @@ RUNS = {
     "nan-ahead": lambda: run(z=lambda i: node(norm=10.0**i)),
     "constant-loss": lambda: run(z=fine, loss=lambda i: max(0.3, 1 - 0.1 * i)),
     "nothing-learned": lambda: run(z=fine, scalars={"quality_fall": lambda i: 0.1 * i - 0.4}),
+    "colour-shortcut": lambda: run(
+        z=fine,
+        scalars={
+            "quality_fall": lambda i: -1.0,
+            "colour_share": lambda i: 0.5 + 0.03 * i,
+            "colour_rise": lambda i: 0.03 * i,
+        },
+    ),
 }
 
 

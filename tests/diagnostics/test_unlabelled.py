@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stopgrad.diagnostics import quality, quality_by_image
+from stopgrad.diagnostics.unlabelled import colour_share
 from stopgrad.evaluation.intervals import interval_of_mean
 
 
@@ -75,3 +76,35 @@ def test_vectors_that_are_not_finite_have_none():
 def test_what_is_not_two_views_is_refused(shapes):
     with pytest.raises(ValueError, match="two views"):
         quality(*map(torch.zeros, shapes))
+
+
+def plain_colours(count):
+    """Images (count, 3, 8, 8) of one colour each, with noise."""
+    generator = torch.Generator().manual_seed(0)
+    colours = torch.randint(216, (count, 3, 1, 1), generator=generator)
+    return (colours + torch.randint(40, (count, 3, 8, 8), generator=generator)).to(torch.uint8)
+
+
+@pytest.mark.parametrize("count", [128, 1000])
+@pytest.mark.parametrize("share", [0.0, 0.5, 1.0])
+def test_the_colour_share_is_the_share_of_the_variance_that_comes_from_colours(count, share):
+    """Without the adjustment, noise alone would have 30 / 127 with 128 images."""
+    images = plain_colours(count)
+    colours = images.double().mean((2, 3))
+    colours = (colours - colours.mean(0)) / colours.var(0).sum().sqrt()
+    noise = torch.randn(count, 400, generator=torch.Generator().manual_seed(1)) / 20
+    large = torch.full((count, 1), 100.0)  # so that l2-normalisation scales all vectors alike
+    vectors = torch.cat([share**0.5 * colours, (1 - share) ** 0.5 * noise, large], dim=1)
+    assert colour_share(vectors, images) == pytest.approx(share, abs=0.02)
+
+
+def test_the_colour_share_does_not_depend_on_where_the_pixels_are():
+    images = torch.randint(256, (200, 3, 8, 8), generator=torch.Generator().manual_seed(0)).to(torch.uint8)
+    corner = images[:, :, :4, :4].flatten(1).float()
+    shuffled = images.flatten(2)[:, :, torch.randperm(64)].view_as(images)
+    assert colour_share(corner, images) == pytest.approx(colour_share(corner, shuffled), abs=1e-6)
+    assert colour_share(corner, images) < 0.1
+
+
+def test_vectors_that_are_not_finite_have_no_colour_share():
+    assert math.isnan(colour_share(torch.full((64, 4), math.nan), plain_colours(64)))

@@ -1,7 +1,8 @@
 import math
 import shlex
 import shutil
-from functools import reduce
+from functools import partial, reduce
+from itertools import chain, repeat
 
 import pytest
 import torch
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 from stopgrad.catalog import CATALOG
 from stopgrad.diagnostics.diagnosis import VERDICTS, Diagnosis
 from stopgrad.diagnostics.remedies import CHANGES, FIXES, fixes_for
+from stopgrad.diagnostics.rules import RULES
 from stopgrad.method import SiameseLearner
 from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.run import Run, RunFolder
@@ -239,6 +241,39 @@ def test_a_run_that_learns_nothing_begins_again_more_slowly(tiny, tmp_path, quic
     (rescue,) = rescues_of(tmp_path)
     assert (rescue.verdict, rescue.first_bad_step, rescue.back_to) == ("nothing-learned", 8, 0)
     assert rescue.changes == {"optimizer": {"lr": pytest.approx(0.1)}}
+
+
+@pytest.fixture
+def in_colour(tiny, two_folders, monkeypatch):
+    """Settings of a run with mild views on a few colour images, whose colour share is high in epoch 2."""
+    shares = chain((0.5, 0.6, 0.8), repeat(0.5))
+    monkeypatch.setattr(session, "colour_share", lambda *_: next(shares))
+    monkeypatch.setattr(session, "FEWEST_FOR_COLOURS", 2)
+    monkeypatch.setattr("stopgrad.diagnostics.doctor.RULES", RULES[-2:])  # so few images have a low rank
+    data = {"name": str(two_folders(16)), "limit": None}
+    return partial(tiny, method="byol", data=data, views="mild", view_size=16, batch_size=4)
+
+
+def test_a_run_that_learns_only_colours_begins_again_with_other_views(in_colour, tmp_path, quick, qualities):
+    """It must not go on from its healthy first epoch: the quality on other views cannot be compared."""
+    qualities(3.0, 3.5, 5.0, 1.0)
+    run(in_colour(on_collapse="rescue"), tmp_path / "run", show_progress=False)
+    (rescue,) = rescues_of(tmp_path / "run")
+    assert (rescue.verdict, rescue.back_to, rescue.changes) == ("colour-shortcut", 0, {"views": "simclr-32"})
+    assert Run(tmp_path / "run").diagnosis.verdict == "healthy"
+
+
+def test_a_colour_shortcut_is_named_after_a_resume_as_it_is_later(
+    in_colour, tmp_path, quick, qualities, dying_at
+):
+    qualities(3.0, 3.5, 5.0)
+    settings, out = in_colour(), tmp_path / "run"
+    with dying_at(5):
+        run(settings, out, show_progress=False)
+    run(settings, out, resume=True, show_progress=False)
+    found = Run(out).diagnosis
+    assert (found.verdict, found.first_bad_step) == ("colour-shortcut", 6)
+    assert found.advice() in (out / "train.log").read_text()
 
 
 def test_what_no_setting_mends_trains_on_with_a_warning(tiny, tmp_path, monkeypatch, quick):

@@ -25,6 +25,7 @@ Verdict = Literal[
     "noisy-views",
     "shrinking-vectors",
     "nothing-learned",
+    "colour-shortcut",
 ]
 VERDICTS: tuple[str, ...] = get_args(Verdict)
 COLLAPSES: tuple[Verdict, ...] = ("complete-collapse", "dimensional-collapse", "predictor-collapse")

@@ -122,6 +122,11 @@ MILDER = Fix(
     "use milder augmentations, or others that suit the images",
     "two views of an image still show the same thing",
 )
+STRONGER = Fix(
+    "use augmentations that change the colours more, and turn some views grey",
+    "the encoder has to learn shapes and patterns to match two views",
+    "Chen et al. 2020, section 3.2; Grill et al. 2020, section 5",
+)
 LONGER = Fix("train for twice as many epochs", "an encoder can become worse at first, and better later")
 
 FIXES: dict[str, tuple[Fix, ...]] = {
@@ -188,6 +193,7 @@ FIXES: dict[str, tuple[Fix, ...]] = {
             "without a GPU, encoders learned most with these methods", "docs/how_long.md"),
         LONGER,
     ),
+    "colour-shortcut": (STRONGER,),
 }  # fmt: skip
 
 ASYMMETRIC = {STOP, PREDICTOR, DIRECTPRED, EMA, FASTER}
@@ -428,6 +434,14 @@ def _other_view(settings: Settings) -> dict[str, Any]:
     return changes
 
 
+def _stronger(settings: Settings) -> dict[str, Any]:
+    """Choose the usual views for the size, or those with the strongest colour jitter if the run has them."""
+    views, small = settings.get("views"), settings.get("view_size", 32) <= 64
+    if views in ("simclr-32", "simclr-96", "byol-224"):
+        return {"views": "simclr-96-strong"}
+    return {} if views == "simclr-96-strong" else {"views": "simclr-32" if small else "simclr-96"}
+
+
 CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     STOP: _stop_gradient,
     DETACH: _stop_gradient,
@@ -446,6 +460,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     FULL: lambda own: {"precision": "fp32"} if own.get("precision") != "fp32" else {},
     OTHER_VIEW: _other_view,
     MILDER: lambda own: {"views": "mild"} if own.get("views") not in ("mild", "digits") else {},
+    STRONGER: _stronger,
     LONGER: lambda own: {"epochs": 2 * own["epochs"]} if own.get("epochs") else {},
 }
 """Fixes that change settings. The others concern data or code, which only the user can change."""

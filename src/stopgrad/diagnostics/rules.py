@@ -52,6 +52,9 @@ HUGE = 1e4
 # An encoder has learned nothing if its quality without labels is lower than before the training by more than
 # this, in bits. Chosen on short runs on CIFAR-10, not on the runs of `benchmarks/doctor.py`
 QUALITY_LOST = 0.25
+# An encoder has learned little but colours if they explain at least COLOURS of the variance of its features,
+# and MORE_COLOURS more than before the training. Chosen on 26 short runs on CIFAR-10 and Imagenette
+COLOURS, MORE_COLOURS = 0.71, 0.15
 # A reversed loss moves two views apart: `ViewTensors.pull` is -1 if it moves one directly away from the
 # other. At the first reading, the pull must be below -STRAIGHT with a predictor, because other losses, such
 # as RAFT's, also move the views apart, but not directly. Without a predictor, it must be below -COMPARED: a
@@ -101,13 +104,14 @@ class Readings(list[Reading]):
         return LossHistory(known, values, np.minimum.accumulate(np.where(np.isnan(values), math.inf, values)))
 
     @cached_property
-    def quality_falls(self) -> list[float]:
-        """For each reading, ``quality_fall`` at the latest evaluation; NaN if there was none yet."""
-        falls, latest = [], MISSING
+    def evaluated(self) -> list[dict[str, float]]:
+        """For each reading, the scalars at the latest evaluation; empty if there was none yet."""
+        found: list[dict[str, float]] = []
+        latest: dict[str, float] = {}
         for reading in self:
-            latest = reading.scalars.get("quality_fall", latest)
-            falls.append(latest)
-        return falls
+            latest = reading.scalars if "quality_fall" in reading.scalars else latest
+            found.append(latest)
+        return found
 
 
 @dataclass(frozen=True)
@@ -435,9 +439,16 @@ def _not_spread(readings: Sequence[Reading], i: int) -> list[Evidence]:
 
 
 def _nothing_learned(readings: Readings, i: int) -> list[Evidence]:
-    fall = readings.quality_falls[i]
+    fall = readings.evaluated[i].get("quality_fall", MISSING)
     says = "measured without labels, the encoder is worse than before the training"
     return [Evidence("quality_fall", "h", fall, QUALITY_LOST, False, says)] if fall > QUALITY_LOST else []
+
+
+def _only_colours(readings: Readings, i: int) -> list[Evidence]:
+    """Check whether the training has made the features a function of the images' colours, more or less."""
+    share, rise = (readings.evaluated[i].get(name, MISSING) for name in ("colour_share", "colour_rise"))
+    says = "the colours of the images explain most of the features, and much more than before the training"
+    return _above("colour_share", "h", share, COLOURS, says) if rise >= MORE_COLOURS else []
 
 
 def _sign(reading: Reading) -> Fingerprint | None:
@@ -476,4 +487,5 @@ RULES: tuple[Rule, ...] = (
     Rule("dimensional-collapse", _not_spread, readings=3),
     Rule("unrelated-views", _unrelated, readings=3),
     Rule("nothing-learned", _nothing_learned),
+    Rule("colour-shortcut", _only_colours),
 )

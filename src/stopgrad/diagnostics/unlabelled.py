@@ -1,6 +1,7 @@
 """The quality of an encoder without labels: how much its vectors of two views of an image have in common.
 
-`quality_by_image` defines this measure. All comparisons of encoders without labels use it.
+`quality_by_image` defines this measure. All comparisons of encoders without labels use it. A high quality can
+come from colours alone; `colour_share` shows that.
 
 Legend: N images; z1 and z2 (N, D) the vectors of two augmented views, row i of both of image i.
 """
@@ -83,3 +84,26 @@ def _places(asked: Tensor, among: Tensor) -> Tensor:
         similar = asked[start : start + PAIRS_AT_ONCE] @ among.T
         found.append((similar >= similar.diagonal(start)[:, None]).sum(dim=1))
     return torch.cat(found).double()
+
+
+def colour_share(vectors: Tensor, images: Tensor) -> float:
+    """Return the share of the variance of the vectors that the colours of their images explain, at most 1.
+
+    The colours of an image are its mean colour and the square root of its histogram with 3 x 3 x 3 bins. They
+    do not depend on where a pixel is, so they say nothing about shapes. The share is the adjusted R^2 of a
+    linear regression of the l2-normalised vectors on them. So it is near 0 for vectors that have nothing to
+    do with colours, also if there are few images. It is NaN if a vector is not finite.
+
+    Args:
+        vectors: (N, D), one for each image. N must be at least 32; use some hundred.
+        images: uint8 (N, 3, H, W).
+    """
+    level = (images.cpu() // 86).flatten(2)
+    bins = 9 * level[:, 0] + 3 * level[:, 1] + level[:, 2]
+    histogram = torch.stack([image.bincount(minlength=27) for image in bins]) / bins.shape[1]
+    mean = torch.stack([image.mean((1, 2), dtype=torch.float32) for image in images.cpu()]) / 255
+    colours, h = torch.cat([histogram.sqrt(), mean], dim=1).double(), unit(matrix(vectors.cpu()))
+    basis, lengths, _ = torch.linalg.svd(colours - colours.mean(0), full_matrices=False)
+    basis, h = basis[:, lengths > 1e-6 * lengths[0]], h - h.mean(0)
+    left = 1 - (basis.T @ h).square().sum() / h.square().sum()
+    return float(1 - left * (len(h) - 1) / (len(h) - 1 - basis.shape[1]))

@@ -33,6 +33,7 @@ MEANING = {
     "shrinking-vectors": "The loss falls only because all vectors become shorter.",
     "unrelated-views": "The network finds nothing that two views of an image have in common.",
     "nothing-learned": "Measured without labels, the latest weights are worse than those before training.",
+    "colour-shortcut": "The encoder tells images apart by their colours. It has learned little about shapes.",
 }
 """What each verdict means, for the user."""
 OTHERS = ("isoloss", "patches")

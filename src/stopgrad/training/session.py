@@ -17,6 +17,7 @@ from stopgrad.data.views import Views
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.preflight import preflight
+from stopgrad.diagnostics.unlabelled import colour_share
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import Embedder, materialise, measure_learner, same_in_both_modes
@@ -65,6 +66,8 @@ log = logging.getLogger(__name__)
 
 LOOKED_AT = 2000
 """Number of images used to compute a teacher, a first layer, or the mean of the teacher's features."""
+FEWEST_FOR_COLOURS = 128
+"""Number of validation images that `colour_share` needs. With fewer, it varies too much by chance."""
 
 
 @dataclass
@@ -221,6 +224,8 @@ class Session:
     ) -> tuple["Session", dict[str, Any] | None]:
         """Go back to the last healthy checkpoint and apply the first remedy.
 
+        With new views it starts again, because the quality before training was measured on the old ones.
+
         The failed checkpoint is deleted first. If the process is then killed, the run has to start again, but
         it never mixes old weights with new settings.
 
@@ -229,13 +234,15 @@ class Session:
         """
         fix = first_fix(found, self.settings)
         assert fix is not None
-        checkpoint = _last_healthy(folder, found)
+        checkpoint = None if "views" in fix[1] else _last_healthy(folder, found)
         settings = apply_changes(self.settings, fix[1])
         session = Session.open(settings, self.fabric, self.start)
         if checkpoint is not None:
             checkpoint = transplant(checkpoint, session.learner)
         if self.fabric.is_global_zero:
             folder.checkpoint.unlink(missing_ok=True)
+            if checkpoint is None:
+                folder.healthy.unlink(missing_ok=True)  # it belongs to the training that is given up
             back_to = 0 if checkpoint is None else int(checkpoint["step"])
             rescue = Rescue(found.verdict, step, found.first_bad_step, back_to, fix[0].change, fix[1])
             before, first = read_rescues(folder)
@@ -384,6 +391,8 @@ class Session:
         def measures(learner: Learner) -> dict[str, Any]:
             plain, nodes, modes, quality = measure_learner(learner, self.embedder, val, self.views)
             row: dict[str, Any] = {**nodes, "quality": quality, **({"modes": modes} if modes else {})}
+            if val.images.shape[1] == 3 and len(val) >= FEWEST_FOR_COLOURS:
+                row["colour_share"] = colour_share(plain.h, val.images)
             if bank is None or val.labels is None or not torch.isfinite(plain.h).all():
                 return row
             bank_h = self.embedder.embed_evaluating(learner, bank).h

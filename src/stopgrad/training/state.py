@@ -47,7 +47,7 @@ class TrainState:
 
     ``learner`` and ``probe`` are the modules with Fabric's wrappers. ``epoch_loss`` is the mean loss of the
     last complete epoch. ``loss_sum`` is the sum of the losses in the current epoch. It stays on the device,
-    so that no step has to wait for it. ``quality_before`` is the quality before training, in bits, or None.
+    so that no step has to wait for it. ``before`` has those measures before training that the doctor needs.
     """
 
     learner: FabricModule
@@ -59,7 +59,7 @@ class TrainState:
     epoch_loss: float = math.nan
     plateau: Plateau = field(default_factory=Plateau)
     length: Length = field(default_factory=Length)
-    quality_before: float | None = None
+    before: dict[str, float] = field(default_factory=dict)
     loss_sum: Tensor = field(init=False)
     _unchecked: list[Tensor] = field(init=False, default_factory=list)
 
@@ -102,7 +102,7 @@ class TrainState:
             "loss_sum": self.loss_sum,
             "plateau": self.plateau.state_dict(),
             "length": self.length.state_dict(),
-            "quality_before": self.quality_before,
+            "before": self.before,
             "learner": self.bare_learner.state_dict(),
             "optimizer": self.optimizer.state_dict(),
             "probe": None if probe is None else probe.state_dict(),
@@ -118,7 +118,7 @@ class TrainState:
         known = content.get("plateau", {})  # checkpoints of earlier versions have other entries
         self.plateau = Plateau(known.get("best"), known.get("waited", 0), known.get("ending", False))
         self.length = Length(**content.get("length", {}))
-        self.quality_before = content.get("quality_before")
+        self.before = content.get("before", {"quality": content.get("quality_before")})
         self.bare_learner.load_state_dict(content["learner"])
         if content["optimizer"] is not None:
             self.optimizer.load_state_dict(content["optimizer"])

@@ -26,7 +26,7 @@ from stopgrad.method import Nodes, SiameseLearner
 from stopgrad.parts.precision import threads_of_an_operation
 from stopgrad.progress import phase
 from stopgrad.ranks import all_gather_with_grad
-from stopgrad.run import Run, RunFolder, quality_fall
+from stopgrad.run import COMPARED, Run, RunFolder, changes_since
 from stopgrad.training.build import DataFacts
 from stopgrad.training.checkpoint import save_checkpoint
 from stopgrad.training.compiled import Compiled
@@ -392,12 +392,11 @@ class Trainer:
             return row
         row = {**row, "quality": float(quality.mean())}
         if epoch == 0:
-            self.state.quality_before = row["quality"]
+            self.state.before = {name: row[name] for name in COMPARED if name in row}
             return row
         if warm := epoch > self.settings.schedule.warmup_epochs:  # it may fall at first
             self.state.plateau.see(quality)
-        fall = quality_fall(self.state.quality_before, row["quality"], self.state.step, warm)
-        self.monitor.readings[-1].scalars.update(fall)
+        self.monitor.readings[-1].scalars.update(changes_since(self.state.before, row, self.state.step, warm))
         return row
 
     def _compare_with_start(self, epoch: float) -> None:

@@ -39,6 +39,7 @@ EVIDENCE = {  # measure of an evidence -> heading, axis title
     "effective_rank_ratio": ("Rank of {}: training / evaluation mode", "ratio (1: the same)"),
     "log10_norm": ("Forecast of the norm of {}", "log₁₀ of the norm"),
     "quality_fall": ("Fall in quality since before training", "bits"),
+    "colour_share": ("Variance of the features that colours explain", "share (0 to 1)"),
 }
 PANEL, LINE = 170, 16  # pixels: the height of a panel, and of a line of words above it
 WORDS = 48  # characters per line above a panel, so that it fits on a phone
