@@ -67,6 +67,9 @@ IMAGES, EPOCHS, EVERY = 2048, 24, 4
 HALVES = ("choose", "held-back")
 MAY_SURVIVE = ("rate x", "optimizer", sabotaged.WEAK)
 """Faults that some runs get over."""
+CLEAR_GAIN = 0.03
+"""Gain in kNN accuracy from which a run with mild views and no teacher counts as sound. Before the fourth
+test, SimSiam, BYOL and RAFT had -3.3 to +2.0 points with such views on CIFAR-10, and over 3 with others."""
 
 Break = Callable[[Learner], None]
 
@@ -387,6 +390,7 @@ class Photographed:
     run: str
     ours: bool
     fault: str
+    mild: bool
     found: str
     since: int | None
     before: float
@@ -413,12 +417,8 @@ def on_photographs(half: str, folder: Path, jobs: int, only: str, keep: Path | N
     for run in chosen:
         seen = read[run.name]
         found = examine(seen.readings, seen.facts)
-        ours = run.loop == "stopgrad"
-        outcomes.append(
-            Photographed(
-                run.name, ours, run.fault, found.verdict, found.first_bad_step, seen.before, seen.after
-            )
-        )
+        known = run.name, run.loop == "stopgrad", run.fault, run.mild
+        outcomes.append(Photographed(*known, found.verdict, found.first_bad_step, seen.before, seen.after))
     return outcomes
 
 
@@ -429,11 +429,15 @@ def page_of_photographs(outcomes: list[Photographed], half: str) -> Iterator[str
         f"`python benchmarks/doctor.py --data FOLDER --half {half}`, {platform.machine()}, torch "
         f"{torch.__version__}. A run is sound if nothing is wrong in it and its encoder has learned. One "
         "whose learning rate, weight decay or weight of a loss term is wrong counts as broken where its "
-        "encoder has not.\n"
+        "encoder has not. So does one with mild views and no teacher. Such a run is sound if it has gained "
+        f"over {100 * CLEAR_GAIN:g} points. The last row counts it as sound after any gain, as the first "
+        "three tests did.\n"
     )
-    sound = [o for o in outcomes if not o.fault and o.learned]
+    gained = [o for o in outcomes if not o.fault and o.learned]
+    sound = [o for o in gained if not o.mild or o.after - o.before > CLEAR_GAIN]
     broken = [o for o in outcomes if o.fault and not (o.learned and o.fault.startswith(MAY_SURVIVE))]
     useless = [o for o in outcomes if not o.learned]
+    broken += [o for o in useless if o.mild]
     ours, theirs = ([o.found != "healthy" for o in broken if o.ours == own] for own in (True, False))
     yield "| | target | found |\n|---|---|---|"
     rows = (
@@ -441,6 +445,7 @@ def page_of_photographs(outcomes: list[Photographed], half: str) -> Iterator[str
         ("broken loops of others named", ">= 90 %", theirs),
         ("sound runs called broken", "<= 2 %", [o.found != "healthy" for o in sound]),
         ("called healthy, of runs that learned nothing", "<= 2 %", [o.found == "healthy" for o in useless]),
+        ("called broken, of runs without a fault that gained", "-", [o.found != "healthy" for o in gained]),
     )  # fmt: skip
     for what, target, hits in rows:
         yield f"| {what} | {target} | {share(sum(hits), len(hits))} |"

@@ -84,6 +84,10 @@ SOUND: tuple[dict[str, Any], ...] = tuple(
     )
 )  # fmt: skip
 VARIED: tuple[dict[str, Any], ...] = ({}, {"batch_size": 64}, {"projector": {"out": 64}}, {"views": "mild"})
+MILD = ("simsiam", "byol", "raft", "directpred", "vicreg")
+"""Methods with one more run with mild views. Without a teacher, some runs then learn little but colours."""
+TAUGHT = ("isoloss", "patches")
+"""Methods that have a teacher here."""
 PLAIN = {"name": "sgd", "momentum": 0.9}
 BROKEN: tuple[dict[str, Any], ...] = (
     {"method": "byol-nosg"},
@@ -118,7 +122,13 @@ class Run:
     @property
     def name(self) -> str:
         """For tables and files."""
-        return f"{self.loop}, {self.method}, {self.fault or 'sound'}, seed {self.seed}"
+        wrong = self.fault or ("mild views" if self.mild else "sound")
+        return f"{self.loop}, {self.method}, {wrong}, seed {self.seed}"
+
+    @property
+    def mild(self) -> bool:
+        """Whether it learns from mild views alone, without a teacher."""
+        return self.changes.get("views") == "mild" and self.method not in TAUGHT
 
 
 @dataclass(frozen=True)
@@ -140,6 +150,8 @@ def runs(half: int) -> Iterator[Run]:
             if settings["method"] == "patches" and "projector" in changes:
                 changes = {}  # its projector is as wide as its teacher's vectors
             yield Run("stopgrad", settings["method"], "", seed + turn, {**settings, **changes})
+    for method in MILD:
+        yield Run("stopgrad", method, "", seed + 2, {"method": method, "views": "mild"})
     for settings in BROKEN:
         wrong = ", ".join(f"{key} {value}" for key, value in settings.items() if key != "method")
         yield Run("stopgrad", settings["method"], wrong or "by its parts", seed, settings)
