@@ -127,6 +127,11 @@ STRONGER = Fix(
     "the encoder has to learn shapes and patterns to match two views",
     "Chen et al. 2020, section 3.2; Grill et al. 2020, section 5",
 )
+OTHER_METHOD = Fix(
+    "start a new run with --method patches or --method isoloss",
+    "without a GPU, encoders learned most with these methods",
+    "docs/how_long.md",
+)
 LONGER = Fix("train for twice as many epochs", "an encoder can become worse at first, and better later")
 
 FIXES: dict[str, tuple[Fix, ...]] = {
@@ -187,13 +192,8 @@ FIXES: dict[str, tuple[Fix, ...]] = {
             "Grill et al. 2020, section 3.1; Bardes et al. 2022, section 4.1"),
         LAST_BN,
     ),
-    "nothing-learned": (
-        LOWER_LR,
-        Fix("start a new run with --method patches or --method isoloss",
-            "without a GPU, encoders learned most with these methods", "docs/how_long.md"),
-        LONGER,
-    ),
-    "colour-shortcut": (STRONGER,),
+    "nothing-learned": (LOWER_LR, OTHER_METHOD, LONGER),
+    "colour-shortcut": (STRONGER, OTHER_METHOD),
 }  # fmt: skip
 
 ASYMMETRIC = {STOP, PREDICTOR, DIRECTPRED, EMA, FASTER}

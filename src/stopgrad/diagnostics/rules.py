@@ -445,7 +445,7 @@ def _nothing_learned(readings: Readings, i: int) -> list[Evidence]:
 
 
 def _only_colours(readings: Readings, i: int) -> list[Evidence]:
-    """Check whether the training has made the features a function of the images' colours, more or less."""
+    """Check whether the colours of the images explain most of the features, because of the training."""
     share, rise = (readings.evaluated[i].get(name, MISSING) for name in ("colour_share", "colour_rise"))
     says = "the colours of the images explain most of the features, and much more than before the training"
     return _above("colour_share", "h", share, COLOURS, says) if rise >= MORE_COLOURS else []
