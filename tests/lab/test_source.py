@@ -1,9 +1,15 @@
 """Which changes of the source make a trial another one."""
 
+import shutil
+import sys
+import threading
+from pathlib import Path
+
 import pytest
 
+from stopgrad.catalog import CATALOG
 from stopgrad.lab.ledger import source
-from stopgrad.lab.ledger.schema import Trial
+from stopgrad.lab.ledger.schema import DIGITS, Trial
 from stopgrad.lab.ledger.trials import train
 
 
@@ -12,11 +18,13 @@ def theorem():
 
 
 theorem.__module__ = "stopgrad.lab.papers.paper"
-TRAINING, EXACT = Trial("training", {}), Trial("exact", {}, theorem)
+TRAINING, EXACT = Trial("training", {**DIGITS, "method": "byol"}), Trial("exact", {}, theorem)
 FILES = {
     "__init__.py": "from typing import TYPE_CHECKING\nif TYPE_CHECKING:\n    import stopgrad.report\n",
     "training/__init__.py": "",
-    "training/pretrain.py": "from stopgrad.parts import loss\ndef run():\n    from stopgrad import lazy\n",
+    "training/pretrain.py": (
+        "from stopgrad.parts.loss import loss\ndef run():\n    from stopgrad import lazy\n"
+    ),
     "parts/__init__.py": "",
     "parts/loss.py": 'def loss(x):\n    """Of x."""\n    return x * 2  # twice\n',
     "parts/unused.py": "x = 1\n",
@@ -48,10 +56,10 @@ FILES = {
 }  # fmt: skip
 
 
-def digests(package):
+def digests(package, trials=(TRAINING, EXACT)):
     for function in (source._digest, source._read, source._statements, source._names):
         function.cache_clear()
-    return [source.source_of(trial, package) for trial in (TRAINING, EXACT)]
+    return [source.source_of(trial, package) for trial in trials]
 
 
 @pytest.fixture
@@ -66,7 +74,6 @@ def package(tmp_path):
     ("name", "training", "exact"),
     [
         ("training/pretrain.py", True, False),
-        ("parts/loss.py", True, True),
         ("parts/unused.py", False, False),
         ("lazy/found_late.py", True, False),
         ("theory/modes.py", False, True),
@@ -113,5 +120,53 @@ def test_comments_docstrings_and_spaces_change_nothing_but_a_number_does(package
 
 def test_of_this_package_training_reaches_no_theory():
     reached = source.reached((train,))
-    assert {"method", "parts.target", "diagnostics.doctor", "data.augment.blur"} <= reached.keys()
+    assert {"method", "parts.target:Ema", "diagnostics.doctor", "data.augment.blur"} <= reached.keys()
     assert not [name for name in reached if name.startswith(("theory", "report", "explorer", "postmortem"))]
+
+
+@pytest.mark.parametrize(
+    ("name", "old", "new", "repeated"),
+    [
+        ("distances/redundancy.py", "(1 - correlation.diagonal())", "(2 - correlation.diagonal())", "T"),
+        ("distances/redundancy.py", "matrix - matrix.diagonal()", "matrix + matrix.diagonal()", "TV"),
+        ("distances/pairwise.py", "return cosine(query, key)", "return cosine(key, query)", "BD"),
+        ("predictors/spectral.py", "DirectPred(dim, **dict(self))", "DirectPred(dim)", "D"),
+    ],
+)
+def test_a_changed_part_repeats_only_the_methods_that_have_it(tmp_path, name, old, new, repeated):
+    methods = {"B": "byol", "D": "directpred", "T": "barlow-twins", "V": "vicreg"}
+    trials = [Trial("training", {**DIGITS, "method": method}) for method in methods.values()]
+    package = shutil.copytree(
+        source.PACKAGE, tmp_path / "copy", ignore=shutil.ignore_patterns("*.pyc", "*.js")
+    )
+    file = package / "parts" / name
+    assert file.read_text().count(old) == 1
+    file.write_text(file.read_text().replace(old, new))
+    same = [source.source_of(trial, package) == source.source_of(trial) for trial in trials]
+    assert "".join(letter for letter, equal in zip(methods, same, strict=True) if not equal) == repeated
+
+
+@pytest.mark.parametrize(
+    "method",
+    [name if name == "directpred" else pytest.param(name, marks=pytest.mark.slow) for name in CATALOG],
+)
+def test_every_function_that_a_training_calls_is_in_its_digest(method):
+    small = {"data": {"name": "digits", "limit": 256}, "evaluation": {"images": 128, "control": False}}
+    trial = Trial("training", {**DIGITS, **small, "method": method, "recipe": "digits-smoke", "epochs": 1})
+    reached = source.reached((train,), kinds=frozenset(source.kinds_in(trial.spec)))
+    called = set()
+    for watch in (sys.setprofile, threading.setprofile):
+        watch(lambda frame, *_: called.add(frame.f_code))
+    try:
+        train(trial.arguments)
+    finally:
+        sys.setprofile(None)
+        threading.setprofile(None)
+    found = set()
+    for code in called:
+        file = Path(code.co_filename)
+        if file.is_relative_to(source.PACKAGE) and code.co_name != "<module>":
+            module = ".".join(file.relative_to(source.PACKAGE).with_suffix("").parts)
+            found.add((module.removesuffix("__init__").rstrip("."), code.co_qualname.partition(".")[0]))
+    assert len(found) > 100
+    assert not [(module, name) for module, name in found if not {module, f"{module}:{name}"} & reached.keys()]

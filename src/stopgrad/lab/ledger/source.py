@@ -1,18 +1,21 @@
 """A digest of the source code behind a trial's numbers. Comments and docstrings do not change it.
 
-Outside the laboratory whole modules count: all that the trial imports, directly or indirectly, anywhere in a
+In most of the package whole modules count: all that the trial imports, directly or indirectly, anywhere in a
 file. If a package is imported as a whole, all its modules count.
 
-In the laboratory a function shares its file with a picture and a rule, which change no number. So there only
-the top-level definitions count that the function reaches by name, directly or indirectly, in its own file and
-in those that it imports from.
+In the laboratory a function shares its file with a picture and a rule, which change no number. In `parts` a
+loss or a predictor shares its file with others. So in these two only the top-level definitions count that are
+reached by name, directly or indirectly.
+
+A training also skips the parts that its method does not have. For example, a change of the loss of Barlow
+Twins repeats no training of BYOL.
 """
 
 import ast
 import copy
 import hashlib
 import symtable
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -22,43 +25,58 @@ from stopgrad.lab.ledger.trials import compute, train
 
 ROOT = "stopgrad"
 PACKAGE = Path(__file__).parents[2]
-LAB = "lab"
+BY_NAME = ("lab", "parts")
 DEFINITIONS = (ast.FunctionDef, ast.ClassDef, ast.Assign, ast.AnnAssign)
 
 
 def source_of(trial: Trial, package: Path = PACKAGE) -> str:
     """Return the SHA-256 of the source code behind a trial's numbers."""
-    functions = (train,) if trial.function is None else (compute, trial.function)
-    return _digest(functions, package)
+    if trial.function is None:
+        return _digest((train,), package, frozenset(kinds_in(trial.spec)))
+    return _digest((compute, trial.function), package, None)
+
+
+def kinds_in(settings: Any) -> Iterator[str]:
+    """Yield every value of the key ``kind`` in nested settings, such as "cosine" and "ema"."""
+    if isinstance(settings, Mapping) and "kind" in settings:
+        yield settings["kind"]
+    if isinstance(settings, Mapping | list):
+        for inner in settings.values() if isinstance(settings, Mapping) else settings:
+            yield from kinds_in(inner)
 
 
 @cache
-def _digest(functions: tuple[Function, ...], package: Path) -> str:
+def _digest(functions: tuple[Function, ...], package: Path, kinds: frozenset[str] | None) -> str:
     digest = hashlib.sha256()
-    for part, code in sorted(reached(functions, package).items()):
+    for part, code in sorted(reached(functions, package, kinds).items()):
         digest.update(f"{part}\0{code}\0".encode())
     return digest.hexdigest()
 
 
-def reached(functions: Iterable[Function], package: Path = PACKAGE) -> dict[str, str]:
+def reached(
+    functions: Iterable[Function], package: Path = PACKAGE, kinds: frozenset[str] | None = None
+) -> dict[str, str]:
     """Return the code that functions of the laboratory reach, by part.
 
-    A part is a module, such as "theory.modes", or a name in a module of the laboratory, such as
-    "lab.ledger.schema:Result".
+    A part is a module, such as "theory.modes", or a name in a module below `BY_NAME`, such as
+    "lab.ledger.schema:Result". If ``kinds`` are given, classes with another ``kind`` are left out, and so is
+    what only they reach.
     """
     found: dict[str, str] = {}
     waiting = [f"{f.__module__.removeprefix(f'{ROOT}.')}:{f.__name__}" for f in functions]
     while waiting:
         part = waiting.pop()
         if part not in found and (read := _read(part, package)) is not None:
-            found[part], others = read
-            waiting += others
+            code, others, kind = read
+            if kind is None or kinds is None or kind in kinds:
+                found[part] = code
+                waiting += others
     return found
 
 
 @cache
-def _read(part: str, package: Path) -> tuple[str, tuple[str, ...]] | None:
-    """Return the code of a part and the parts that it names, or None if it is not of this package."""
+def _read(part: str, package: Path) -> tuple[str, tuple[str, ...], str | None] | None:
+    """Return the code of a part, the parts that it names and its kind; None if it is not of this package."""
     module, _, name = part.partition(":")
     path = _path(module, package)
     if path is None:
@@ -68,14 +86,24 @@ def _read(part: str, package: Path) -> tuple[str, tuple[str, ...]] | None:
         others = [f"{module}:{read}" for statement in statements for read in _names(statement)[1]]
     else:
         statements = _statements(path)
-        parents = module.split(".")[:-1] if not _below(module, LAB) else []
+        parents = module.split(".")[:-1] if not _below(module, *BY_NAME) else []
         others = [".".join(parents[:length]) for length in range(1, len(parents) + 1)]
     others += [other for statement in statements for other in _imported(statement, package)]
-    return "\n".join(map(ast.dump, statements)), tuple(dict.fromkeys(others))
+    kind = _kind(statements) if name else None
+    return "\n".join(map(ast.dump, statements)), tuple(dict.fromkeys(others)), kind
 
 
-def _below(name: str, package: str) -> bool:
-    return f"{name}.".startswith(f"{package}.")
+def _kind(statements: list[ast.stmt]) -> str | None:
+    """Return the default of the field ``kind`` if the statements are a class of settings that has one."""
+    for line in (line for one in statements if isinstance(one, ast.ClassDef) for line in one.body):
+        match line:
+            case ast.AnnAssign(target=ast.Name("kind"), value=ast.Constant(str(kind))):
+                return kind
+    return None
+
+
+def _below(name: str, *packages: str) -> bool:
+    return any(f"{name}.".startswith(f"{package}.") for package in packages)
 
 
 def _path(name: str, package: Path) -> Path | None:
@@ -153,7 +181,7 @@ def _imported(statement: ast.stmt, package: Path) -> Iterator[str]:
         elif isinstance(node, ast.ImportFrom) and node.module and _below(node.module, ROOT):
             module = node.module.removeprefix(ROOT).removeprefix(".")
             names = {alias.name: f"{module}.{alias.name}".removeprefix(".") for alias in node.names}
-            if _below(module, LAB):
+            if _below(module, *BY_NAME):
                 yield from (
                     whole if _path(whole, package) else f"{module}:{name}" for name, whole in names.items()
                 )

@@ -7,7 +7,7 @@ from typing import Any, get_args
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import FAILS, All, DecisionRule, HoldsIf, Outcome, Verdict
-from stopgrad.lab.ledger.schema import Trial, canonical
+from stopgrad.lab.ledger.schema import canonical
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import MeanAndStd, summarise
 from stopgrad.lab.ledger.store import Record
@@ -245,10 +245,9 @@ def older(row: Row) -> str:
 
     Only the HTML page and the explorer say this: it changes with the code, and Markdown is committed.
     """
-    experiment = row.experiment
-    today = source_of(Trial(experiment.kind, {}, experiment.function))
-    made = [record.source for record in _own(row)]
-    count = sum(source != today for source in made)
+    trials = row.experiment.trials()
+    made = [(r, trials[arm][seed]) for arm, of_seed in row.records.items() for seed, r in of_seed.items()]
+    count = sum(record.source != source_of(trial) for record, trial in made)
     return f"Older source code than today's has made {count} of these {len(made)} trials." if count else ""
 
 
