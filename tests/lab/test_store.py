@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.control import SEEN, untrained
-from stopgrad.lab.ledger.counterpart import prediction
+from stopgrad.lab.ledger.prediction import trial_for
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore, commit, here
 from stopgrad.lab.papers.tian2021.integral import integral
@@ -129,7 +129,7 @@ def test_a_setting_that_came_later_parts_them_if_it_is_not_the_default(tmp_path)
 
 
 def test_a_setting_that_came_later_does_not_part_a_prediction_and_its_record(tmp_path):
-    trial, other = (prediction(resolve({"method": "byol-lp", "seed": seed})) for seed in (1, 2))
+    trial, other = (trial_for(resolve({"method": "byol-lp", "seed": seed})) for seed in (1, 2))
     path = TrialStore(tmp_path, SOURCE, {}).put(trial, Result({"rank": 2.0}), 1.0)
     content = json.loads(path.read_text())
     del content["spec"]["arguments"]["settings"]["accumulate"]

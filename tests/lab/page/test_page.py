@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from stopgrad.lab.ledger import control, counterpart
+from stopgrad.lab.ledger import control, prediction
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.rules import All, Always, Collapses, Greater, HoldsIf, Survives
 from stopgrad.lab.ledger.scale import SCALES
@@ -152,7 +152,7 @@ def test_what_theory_says_stands_in_the_row(store, fill):
     fill(experiment)
     (row,) = read(store, experiment)
     assert "theory" not in markdown.render([row])
-    for seed, trial in counterpart.trials(experiment)["learned"].items():
+    for seed, trial in prediction.trials(experiment)["learned"].items():
         said = {"reached": 1.0, "collapsed": float(seed == 2), "rank": 10.0 * seed, "epochs": 12.0}
         store.put(trial, Result(said), 1.0)
     (row,) = read(TrialStore(store.folder), experiment)
@@ -326,6 +326,19 @@ def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(p
     assert cells(page, "arm | linear probe")[:3] == ["arm", "linear probe", "photographs: linear probe"]
     assert cells(page, "plain")[:3] == ["plain", "35.0 ± 7.1 %", "25.0 ± 0.0 %"]
     assert "<h3>On photographs</h3>" in (pages / "ledger.html").read_text()
+
+
+def test_the_prediction_for_photographs_has_columns_of_its_own(store, fill):
+    there = trained().at(replace(SCALES["photographs"], images="24 images, 2 classes, abc"))
+    fill(trained(), there)
+    for experiment, collapsed in ((trained(), 0.0), (there, 1.0)):
+        for trial in prediction.trials(experiment)["plain"].values():
+            store.put(trial, Result({"reached": 1.0, "collapsed": collapsed}), 1.0)
+    on_digits, on_photographs = read(store, trained(), there)
+    table = tables.arms(replace(on_digits, photographs=on_photographs))
+    plain = dict(zip(table.head, table.rows[1], strict=True))
+    assert plain["theory: z collapsed"] == "0 of 2"
+    assert plain["theory, photographs: z collapsed"] == "2 of 2"
 
 
 def test_check_names_the_first_difference_after_one_number_changed(pages, store, capsys):

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from stopgrad.lab.ledger import counterpart as exact
-from stopgrad.lab.ledger.counterpart import trials
+from stopgrad.lab.ledger import prediction as exact
+from stopgrad.lab.ledger.prediction import trials
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.store import Record

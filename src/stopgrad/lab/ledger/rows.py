@@ -25,7 +25,7 @@ class Row:
         control: seed -> probes of the untrained encoder (:mod:`stopgrad.lab.ledger.control`), shared by all
             arms. No rule reads them, and a verdict does not wait for them.
         predicted: arm -> seed -> the theory's prediction from the trial's linear counterpart
-            (:mod:`stopgrad.lab.ledger.counterpart`), for arms that have one. No rule reads them either.
+            (:mod:`stopgrad.lab.ledger.prediction`), for arms that have one. No rule reads them either.
         so_far: while trials are missing, the preliminary verdict on the seeds that all arms have, if there
             are at least two.
         photographs: the row of the same experiment on photographs, if any of its trials are there. Only pages
@@ -96,7 +96,7 @@ def read_row(
     Raises:
         LookupError: if the rule reads a measure that its arms do not have.
     """
-    from stopgrad.lab.ledger import control, counterpart  # slow to import, and not needed for drawing a row
+    from stopgrad.lab.ledger import control, prediction  # slow to import, and not needed for drawing a row
 
     look = store.latest if any_source else store.get
     trials = experiment.trials(seeds, quick)
@@ -110,7 +110,7 @@ def read_row(
         if seed not in records[arm]
     )
     untrained = _finished(control.trials(experiment, seeds, quick), look)
-    beside = counterpart.trials(experiment, seeds, quick)
+    beside = prediction.trials(experiment, seeds, quick)
     predicted = {arm: _finished(of_seed, look) for arm, of_seed in beside.items()}
     whole = Row(experiment, None, missing, records, untrained, predicted)
     if missing:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from stopgrad.errors import UsageError, require, unknown
-from stopgrad.lab.ledger import control, counterpart
+from stopgrad.lab.ledger import control, prediction
 from stopgrad.lab.ledger.schema import Experiment, Result, Trial
 from stopgrad.lab.ledger.store import THREADS, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
@@ -95,7 +95,7 @@ def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[
         (f"{experiment.id} {arm}", own, minutes) for arm, own in experiment.trials(seeds, quick).items()
     ]
     parts.append(("untrained encoder", control.trials(experiment, seeds, quick), CONTROL_MINUTES))
-    for arm, predicted in counterpart.trials(experiment, seeds, quick).items():
+    for arm, predicted in prediction.trials(experiment, seeds, quick).items():
         parts.append((f"{experiment.id} {arm}, predicted", predicted, PREDICTION_MINUTES))
     for name, of_seed, each in parts:
         for seed, trial in of_seed.items():

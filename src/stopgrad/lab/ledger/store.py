@@ -174,7 +174,7 @@ def _complete(spec: dict[str, Any]) -> dict[str, Any]:
             settings = validate(spec["settings"]).model_dump(mode="json", exclude={"recipe"})
             return {**spec, "settings": settings}
         given = spec["arguments"]
-        if isinstance(given.get("method"), dict):  # a prediction, see `stopgrad.lab.ledger.counterpart`
+        if isinstance(given.get("method"), dict):  # a prediction, see `stopgrad.lab.ledger.prediction`
             settings = validate(given["settings"]).model_dump(mode="json", exclude={"recipe", "seed"})
             method = Method.model_validate(given["method"]).model_dump(mode="json")
             return {**spec, "arguments": {**given, "settings": settings, "method": method}}

@@ -30,7 +30,7 @@ CONTROL = "untrained encoder (control)"
 COMMIT = 12
 """Digits shown of a commit's hash."""
 PREDICTED = {"collapsed": "z.collapsed", "rank": "z.effective_rank", "epochs": "epoch of arrival"}
-"""Numbers of the theory that are shown (`stopgrad.lab.ledger.counterpart`) -> what each predicts."""
+"""Numbers of the theory that are shown (`stopgrad.lab.ledger.prediction`) -> what each predicts."""
 MOST_COLUMNS = 5
 """Maximum number of measures as columns. A table with more is transposed if that makes it narrower."""
 
@@ -192,7 +192,9 @@ def arms(row: Row) -> Table:
             given = [theirs.get(arm, {}).get(name) for arm in names]
             said = [NONE if value is None else _given(name, value) for value in given]
             columns.append((f"paper: {measures.label(name)}", *said, *([NONE] if controls else [])))
-    columns += _foretold(row, names, controls)
+    columns += _predicted(row, names, controls, "theory")
+    if there is not None:
+        columns += _predicted(there, names, controls, "theory, photographs")
     if len(shown) > MOST_COLUMNS and len(columns[0]) - 1 < len(columns) - 1:
         columns[0] = ("measure", *columns[0][1:])
         return Table(columns[0], tuple(columns[1:]))
@@ -207,7 +209,7 @@ def _cells(row: Row, name: str, arms: Iterable[str], control: bool) -> list[str]
     return [*found, _cell(name, untrained)] if control else found
 
 
-def _foretold(row: Row, arms: Iterable[str], control: bool) -> list[tuple[str, ...]]:
+def _predicted(row: Row, arms: Iterable[str], control: bool, heading: str) -> list[tuple[str, ...]]:
     """Return columns with the theory's predictions for the arms; an empty list if there are none."""
     said = {
         arm: [record.result.numbers for record in of_seed.values() if record.result.numbers.get("reached")]
@@ -219,7 +221,7 @@ def _foretold(row: Row, arms: Iterable[str], control: bool) -> list[tuple[str, .
     for name, measure in PREDICTED.items():
         renamed = {arm: [{measure: n[name]} for n in own if name in n] for arm, own in said.items()}
         cells = [_cell(measure, renamed.get(arm, [])) for arm in arms]
-        columns.append((f"theory: {measures.label(measure)}", *cells, *([NONE] if control else [])))
+        columns.append((f"{heading}: {measures.label(measure)}", *cells, *([NONE] if control else [])))
     return columns
 
 

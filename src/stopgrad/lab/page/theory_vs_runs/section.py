@@ -41,7 +41,7 @@ ABOUT = (
     "untrained network of the same seed, made without a step of training: the encoder is taken as it starts, "
     "one linear layer is followed by the equations of Tian et al. 2021, and collapse is read from the modes "
     "that are left as it is from z. Definitions were fixed before outcomes were looked at, but for one that "
-    "stopgrad.lab.ledger.counterpart names. Trials of one arm differ in the seed alone and are no "
+    "stopgrad.lab.ledger.prediction names. Trials of one arm differ in the seed alone and are no "
     "independent cases."
 )
 

@@ -79,6 +79,8 @@ TOLERANCE = 0.5
 """Largest share of X or X' outside their joint eigenbasis for which a prediction is made."""
 ARRIVED = 0.9
 """A run has arrived when the modes that hold this share of z's variance have arrived."""
+SCALES = ("digits", "photographs")
+"""Scales with predictions. The networks of the others are too large for `IMAGES` images at once on a CPU."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -297,8 +299,8 @@ def _images(data: DataSettings, size: int) -> "tuple[DataFacts, ArrayPart]":
     return DataFacts.of(dataset), materialise(dataset.train, IMAGES, size)
 
 
-def prediction(settings: RunSettings) -> Trial | None:
-    """Return the exact trial that predicts a run, or None if the run has no counterpart."""
+def trial_for(settings: RunSettings, images: str | None = None) -> Trial | None:
+    """Return the exact trial that predicts a run; None if it has no counterpart. See `Trial.images`."""
     found = counterpart(settings)
     if isinstance(found, NoCounterpart):
         return None
@@ -307,7 +309,7 @@ def prediction(settings: RunSettings) -> Trial | None:
         "method": found.method.model_dump(mode="json"),
         "seed": settings.seed,
     }
-    return Trial("exact", arguments, predicted)
+    return Trial("exact", arguments, predicted, images)
 
 
 def trials(
@@ -315,15 +317,15 @@ def trials(
 ) -> dict[str, dict[int, Trial]]:
     """Return the trials that predict an experiment's training trials, arm -> seed -> trial.
 
-    Left out are arms without a counterpart, the untrained encoder, and all that is not trained on digits.
+    Left out are arms without a counterpart, the untrained encoder, and all scales except `SCALES`.
     """
-    if experiment.kind == "exact" or experiment.scale != "digits":
+    if experiment.kind == "exact" or experiment.scale not in SCALES:
         return {}
     found: dict[str, dict[int, Trial]] = {}
     for arm, of_seed in experiment.trials(seeds, quick).items():
         for seed, trained in of_seed.items():
             settings = resolve(trained.arguments)
-            trial = None if is_still(settings) else prediction(settings)
+            trial = None if is_still(settings) else trial_for(settings, experiment.images)
             if trial is not None and seed is not None:
                 found.setdefault(arm, {})[seed] = trial
     return found

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from stopgrad import diagnostics
 from stopgrad.catalog import CATALOG
-from stopgrad.lab.ledger import counterpart as exact
+from stopgrad.lab.ledger import prediction as exact
 from stopgrad.lab.ledger.control import STILL
-from stopgrad.lab.ledger.counterpart import prediction, trials
+from stopgrad.lab.ledger.prediction import trial_for, trials
 from stopgrad.lab.ledger.schema import DIGITS, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral
@@ -135,7 +135,7 @@ def test_trials_beside_an_experiment_are_those_of_its_records():
     assert set(beside_it["byol-np"]) == {1, 2}
     assert trials(replace(experiment(NONE), function=integral)) == {}
     trained = experiment(NONE).trials()["byol-np"][2]
-    assert prediction(validate(trained.spec["settings"])).identity == beside_it["byol-np"][2].identity
+    assert trial_for(validate(trained.spec["settings"])).identity == beside_it["byol-np"][2].identity
     assert beside_it["byol-np"][1].identity != beside_it["byol-np"][2].identity
 
 
@@ -183,7 +183,7 @@ def of_data(monkeypatch):
         start = exact.InitialNetwork(data, np.full(len(l_d), s0), np.full(len(l_d), p0), 0.0, 64)
         monkeypatch.setattr(exact, "_images", lambda *_: (SimpleNamespace(images=640), None))
         monkeypatch.setattr(exact, "start_of", lambda *_: start)
-        return run_trial(prediction(settings))
+        return run_trial(trial_for(settings))
 
     return make
 
@@ -352,17 +352,17 @@ def test_slope_of_an_mlp_is_by_least_squares():
 
 
 def test_the_same_prediction_twice():
-    trial = prediction(run("byol-np"))
+    trial = trial_for(run("byol-np"))
     first = run_trial(trial)
     torch.randn(7)
-    run_trial(prediction(run("byol-np", seed=2)))
+    run_trial(trial_for(run("byol-np", seed=2)))
     assert run_trial(trial) == first
     assert first.numbers["reached"] == first.numbers["collapsed"] == 1
     assert 0 < first.numbers["dropped"] < exact.TOLERANCE
 
 
 def test_a_trial_is_json_literals():
-    trial = prediction(run("byol-lp"))
+    trial = trial_for(run("byol-lp"))
     assert isinstance(trial, Trial)
     assert trial.spec["arguments"]["method"]["predictor"]["kind"] == "linear"
     assert "seed" not in trial.spec["arguments"]["settings"]
