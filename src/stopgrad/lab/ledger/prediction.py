@@ -79,7 +79,7 @@ TOLERANCE = 0.5
 """Largest share of X or X' outside their joint eigenbasis for which a prediction is made."""
 ARRIVED = 0.9
 """A run has arrived when the modes that hold this share of z's variance have arrived."""
-SCALES = ("digits", "photographs")
+PREDICTED_AT = ("digits", "photographs")
 """Scales with predictions. The networks of the others are too large for `IMAGES` images at once on a CPU."""
 
 
@@ -317,9 +317,9 @@ def trials(
 ) -> dict[str, dict[int, Trial]]:
     """Return the trials that predict an experiment's training trials, arm -> seed -> trial.
 
-    Left out are arms without a counterpart, the untrained encoder, and all scales except `SCALES`.
+    Left out are arms without a counterpart, the untrained encoder, and all scales except `PREDICTED_AT`.
     """
-    if experiment.kind == "exact" or experiment.scale not in SCALES:
+    if experiment.kind == "exact" or experiment.scale not in PREDICTED_AT:
         return {}
     found: dict[str, dict[int, Trial]] = {}
     for arm, of_seed in experiment.trials(seeds, quick).items():

@@ -68,8 +68,9 @@ TBL4 = Trained(
         HoldsIf("we only look at collapse, not at the accuracy", _claim(OWN_LOSS), All(*_kept(OWN_LOSS))),
     ),
     corrected="the paper does not say what the predictor learns from, and the rule asked for both readings",
-    tried="The same seeds on two machines. On the first, all checks passed. On the second, one fails: r_e "
-    "alone is 2.0 points better than both parts, and the interval (0.4 to 3.3) ends beyond the rule's 3 "
-    "points. The rule limits the difference in both directions, so this result does not contradict the "
-    "paper. We did not change the rule. Not tried: more seeds, and photographs.",
+    tried="Two runs with the same seeds. The second was on another machine, with newer code. In the first, "
+    "all checks passed. In the second, one fails: r_e alone is 2.0 points better than both parts, and the "
+    "interval (0.4 to 3.3) ends beyond the rule's 3 points. The rule limits the difference in both "
+    "directions, so this result does not contradict the paper. We did not change the rule. Not tried: more "
+    "seeds, and photographs.",
 )
