@@ -135,7 +135,7 @@ def test_fig4_draws_the_cubic_and_its_roots(drawn):
         marks = {t.x[0] for name in ("stable", "unstable") for t in lines(figure, f"{name} fixed point", col)}
         assert marks == {0.0} | {root.item() for root in roots(eta, 0.2, 1.0) if root == root}
         arrow = line(figure, "direction", col)
-        tail, head = arrow.x[::3], arrow.x[1::3]
+        tail, head = arrow.x[::6], arrow.x[1::6]
         p = (tail + head) / 2
         np.testing.assert_array_equal(np.sign(head - tail), np.sign(p * (p * (1 - 1.2 * p) - eta)))
 

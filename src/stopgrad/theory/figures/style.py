@@ -207,29 +207,13 @@ def flow_lines(
         y=np.hstack([y, gap]).reshape(-1),
         mode="lines+markers",
         line={"color": colour, "width": 1.1, "simplify": False, "backoff": 0},
-        marker=_heads(sizes.reshape(-1), colour),
+        marker={
+            "symbol": "arrow", "angleref": "previous", "size": sizes.reshape(-1), "color": colour,
+            "opacity": 1, "line": {"width": 0},
+        },
         hoverinfo="skip",
         **panel,
-    )
-
-
-def arrows(figure: Sketch | Figure, x: Any, y: Any, dx: Any, dy: Any, name: str, **panel: int) -> None:
-    """Draw arrows (dx, dy) centred at (x, y), except where dx and dy are 0. Arguments broadcast."""
-    x, y, dx, dy = (np.ravel(values) for values in np.broadcast_arrays(x, y, dx, dy))
-    moving = np.hypot(dx, dy) > 0
-    x, y, dx, dy = x[moving], y[moving], dx[moving], dy[moving]
-    gap = np.full(len(x), np.nan)
-    scatter(
-        figure,
-        name,
-        x=np.stack([x - dx / 2, x + dx / 2, gap], axis=1).reshape(-1),
-        y=np.stack([y - dy / 2, y + dy / 2, gap], axis=1).reshape(-1),
-        mode="lines+markers",
-        line={"color": QUIET, "width": 1, "simplify": False, "backoff": 0},
-        marker=_heads(np.tile([0.0, 9.0, 0.0], len(x)), QUIET),
-        hoverinfo="skip",
-        **panel,
-    )
+    )  # fmt: skip
 
 
 def field(
@@ -355,18 +339,6 @@ def boundary(
         name=name,
         showlegend=True,
     )
-
-
-def _heads(sizes: np.ndarray, colour: str) -> dict[str, Any]:
-    """Return markers: arrow heads of the given sizes (0 for none) that point along their line."""
-    return {
-        "symbol": "arrow",
-        "angleref": "previous",
-        "size": sizes,
-        "color": colour,
-        "opacity": 1,
-        "line": {"width": 0},
-    }
 
 
 def _half_way(x: np.ndarray, y: np.ndarray) -> np.ndarray:

@@ -68,9 +68,9 @@ def draw(row: Row) -> style.Figure:
     )
     series = traces.of_arm(row, "all")
     name = "BYOL, identity start"
-    loss = traces.collect([_counted(s, "loss") for s in series], "loss", since=traces.TRAINED)
+    loss = traces.collect(series, "loss", along=None, since=traces.TRAINED)
     traces.draw(figure, loss, name, style.ORANGE)
-    spread = traces.collect([_counted(s, UNIFORMITY) for s in series], UNIFORMITY, since=traces.TRAINED)
+    spread = traces.collect(series, UNIFORMITY, along=None, since=traces.TRAINED)
     traces.draw(figure, spread, name, style.ORANGE, col=2)
     starts = [s[UNIFORMITY][0] for s in series if s.get(UNIFORMITY) and s[UNIFORMITY][0] is not None]
     last = float(spread.x[-1]) if len(spread.x) else 1.0
@@ -79,12 +79,6 @@ def draw(row: Row) -> style.Figure:
     style.axes(figure, "epoch", AXES["loss"])
     style.axes(figure, "epoch", AXES[UNIFORMITY], col=2)
     return figure
-
-
-def _counted(series: Mapping[str, list[Any]], name: str) -> dict[str, list[Any]]:
-    """Return a series and its epochs, which start at 0."""
-    values = series.get(name, [])
-    return {name: values, "epoch": list(range(len(values)))}
 
 
 LPI = Experiment(

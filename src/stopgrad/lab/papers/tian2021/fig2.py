@@ -96,8 +96,8 @@ def draw(row: Row) -> style.Figure:
     """Draw the spectra of W_p and of F over training, their alignment, and how symmetric W_p is."""
     figure = style.canvas(
         "What training makes of a linear predictor",
-        "The first three panels show one seed. Each line is an epoch, the thicker the later (older trials "
-        "have stored only the last one). Leading eigenvalues of both matrices grow, the rest goes to 0; "
+        "The first three panels show one seed. Each line is an epoch, the thicker the later. "
+        "Leading eigenvalues of both matrices grow, the rest goes to 0; "
         "W<sub>p</sub> turns the eigenvectors u of F less and less (cosine 1: not at all). The last panel "
         "shows every seed: both shares fall where W<sub>p</sub> becomes symmetric and positive "
         "semi-definite.",
@@ -114,8 +114,6 @@ def draw(row: Row) -> style.Figure:
     for arm, colour in colours(row).items():
         for (line, col), (name, _) in PANELS.items():
             spectra = series(row, arm, name)
-            if spectra and not isinstance(spectra[0], list):  # older trials have the last epoch alone
-                spectra = [spectra]
             for epoch, values in enumerate(spectra, start=1):
                 points = drawn(list(range(1, len(values) + 1)), values, "y" if name == "s" else "")
                 style.line(figure, *points, arm, colour, row=line, col=col, width=2 * epoch / len(spectra))
@@ -131,12 +129,7 @@ def draw(row: Row) -> style.Figure:
 def _shares(figure: style.Figure, arm: str, result: Result, colour: str) -> None:
     """Draw the asymmetric and the negative share of W_p over the training."""
     for name, dash in (("asymmetry", "solid"), ("negative", "dot")):
-        ends = [
-            result.numbers[f"{name}_{when}"]
-            for when in ("start", "end")
-            if f"{name}_{when}" in result.numbers
-        ]
-        values = result.series.get(name, ends)
+        values = result.series.get(name)
         if values:
             along = [step / (len(values) - 1) for step in range(len(values))]
             entry = arm if name == "asymmetry" else f"{arm}, negative"

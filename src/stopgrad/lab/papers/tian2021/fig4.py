@@ -73,11 +73,10 @@ def figure(
     p, few = np.linspace(low, high, points), np.linspace(low, high, 12)
     for col, eta in enumerate(decays, start=1):
         style.line(figure, [low, high], [0, 0], "p' = 0", style.GREY, width=1, col=col)
-        style.line(
-            figure, p, rate_on_parabola(p, eta, variance, share), "p' on the parabola", style.BLUE, col=col
-        )
+        rate = rate_on_parabola(p, eta, variance, share)
+        style.line(figure, p, rate, "p' on the parabola", style.BLUE, col=col)
         way = np.sign(rate_on_parabola(few, eta, variance, share)) * (high - low) / 25
-        style.arrows(figure, few, 0.0, way, 0.0, "direction", col=col)
+        style.field(figure, few, 0.0, way, 0.0, (high - low, np.ptp(rate)), "direction", col=col)
         for fixed in fixed_points(1.0, eta, variance, share):
             style.point(figure, fixed.p, 0.0, fixed.stable, col=col)
         style.axes(figure, "p", "p', its rate of change" if col == 1 else "", col=col, x_range=(low, high))
