@@ -6,7 +6,7 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-slow test-browser screenshots settings docs test-search check format ledger bench clean
+.PHONY: demo test test-slow test-browser screenshots settings docs test-search check format ledger ledger-photographs bench clean
 
 demo: $(READY)
 	$(BIN)/python -m stopgrad.lab.demo
@@ -56,6 +56,14 @@ format: $(READY)
 # docs/results/ledger.md and .html from the trials in results/ledger, those that are missing being run first
 ledger: $(READY)
 	$(BIN)/stopgrad reproduce all --jobs 2
+	$(BIN)/python -m stopgrad.lab.page --write
+
+# the same for the main claims on photographs: DATA=FOLDER, with a subfolder of images for each class
+CLAIMS := tian2021-tbl3 tian2021-fig6 tian2021-tbl5 tian2021-fig2 halvagal2023-isoloss raft2021-fig4 raft2021-lpi \
+	raft2021-tbl1 raft2021-fig5 zhang2022-tbl1 zhang2022-tbl4 zhang2022-tbl5 zhang2022-tbl6
+ledger-photographs: $(READY)
+	$(if $(DATA),,$(error name the folder of photographs: make ledger-photographs DATA=FOLDER))
+	$(BIN)/stopgrad reproduce $(CLAIMS) --scale photographs --data-dir "$(DATA)" --jobs 2
 	$(BIN)/python -m stopgrad.lab.page --write
 
 # side by side with lightly, torchvision and kornia, installed here for the purpose

@@ -89,6 +89,7 @@ nav:
       - "Zhang et al. 2022: SimSiam's analysis": papers/zhang2022.md
   - Results:
       - The ledger of claims: results/ledger.md
+      - The claims on photographs: results/photographs.md
       - Will I get the same numbers?: results/repeating.md
       - The ledger at two commits: benchmarks/ledger_changes.md
       - The ledger's verdicts at two commits: benchmarks/ledger_verdicts.md

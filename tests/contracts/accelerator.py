@@ -5,19 +5,22 @@ tensors of two devices raises, as CUDA has it, and numbers can be compared with 
 device to a backend written in Python once a process, before anything is differentiated in it: so
 `test_device.py` runs this file in a process of its own.
 
-python tests/contracts/accelerator.py OUT (METHOD | watched | solved)...
+python tests/contracts/accelerator.py OUT (METHOD | CLAIM | watched | solved)...
 """
 
 import json
 import sys
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from unittest import mock
 
+import numpy as np
 import torch
 from lightning_fabric.accelerators import CPUAccelerator
 from lightning_fabric.strategies import SingleDeviceStrategy
+from PIL import Image
 from torch import Tensor
 from torch.overrides import TorchFunctionMode
 from torch.utils import backend_registration
@@ -26,6 +29,11 @@ from torch.utils._pytree import tree_flatten, tree_map_only, tree_unflatten
 
 from stopgrad import jobs
 from stopgrad.diagnostics.monitor import Monitor
+from stopgrad.lab.ledger import runner
+from stopgrad.lab.ledger.rules import Unreachable
+from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.trials import run_trial
+from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.losses import byol_loss
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.patches import PatchEncoder
@@ -33,7 +41,7 @@ from stopgrad.postmortem.diagnose import diagnose
 from stopgrad.theory.sweep import sweep
 from stopgrad.training.build import build_learner
 from stopgrad.training.pretrain import run
-from stopgrad.training.settings import resolve
+from stopgrad.training.settings import merge, resolve
 
 DEVICE = torch.device("cpu")  # until it is there
 aten = torch.ops.aten
@@ -216,10 +224,31 @@ def solved(device):
     return found
 
 
+@mock.patch.multiple("stopgrad.evaluation.linear", GRID=(1.0,), MAX_ITERATIONS=5)
+def claimed(out, name):
+    """The names of what a claim's last arm measures on few photographs, with its control and prediction."""
+    random = np.random.default_rng(0)
+    for i in range(80):
+        (out / f"{i % 2}").mkdir(parents=True, exist_ok=True)
+        Image.fromarray(random.integers(256, size=(8, 8, 3), dtype=np.uint8)).save(out / f"{i % 2}/{i}.png")
+    cut = {
+        "epochs": 1, "batch_size": 32, "schedule": {"warmup_epochs": 0}, "device": "cpu",
+        "projector": {"hidden": (32,), "out": 16}, "evaluation": {"images": 32, "labelled": 32},
+    }  # fmt: skip
+    scale = SCALES["photographs"]
+    bases = {paper: merge(base, cut) for paper, base in scale.bases.items()}
+    there = EXPERIMENTS[name].at(replace(scale, bases=bases, dir=out).found())
+    arm = there.arms[-1]
+    one = replace(there, arms=(arm,), rule=Unreachable("one arm"), paper_numbers={})
+    return [sorted(run_trial(job.trial).numbers) for job in runner.plan([one], seeds=1).values()]
+
+
 OTHERS = {"watched": watched, "solved": solved}
 
 
 def found(out, name, device):
+    if name in EXPERIMENTS:
+        return claimed(out / name, name)
     return OTHERS[name](device) if name in OTHERS else results(out / name, name)
 
 

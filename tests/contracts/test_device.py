@@ -23,6 +23,7 @@ from stopgrad.data import batches
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import preset
+from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.settings import resolve
@@ -158,3 +159,11 @@ def test_all_is_as_on_the_cpu(name, results):
 def test_every_method_and_the_theory_are_as_on_the_cpu(compared):
     found = compared([*CATALOG, "solved"])
     assert not list(differences(found["accelerator"], found["cpu"]))
+
+
+@pytest.mark.slow
+def test_claims_on_photographs_run_on_the_accelerator(compared):
+    """One that uses the trainer, and all that train by themselves. The phase diagrams always use the CPU."""
+    own = [name for name, e in EXPERIMENTS.items() if e.quick is not None and "-phase-" not in name]
+    found = compared(["tian2021-tbl3", *own])
+    assert found["accelerator"] == found["cpu"]

@@ -15,6 +15,7 @@ from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.rules import FAILS, HOLDS, Always, Greater
 from stopgrad.lab.ledger.schema import DIGITS, Arm, Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
+from stopgrad.lab.page import tables
 from stopgrad.lab.papers.tian2021.decoupled import decoupled
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.progress import Phase
@@ -37,6 +38,16 @@ def test_a_trial_of_two_experiments_is_run_once(ran, store, experiment):
     runner.run(jobs, store)
     assert len(ran) == 2
     assert read_row(other, store).verdict.outcome == HOLDS
+
+
+@pytest.mark.parametrize("used", [False, True])
+def test_a_record_names_the_gpu_only_if_it_was_used(ran, store, experiment, monkeypatch, used):
+    monkeypatch.setattr("torch.cuda.is_initialized", lambda: used)
+    monkeypatch.setattr("torch.cuda.get_device_name", lambda: "Some GPU")
+    monkeypatch.setattr("torch.backends.cpu.get_cpu_capability", lambda: "AVX2")
+    runner.run(runner.plan([experiment()]), store)
+    said = dict(tables.facts([read_row(experiment(), store)]))["hardware"]
+    assert said == ("Some GPU and CPU (AVX2)" if used else "CPU (AVX2)")
 
 
 def test_a_finished_trial_is_never_run_again(ran, store, experiment):
@@ -173,7 +184,9 @@ def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_
         attempts = {identity: runner.attempt(job.trial) for identity, job in jobs.items()}
     for identity, outcome in attempts.items():
         if outcome.error is None:
-            stores[0].put(jobs[identity].trial, outcome.result, outcome.seconds, outcome.peak_gib)
+            stores[0].put(
+                jobs[identity].trial, outcome.result, outcome.seconds, outcome.peak_gib, outcome.hardware
+            )
     last_first = dict(reversed(jobs.items()))
     assert list(runner.run(last_first, stores[1]).failed) == ["tian2021-example bad"]
     one, two = map(contents, stores)

@@ -140,7 +140,7 @@ def test_runs_on_photographs_are_short_and_follow_the_papers():
         for arm, settings in settings_of(experiment, "photographs").items():
             asked = next(a.changes.get("epochs", EPOCHS) for a in experiment.arms if a.name == arm)
             assert settings.epochs == max(1, round(asked * epochs / EPOCHS))
-            assert (settings.device, settings.precision, settings.threads) == ("cpu", "fp32", 1)
+            assert (settings.device, settings.precision, settings.threads) == ("auto", "fp32", 1)
     # 0.03 and 4e-4 with four times our loss, at a constant rate, from a target of its own
     tian = settings_of(EXPERIMENTS["tian2021-tbl3"], "photographs")["EMA, no bias"]
     assert (tian.optimizer.lr, tian.optimizer.weight_decay) == (0.12, 1e-4)

@@ -37,7 +37,7 @@ def test_what_is_put_in_comes_out(store):
     assert path.stem == store.key(TRIAL)
     assert len(path.stem) == 16
     assert set(json.loads(path.read_text())) == {
-        *("spec", "source", "environment", "commit", "seconds", "finished", "result", "peak_gib")
+        *("spec", "source", "environment", "commit", "seconds", "finished", "result", "peak_gib", "hardware")
     }
 
 
@@ -45,7 +45,7 @@ def test_a_record_from_before_the_memory_was_measured_loads(store):
     path = store.put(TRIAL, Result({"drift": 0.0}), 1.0, 0.75)
     assert store.get(TRIAL).peak_gib == 0.75
     old = json.loads(path.read_text())
-    del old["peak_gib"]
+    del old["peak_gib"], old["hardware"]
     path.write_text(json.dumps(old))
     assert store.get(TRIAL).peak_gib is None
 

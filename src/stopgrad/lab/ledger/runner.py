@@ -49,12 +49,14 @@ class Attempt:
     """How a trial ended: with a result, or with an error in one line.
 
     ``peak_gib`` is the peak memory of its process so far, including earlier trials in the same process.
+    ``hardware`` is what this process has computed on, see `_hardware`.
     """
 
     seconds: float
     result: Result | None = None
     error: str | None = None
     peak_gib: float | None = None
+    hardware: str | None = None
 
 
 @dataclass
@@ -140,7 +142,9 @@ def run(
             for ended in wait(running, return_when=FIRST_COMPLETED).done:
                 identity, tried = running.pop(ended), wait_for(ended)
                 if tried.result is not None:
-                    store.put(jobs[identity].trial, tried.result, tried.seconds, tried.peak_gib)
+                    store.put(
+                        jobs[identity].trial, tried.result, tried.seconds, tried.peak_gib, tried.hardware
+                    )
                 else:
                     note(f"failed  {jobs[identity].name}: {tried.error}")
                 done.attempts[identity] = tried
@@ -167,7 +171,15 @@ def attempt(trial: Trial) -> Attempt:
     except Exception as error:
         said = " ".join(f"{type(error).__name__}: {error}".split())
         return Attempt(time.perf_counter() - start, error=said)
-    return Attempt(time.perf_counter() - start, result, peak_gib=_peak_gib())
+    return Attempt(time.perf_counter() - start, result, peak_gib=_peak_gib(), hardware=_hardware())
+
+
+def _hardware() -> str:
+    """Return the CPU's instruction set, such as "CPU (AVX2)", and the CUDA GPU if this process used one."""
+    import torch
+
+    cpu = f"CPU ({torch.backends.cpu.get_cpu_capability()})"
+    return f"{torch.cuda.get_device_name()} and {cpu}" if torch.cuda.is_initialized() else cpu
 
 
 def _peak_gib() -> float | None:

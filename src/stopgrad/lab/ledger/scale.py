@@ -6,7 +6,7 @@ trains networks (`Experiment.at`). The new base is the recipe of the experiment'
 on top.
 
 At most scales a run is as long as in the paper, which takes a GPU. At ``photographs`` it takes one core
-about ten minutes.
+about ten minutes. Every scale uses a GPU if there is one.
 """
 
 import hashlib
@@ -162,7 +162,7 @@ PHOTOGRAPHS = _bases(
 for _base in PHOTOGRAPHS.values():
     _base |= {
         "data": {"image_size": 32, "limit": 45_000}, "encoder": {"name": "convnet-s"}, "batch_size": 128,
-        "epochs": 8, "device": "cpu", "precision": "fp32", "threads": 1,
+        "epochs": 8, "precision": "fp32", "threads": 1,
         "evaluation": {"every": 1, "labelled": 10_000, "raw": False},
     } | _base  # fmt: skip
 

@@ -1,8 +1,7 @@
 """Finished trials on disk: a folder with one JSON file per trial.
 
 The name of a file is the beginning of a SHA-256 hash of the trial's spec, the source code behind its numbers
-and the environment. If any of them changes, so does the name. So a trial is run again exactly when its
-numbers could differ.
+and the environment. If any of them changes, so does the name, and the trial is run again.
 """
 
 import hashlib
@@ -46,6 +45,8 @@ class Record:
         result: the numbers and series.
         peak_gib: peak memory of the process until the trial ended, including earlier trials in the same
             process; None in records that are older than this field.
+        hardware: CPU and GPU of that process; None in older records. It changes how numbers are rounded, but
+            is no part of the file's name: a trial is not repeated on other hardware.
     """
 
     spec: dict[str, Any]
@@ -56,6 +57,7 @@ class Record:
     finished: str
     result: Result
     peak_gib: float | None = None
+    hardware: str | None = None
 
 
 class TrialStore:
@@ -96,7 +98,14 @@ class TrialStore:
             raise UsageError(f"{path}: holds another trial than its name says; delete it")
         return record
 
-    def put(self, trial: Trial, result: Result, seconds: float, peak_gib: float | None = None) -> Path:
+    def put(
+        self,
+        trial: Trial,
+        result: Result,
+        seconds: float,
+        peak_gib: float | None = None,
+        hardware: str | None = None,
+    ) -> Path:
         """Write a finished trial atomically. Numbers that are not finite become null."""
         record = Record(
             trial.spec,
@@ -107,6 +116,7 @@ class TrialStore:
             datetime.now(UTC).isoformat(timespec="seconds"),
             result,
             peak_gib,
+            hardware,
         )
         path = self.path(trial)
         write_text(path, to_json(asdict(record)) + "\n")

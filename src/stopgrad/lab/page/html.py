@@ -14,13 +14,6 @@ from stopgrad.report.page import frame, panel, section
 from stopgrad.theory.figures import style
 from stopgrad.theory.figures.sketch import Sketch
 
-SUMMARY = (
-    "Every theorem, table and figure of the papers is an experiment whose rule was fixed before the run, and "
-    "the rule alone gives the verdict. Where a rule had to be corrected later, the experiment says what was "
-    "wrong. Networks are trained on digits; runs on photographs have a column of their own. The papers' "
-    "numbers are from other data. ± is the standard deviation over seeds. Intervals are 95 % bootstrap "
-    "intervals, of paired differences where two arms are compared."
-)
 SHORT: dict[str, str] = {HOLDS: "holds", CONDITIONAL: "condition", FAILS: "fails", UNREACHABLE: "not"}
 """Verdict -> CSS class of its elements; experiments that have not been run have "open"."""
 TONES: dict[str, str] = {HOLDS: "good", CONDITIONAL: "open", FAILS: "bad"}
@@ -41,7 +34,7 @@ def render(rows: Sequence[Row], beside: Sequence[str] = ()) -> str:
     counted = tables.counts(rows)
     papers = tables.by_paper(rows)
     header = (
-        f"<h1>The ledger of claims</h1><p>{SUMMARY}</p>"
+        f"<h1>The ledger of claims</h1><p>{escape(tables.ABOUT)}</p>"
         + sections.fact_list([(name, escape(value)) for name, value in tables.facts(rows)])
         + table(counted)
         + _choices(papers)

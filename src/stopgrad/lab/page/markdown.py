@@ -12,13 +12,10 @@ HEAD = f"""# The ledger of claims
 Written by `{tables.COMMAND}` from the finished trials in `results/ledger`, which
 `stopgrad reproduce all` makes. Only the notes "What was tried" are written by hand, after the run.
 
-Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
-the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong. Networks
-are trained on `digits`. The papers' numbers stand beside ours, but they are from other data.
-`stopgrad reproduce ID --scale photographs --data-dir FOLDER` tests a claim on photographs. Accuracies are
-from linear probes on test images. ± is the standard deviation over seeds. Intervals are 95 % bootstrap
-intervals, of paired differences where two arms are compared. A low accuracy never counts as collapse. The
-pictures are on the HTML page that the same command writes.
+{tables.ABOUT}
+
+The pictures are on the HTML page that the same command writes. [On photographs](photographs.md) shows how to
+test a claim on your own images.
 """
 
 LEDGER = "../results/ledger.md"

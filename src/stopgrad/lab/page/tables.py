@@ -14,6 +14,13 @@ from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page import measures
 
 COMMAND = "python -m stopgrad.lab.page --write"
+ABOUT = """\
+Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
+the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong. Networks
+are trained on digits; runs on photographs have a column of their own. The papers' numbers stand beside ours,
+but they are from other data. Accuracies are from linear probes on test images. ± is the standard deviation
+over seeds. Intervals are 95 % bootstrap intervals, of paired differences where two arms are compared. A low
+accuracy never counts as collapse."""
 NAMES = {
     "tian2021": "Tian et al. 2021 (DirectPred)",
     "halvagal2023": "Halvagal et al. 2023 (IsoLoss)",
@@ -89,6 +96,7 @@ def facts(rows: Sequence[Row]) -> tuple[tuple[str, str], ...]:
         ("finished", f"{days[0]} to {days[-1]}" if days else NONE),
         ("commit", _counted(record.commit and _short(record.commit) for record in found)),
         ("environment", _counted(_environment(record) for record in found)),
+        ("hardware", _counted(record.hardware or "not recorded" for record in found)),
         *_photographs(rows),
     )
 
