@@ -124,7 +124,7 @@ def main() -> None:
     parser.add_argument("--write", action="store_true", help="write the page and the picture")
     given = parser.parse_args()
     experiments = {
-        "digits, small": FIG4,
+        "digits, convnet-s": FIG4,
         "CIFAR-10, convnet-s": FIG4.at(named("photographs", given.data).found()),
         RESNET: FIG4.at(named("cifar10", given.data).found()),
     }

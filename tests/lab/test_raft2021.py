@@ -11,7 +11,7 @@ from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, All, Greater, H
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.raft2021 import EXPERIMENTS, fig3, lpi
-from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, TABLE1
+from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, START, TABLE1
 from stopgrad.lab.papers.raft2021.thm5_1 import correspondence
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
@@ -58,7 +58,7 @@ def test_theorems(name):
 
 
 # Fig. 4 is a picture; the text says that this start ends as the usual one does
-READ_OFF = {"BYOL, identity start": TABLE1["BYOL, linear"]}
+READ_OFF = {"BYOL, identity start": TABLE1["BYOL, linear"], START.name: TABLE1["untrained"]}
 
 
 def papers(experiment):
@@ -110,7 +110,7 @@ def test_no_effect_at_all_does_not_support_a_claim(name):
         ("tbl1", Greater("untrained", "RAFT, none", "linear_probe")),
         ("tbl3", Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 10", "linear_probe")),
         ("fig4", Indistinguishable("BYOL, linear", "BYOL, identity start", "linear_probe", margin=0.05)),
-        ("fig5", Greater("untrained", "RAFT, linear, beta 0.1", "h.uniformity")),
+        ("fig5", Greater(START.name, "RAFT, linear, beta 0.1", "h.uniformity")),
     ],
 )
 def test_without_a_part_the_claim_holds_under_the_named_condition(name, part):
@@ -212,6 +212,19 @@ def test_the_untrained_arm_is_the_usual_control():
     numbers, usual = run_trial(Trial("training", arm)).numbers, untrained(3, limit=128).numbers
     # weights moved by 1e-12 round differently
     assert {name: numbers[name] for name in usual} == pytest.approx(usual, abs=0.01)
+
+
+def test_uniformity_is_never_compared_with_an_encoder_that_has_seen_no_images():
+    """Else a training that changes no weight would seem to spread the vectors."""
+    compared = [
+        BY_ID[name].trials()[arm][1].arguments
+        for name in TRAINED
+        for arm, measure in BY_ID[name].rule.reads()
+        if measure == "h.uniformity"
+    ]
+    inside = BY_ID["lpi"].trials()["all"][1].arguments
+    compared.append(merge(inside["changes"], inside["untrained"]))
+    assert {resolve(arguments).encoder.batch_norm for arguments in compared} == {"batch"}
 
 
 @pytest.mark.parametrize("name", TRAINING_INSIDE)

@@ -8,7 +8,7 @@ import pytest
 
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.papers.raft2021 import EXPERIMENTS
-from stopgrad.lab.papers.raft2021.common import TABLE1
+from stopgrad.lab.papers.raft2021.common import START, TABLE1
 from stopgrad.lab.papers.raft2021.fig3 import ARCS
 
 from .drawn import draw, line, of
@@ -43,7 +43,7 @@ def test_fig4_draws_every_predictor_over_the_epochs_after_the_first(series, axis
     given = results("raft2021-fig4")
     figure = draw("raft2021-fig4", given)
     for arm, of_seed in given.items():
-        if arm == "untrained":
+        if arm.startswith("untrained"):
             continue
         columns = [result.series[series][1:] for result in of_seed.values()]
         drawn = line(figure, arm, axis)
@@ -55,11 +55,14 @@ def test_fig4_draws_every_predictor_over_the_epochs_after_the_first(series, axis
 
 def test_fig4_marks_untrained_weights_the_final_probe_and_the_paper():
     given = results("raft2021-fig4")
+    for result in given[START.name].values():
+        result.numbers.update({"h.uniformity": -7.0, "linear_probe": 0.1})
     figure = draw("raft2021-fig4", given)
-    assert set(line(figure, "untrained", "x2").y) == {-4.0}
+    assert set(line(figure, "untrained", "x2").y) == {-7.0}
+    np.testing.assert_allclose(line(figure, "untrained", "x4").y, 0.62)
     assert not of(figure, "untrained", "x")
     (ends,) = of(figure, "linear probe at the end", "x4")
-    assert list(ends.text) == [arm for arm in given if arm != "untrained"]
+    assert list(ends.text) == [arm for arm in given if not arm.startswith("untrained")]
     np.testing.assert_allclose(ends.y, [0.62] * 4)
     np.testing.assert_allclose(ends.error_y.array, [stdev([0.61, 0.62, 0.63])] * 4)
     (theirs,) = of(figure, "the paper's number", "x3")
@@ -72,7 +75,7 @@ def test_fig4_marks_untrained_weights_the_final_probe_and_the_paper():
 
 
 def test_missing_arms_and_seeds_are_left_out():
-    given = results("raft2021-fig4", without=("BYOL, none", "untrained"))
+    given = results("raft2021-fig4", without=("BYOL, none", START.name))
     del given["BYOL, MLP"][2]
     figure = draw("raft2021-fig4", given)
     assert not of(figure, "BYOL, none")

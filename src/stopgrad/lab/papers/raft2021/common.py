@@ -10,9 +10,11 @@ from stopgrad.lab.page import arms, traces
 from stopgrad.theory.figures import style
 
 PROBE, ALIGNMENT, UNIFORMITY = "linear_probe", "p.alignment", "h.uniformity"
-"""The measures of the paper's tables. Its L_uniform(f) is of the encoder's vectors h: only they give a value
-near its -0.51 for untrained weights."""
+"""The measures of the paper's tables. We read its L_uniform(f) as that of the encoder's vectors h."""
 CORRECTED = "uniformity was that of the projections, and the paper's is of the encoder's vectors"
+CORRECTED_TWICE = (
+    f"{CORRECTED}; it was compared with an untrained encoder whose batch normalisation had no statistics"
+)
 DIMENSIONS = 128
 """Width of the paper's projections. The paper divides the alignment by it, and we do not."""
 
@@ -49,6 +51,11 @@ def settings(method: str, predictor: str, **more: Any) -> dict[str, Any]:
 
 
 UNTRAINED = Arm("untrained", settings("BYOL", "linear", **STILL))
+"""The control for the accuracy. Its batch normalisation has seen no images."""
+WITH_STATISTICS = {**STILL, "encoder": {"batch_norm": "batch"}}
+START = Arm("untrained, with statistics", settings("BYOL", "linear", **WITH_STATISTICS))
+"""The control for the uniformity. The statistics of batch normalisation alone change it by 2 on digits: see
+docs/findings/uniformity.md."""
 
 
 def paper_row(alignment: float, uniformity: float, probe: float) -> dict[str, float]:
@@ -137,8 +144,8 @@ def draw_references(
     figure: style.Figure, shown: Row, measure: str, colours: dict[str, str], **panel: int
 ) -> None:
     """Draw the value of untrained weights and the paper's numbers in a panel."""
-    last = last_epoch(shown)
-    traces.level(figure, (0, last), traces.values(shown, UNTRAINED.name, measure), UNTRAINED.name, **panel)
+    last, control = last_epoch(shown), (START if measure == UNIFORMITY else UNTRAINED).name
+    traces.level(figure, (0, last), traces.values(shown, control, measure), UNTRAINED.name, **panel)
     if figure.data:
         traces.paper(figure, traces.THEIRS * last, shown, measure, colours, **panel)
 

@@ -9,9 +9,10 @@ from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     ALIGNMENT,
     AXES,
-    CORRECTED,
+    CORRECTED_TWICE,
     PREDICTORS,
     PROBE,
+    START,
     TABLE1,
     UNIFORMITY,
     UNTRAINED,
@@ -48,7 +49,7 @@ def draw(row: Row) -> style.Figure:
 
 def _colours(row: Row) -> dict[str, str]:
     """Return the colours of the trained arms, arm -> colour."""
-    trained = [arm for arm in names(row) if arm != UNTRAINED.name]
+    trained = [arm for arm in names(row) if arm not in (UNTRAINED.name, START.name)]
     return dict(zip(trained, style.SERIES, strict=False))
 
 
@@ -56,7 +57,7 @@ LEARNED = ("MLP", "linear", "identity start")
 """The predictors that have weights."""
 APART: tuple[DecisionRule, ...] = (
     *(Greater("BYOL, none", f"BYOL, {predictor}", UNIFORMITY) for predictor in LEARNED),
-    *(Greater("untrained", f"BYOL, {predictor}", UNIFORMITY) for predictor in LEARNED),
+    *(Greater(START.name, f"BYOL, {predictor}", UNIFORMITY) for predictor in LEARNED),
     *(Greater(f"BYOL, {predictor}", "BYOL, none", ALIGNMENT) for predictor in LEARNED),
 )
 """Rules for uniformity and alignment. The claim has them both in general and under its condition."""
@@ -71,6 +72,7 @@ FIG4 = Trained(
     base=ADAM,
     arms=(
         UNTRAINED,
+        START,
         *(Arm(f"BYOL, {predictor}", settings("BYOL", predictor)) for predictor in PREDICTORS),
     ),
     paper_numbers={arm: TABLE1[arm] for arm in ("untrained", "BYOL, MLP", "BYOL, linear", "BYOL, none")},
@@ -84,5 +86,5 @@ FIG4 = Trained(
         ),
         All(*APART),
     ),
-    corrected=CORRECTED,
+    corrected=CORRECTED_TWICE,
 )

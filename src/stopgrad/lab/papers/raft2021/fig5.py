@@ -8,8 +8,9 @@ from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     ALIGNMENT,
     AXES,
-    CORRECTED,
+    CORRECTED_TWICE,
     RANDOM,
+    START,
     TABLE3,
     UNIFORMITY,
     UNTRAINED,
@@ -65,7 +66,7 @@ def _panel_rules(betas: tuple[float, ...], of_linear: tuple[float, ...]) -> tupl
     return (
         *(Within(f"BYOL', none, beta {beta:g}", ALIGNMENT, high=AGREE) for beta in betas),
         *(Greater(f"RAFT, none, beta {beta:g}", f"BYOL', none, beta {beta:g}", ALIGNMENT) for beta in betas),
-        *(Greater("untrained", f"RAFT, linear, beta {beta:g}", UNIFORMITY) for beta in of_linear),
+        *(Greater(START.name, f"RAFT, linear, beta {beta:g}", UNIFORMITY) for beta in of_linear),
     )
 
 
@@ -77,7 +78,7 @@ FIG5 = Trained(
     "further apart with a larger beta. With a linear predictor, RAFT makes the encoder's vectors more "
     "uniform.",
     base=ADAM,
-    arms=(UNTRAINED, *SHOWN.values()),
+    arms=(UNTRAINED, START, *SHOWN.values()),
     paper_numbers={
         "untrained": RANDOM,
         **{arm.name: TABLE3[arm.name] for arm in SHOWN.values()},
@@ -91,5 +92,5 @@ FIG5 = Trained(
         ),
         All(*_panel_rules((1.0,), (1.0,))),
     ),
-    corrected=CORRECTED,
+    corrected=CORRECTED_TWICE,
 )

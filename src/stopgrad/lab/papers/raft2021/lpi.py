@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from typing import Any
 
-from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, HoldsIf, Within
 from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result, Trial
@@ -12,9 +11,10 @@ from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     AXES,
-    CORRECTED,
+    CORRECTED_TWICE,
     UNIFORMITY,
     UNTRAINED,
+    WITH_STATISTICS,
     settings,
 )
 from stopgrad.theory.figures import style
@@ -90,7 +90,7 @@ LPI = Experiment(
     function=identity_start,
     picture=draw,
     quick={"changes": QUICK},
-    base={"changes": ADAM, "untrained": STILL},
+    base={"changes": ADAM, "untrained": WITH_STATISTICS},
     arms=(Arm("all", {"changes": settings("BYOL", "identity start")}),),
     seeds=SEEDS,
     rule=HoldsIf(
@@ -103,7 +103,7 @@ LPI = Experiment(
         ),
         All(Within("all", "recovery", low=0.5), Within("all", "gain", low=0.0)),
     ),
-    corrected=CORRECTED,
+    corrected=CORRECTED_TWICE,
     cost_minutes=5 * MINUTES,
     memory_gib=1.0,
     tried="The uniformity after every epoch, first of the projections and then of the encoder's vectors, "

@@ -4,7 +4,7 @@ from stopgrad.lab.ledger.rules import All, Greater, Indistinguishable
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
-    CORRECTED,
+    CORRECTED_TWICE,
     MARGIN,
     METHODS,
     PROBE,
@@ -15,6 +15,9 @@ from stopgrad.lab.papers.raft2021.common import (
     paper_row,
     settings,
 )
+
+MARGINS = {PROBE: MARGIN, UNIFORMITY: 0.25}
+"""Measures count as equal up to these differences. In the paper, the uniformity differs by up to 0.24."""
 
 TAN = Trained(
     id="raft2021-tan",
@@ -41,11 +44,11 @@ TAN = Trained(
     picture=TABLE,
     rule=All(
         *(
-            Indistinguishable(f"{method}, linear, tangential", f"{method}, linear", PROBE, margin=MARGIN)
+            Indistinguishable(f"{method}, linear, tangential", f"{method}, linear", measure, margin=margin)
+            for measure, margin in MARGINS.items()
             for method in METHODS
         ),
         *(Greater(f"{method}, linear, tangential", "untrained", PROBE) for method in METHODS),
-        *(Greater("untrained", f"{method}, linear, tangential", UNIFORMITY) for method in METHODS),
     ),
-    corrected=CORRECTED,
+    corrected=f"{CORRECTED_TWICE}, and is now compared with the plain gradient",
 )
