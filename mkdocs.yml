@@ -102,6 +102,9 @@ nav:
       - Rescues: benchmarks/rescue.md
       - The batch solver: benchmarks/theory.md
       - Decoding: benchmarks/decode.md
+  - Findings:
+      - An untrained encoder can look uniform: findings/uniformity.md
+      - Uniformity of untrained encoders, all values: benchmarks/untrained.md
   - Reference:
       - For your loop: reference/loop.md
       - Diagnostics: reference/diagnostics.md

@@ -15,6 +15,11 @@ CORRECTED = "uniformity was that of the projections, and the paper's is of the e
 CORRECTED_TWICE = (
     f"{CORRECTED}; it was compared with an untrained encoder whose batch normalisation had no statistics"
 )
+ALREADY_UNIFORM = (
+    "Two untrained encoders as the control. If their batch normalisation has no statistics, training seems "
+    "to improve the uniformity. With statistics, our small encoder is more uniform than after training. An "
+    "untrained ResNet-18 is not, so this does not contradict the paper (docs/findings/uniformity.md)."
+)
 DIMENSIONS = 128
 """Width of the paper's projections. The paper divides the alignment by it, and we do not."""
 

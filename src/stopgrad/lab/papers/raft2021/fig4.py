@@ -8,6 +8,7 @@ from stopgrad.lab.page.series import names
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     ALIGNMENT,
+    ALREADY_UNIFORM,
     AXES,
     CORRECTED_TWICE,
     PREDICTORS,
@@ -87,4 +88,5 @@ FIG4 = Trained(
         All(*APART),
     ),
     corrected=CORRECTED_TWICE,
+    tried=f"{ALREADY_UNIFORM} The accuracies are not close either. Not tried: training a ResNet.",
 )

@@ -7,6 +7,7 @@ from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     ALIGNMENT,
+    ALREADY_UNIFORM,
     AXES,
     CORRECTED_TWICE,
     RANDOM,
@@ -93,4 +94,5 @@ FIG5 = Trained(
         All(*_panel_rules((1.0,), (1.0,))),
     ),
     corrected=CORRECTED_TWICE,
+    tried=f"{ALREADY_UNIFORM} With BYOL', the views agree only for beta 1. Not tried: training a ResNet.",
 )
