@@ -82,7 +82,7 @@ def agreement(run: Strengths, when: str) -> tuple[float, float]:
 
 def draw(runs: Mapping[str, Strengths]) -> None:
     """Draw a panel for each named run."""
-    figure = style.canvas(
+    figure = style.sketch(
         "Predicted and measured strength of features",
         "A pretrained network after training with a fixed target. Each point is one feature.",
         panels=tuple(runs),
@@ -95,4 +95,4 @@ def draw(runs: Mapping[str, Strengths]) -> None:
         style.line(figure, sorted(shared), np.sort(_predicted(run)), "predicted", style.ORANGE, col=col)
         strength = "strength in the output (mean = 1)" if col == 1 else ""
         style.axes(figure, "correlation of two views at the start", strength, col=col)
-    write_figure(figure, PICTURE)
+    write_figure(figure.figure(), PICTURE)

@@ -95,9 +95,9 @@ def report(cases: Mapping[str, Values]) -> str:
     )
 
 
-def draw(cases: Mapping[str, Values]) -> style.Figure:
+def draw(cases: Mapping[str, Values]) -> style.Sketch:
     """Draw a point for each seed, and the paper's two values as lines."""
-    figure = style.canvas(
+    figure = style.sketch(
         "The uniformity of encoders that were never trained",
         "Each point is one seed. The lines are the paper's values for ResNet-18 on CIFAR-10.",
         panels=tuple(cases),
@@ -132,7 +132,7 @@ def main() -> None:
     print(page := report(cases))
     if given.write:
         write_text(ROOT / "benchmarks/results/untrained.md", page)
-        write_figure(draw(cases), ROOT / "docs/img/untrained.svg")
+        write_figure(draw(cases).figure(), ROOT / "docs/img/untrained.svg")
 
 
 if __name__ == "__main__":

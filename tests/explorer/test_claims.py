@@ -66,7 +66,7 @@ def test_networks_trained_over_the_axes_of_a_phase_diagram(ledger, tmp_path):
     axes = {"x": "alpha_p=0.01:30:41:log", "y": "eta=0:0.4:41"}
     (picture,) = client.get("/api/views/phase/trained", params=axes).json()["pictures"]
     assert picture["name"] == row.experiment.id
-    assert picture["data"] == json.loads(html.draw(row).to_json(engine="json"))["data"]
+    assert picture["data"] == json.loads(json.dumps(html.draw(row).content()))["data"]
     # of these axes nothing was run here, and over those nothing is anywhere
     assert client.get("/api/views/phase/trained").json() == {"pictures": []}
     elsewhere = {"x": "p0=-1:1.5:41", "y": "s0=0:1.5:41"}

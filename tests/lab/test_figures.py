@@ -342,7 +342,7 @@ def test_every_place_shows_what_the_claims_file_draws(monkeypatch):
     view = replace(VIEWS["mode"], figures=(name,))
     (explored,) = drawn_by_explorer(view, {})["pictures"]
     assert set(make_figure(name).data[1].y) == {0.125}
-    assert by_name == explored["data"] == json.loads(on_page.to_json(engine="json"))["data"]
+    assert by_name == explored["data"] == on_page.content()["data"]
 
 
 # Bad input

@@ -231,7 +231,7 @@ def drawn(panel, results):
         arm.name: {None: Record({}, "", {}, None, 1.0, "", result)}
         for arm, result in zip(panel.arms, results, strict=False)
     }
-    return panel.picture(Row(panel, None, frozenset(), records))
+    return panel.picture(Row(panel, None, frozenset(), records)).figure()
 
 
 def rows_of(panel):

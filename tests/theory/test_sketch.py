@@ -36,8 +36,10 @@ def close(one, other):
 
 def test_content_is_what_plotly_writes():
     sketch = Sketch(("a", "b"), gap=0.1)
-    sketch.add_scatter(col=2, x=np.linspace(0, 1, 3), y=[1.5, None, np.float64(2)], mode="lines", text=None)
-    sketch.add_heatmap(z=np.eye(2, dtype=np.float32), text=np.array([["p", "q"], ["r", "s"]]))
+    sketch.add(
+        "scatter", col=2, x=np.linspace(0, 1, 3), y=[1.5, None, np.float64(2)], mode="lines", text=None
+    )
+    sketch.add("heatmap", z=np.eye(2, dtype=np.float32), text=np.array([["p", "q"], ["r", "s"]]))
     sketch.update_yaxes(title={"text": "y", "standoff": 8}, row=1, col=2)
     sketch.update_yaxes(title={"text": "z"})
     sketch.update_traces({"type": "heatmap"}, hoverinfo="all")
@@ -51,6 +53,6 @@ def test_content_is_what_plotly_writes():
 
 def test_what_is_no_plotly_is_refused_at_the_end():
     sketch = Sketch()
-    sketch.add_scatter(x=[0], y=[0], mode="points")
+    sketch.add("scatter", x=[0], y=[0], mode="points")
     with pytest.raises(ValueError, match="mode"):
         sketch.figure()

@@ -56,12 +56,11 @@ class Claims:
         """Return the data of a claim's picture, or None if there are no results to draw."""
         if not self.store.is_dir() or not any(self.rows[name].records.values()):
             return None
-        before_drawing()
-        from stopgrad.explorer.pictures import shown
+        from stopgrad.explorer.pictures import framed
         from stopgrad.lab.page import html
 
-        figure = html.draw(self.rows[name])
-        return None if figure is None else {"name": name, **shown(figure)}
+        sketch = html.draw(self.rows[name])
+        return None if sketch is None else {"name": name, **framed(sketch.content())}
 
     @property
     def rows(self) -> "dict[str, Row]":

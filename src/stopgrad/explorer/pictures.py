@@ -10,7 +10,7 @@ from typing import Any
 from stopgrad.explorer.views import OFF, View
 from stopgrad.lab import figures
 from stopgrad.theory import solver
-from stopgrad.theory.figures import style
+from stopgrad.theory.figures.sketch import Figure
 
 
 def drawn(
@@ -37,7 +37,7 @@ def _drawn(name: str, values: Mapping[str, Any]) -> dict[str, Any]:
     return {"name": name, **framed(content), **copies(name, own)}
 
 
-def shown(figure: style.Figure) -> dict[str, Any]:
+def shown(figure: Figure) -> dict[str, Any]:
     """Convert a plotly figure, see :func:`framed`."""
     return framed(json.loads(figure.to_json(engine="json")))
 

@@ -14,8 +14,7 @@ from typing import Any
 
 from stopgrad.errors import UsageError, nearest, require, unknown
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.theory.figures import continuing, hyper_parameters, matrices, mode, pair, plane, style
-from stopgrad.theory.figures.sketch import Sketch
+from stopgrad.theory.figures import continuing, hyper_parameters, matrices, mode, pair, plane, sketch
 
 
 @dataclass(frozen=True)
@@ -32,7 +31,7 @@ class Figure:
     name: str
     title: str
     source: str
-    draw: Callable[..., Sketch]
+    draw: Callable[..., sketch.Sketch]
 
     @property
     def parameters(self) -> dict[str, Any]:
@@ -61,7 +60,7 @@ FIGURES: dict[str, Figure] = {
 }
 
 
-def make_figure(name: str, **parameters: Any) -> style.Figure:
+def make_figure(name: str, **parameters: Any) -> sketch.Figure:
     """Draw a figure.
 
     Args:
@@ -76,7 +75,7 @@ def make_figure(name: str, **parameters: Any) -> style.Figure:
     return make_sketch(name, **parameters).figure()
 
 
-def make_sketch(name: str, **parameters: Any) -> Sketch:
+def make_sketch(name: str, **parameters: Any) -> sketch.Sketch:
     """Draw a figure as plain dicts, without plotly. This is fast enough to follow a slider.
 
     Raises:

@@ -11,7 +11,7 @@ def draw(name, results):
         arm: {seed: Record({}, "", {}, None, 1.0, "", result) for seed, result in of_seed.items()}
         for arm, of_seed in results.items()
     }
-    return EXPERIMENTS[name].picture(Row(EXPERIMENTS[name], None, frozenset(), records))
+    return EXPERIMENTS[name].picture(Row(EXPERIMENTS[name], None, frozenset(), records)).figure()
 
 
 def of(figure, name, axis="x"):

@@ -115,16 +115,16 @@ def test_fig3_bars_are_the_shares_of_the_first_seeds_arcs():
         }
     }
     figure = draw("raft2021-fig3", given)
-    around, spike = figure.data
+    around, spike = (trace for trace in figure.data if trace.fill == "toself")
     assert around.name == spike.name == "RAFT"
-    assert around.subplot != spike.subplot
-    for share, middle in zip(around.r, around.theta, strict=True):
-        half = 180 / ARCS
-        inside = [a for a in angles[1] if middle - half <= math.degrees(a) < middle + half]
-        assert share == pytest.approx(len(inside) / 200)
-    assert sum(around.r) == pytest.approx(1)
-    assert max(spike.r) == 1
-    assert spike.theta[np.argmax(spike.r)] == pytest.approx(math.degrees(0.1), abs=180 / ARCS)
+    assert around.xaxis != spike.xaxis
+    (longest, _) = (float(t.text.rstrip("%")) / 100 for t in figure.data if t.mode == "text")
+    for ring, expected, most in ((around, angles[1], longest), (spike, [0.1] * 5, 1.0)):
+        for begin, end in (ring.x + 1j * ring.y)[: 2 * ARCS].reshape(ARCS, 2):
+            middle = np.angle(begin + end)
+            inside = [a for a in expected if abs(a - middle) < math.pi / ARCS]
+            assert (abs(begin) - 1) * most == pytest.approx(len(inside) / len(expected), abs=1e-9)
+            assert abs(end) == pytest.approx(abs(begin))
     headings = [note.text for note in figure.layout.annotations]
     assert any("RAFT" in text and "0.93 ± 0.01" in text for text in headings)
 
@@ -136,11 +136,11 @@ def test_an_identity_start_is_counted_from_the_untrained_weights_on():
         for seed, course in courses.items()
     }
     figure = draw("raft2021-lpi", {"all": given})
-    drawn = line(figure, "BYOL, identity start", "x2")
+    drawn = line(figure, "all", "x2")
     assert list(drawn.x) == [1, 2, 3]
     np.testing.assert_allclose(drawn.y, [-1.25, -2.25, -3.25])
     np.testing.assert_allclose(line(figure, "untrained", "x2").y, [fmean([-3.2, -4.2])] * 2)
-    loss = line(figure, "BYOL, identity start")
+    loss = line(figure, "all")
     assert list(loss.x) == [1, 2, 3]
     assert list(loss.y) == [0.3, 0.2, 0.1]
 
@@ -152,8 +152,8 @@ def test_the_twins_gaps_are_drawn_step_by_step_where_they_are_not_0():
     }
     figure = draw("raft2021-thm5.1", given)
     (linear,), (none,) = of(figure, "linear"), of(figure, "none")
-    assert list(linear.x) == [1, 2, 3]
-    assert list(linear.y) == [None, 1e-15, 2e-15]
+    assert list(linear.x) == [0, 1, 2]
+    np.testing.assert_array_equal(linear.y, [np.nan, 1e-15, 2e-15])
     assert list(none.y) == [4.0, 3.0, 3.5]
     assert figure.layout.yaxis.type == "log"
 

@@ -36,14 +36,14 @@ def test_points_before_the_first_are_left_out_and_steps_are_counted():
 
 
 def test_a_trace_is_a_line_within_a_band_and_one_seed_has_no_band():
-    figure = style.canvas("t", "s")
+    figure = style.sketch("t", "s")
     one = traces.collect([{"epoch": [1, 2], "y": [0.1, 0.2]}], "y")
     traces.draw(figure, one, "one", style.BLUE)
     assert [trace.mode for trace in figure.data] == ["lines"]
     assert figure.data[0].fill is None
     two = traces.collect([{"epoch": [1, 2], "y": [0.1, 0.2]}, {"epoch": [1, 2], "y": [0.3, 0.6]}], "y")
     traces.draw(figure, two, "two", style.BLUE)
-    band, line = figure.data[1:]
+    band, line = figure.figure().data[1:]
     assert band.fill == "toself"
     assert list(band.y) == [0.1, 0.2, 0.6, 0.3]
     assert list(band.x) == [1, 2, 2, 1]

@@ -4,6 +4,7 @@ from dataclasses import replace
 from html import escape
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from stopgrad.lab.ledger import control, prediction
@@ -16,9 +17,9 @@ from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record, TrialStore
 from stopgrad.lab.page import __main__ as command
 from stopgrad.lab.page import arms, html, markdown, measures, tables
-from stopgrad.lab.page.series import drawn
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.tian2021.integral import integral
+from stopgrad.theory.figures import style
 
 ROOT = Path(__file__).parents[3]
 HOSTILE = "<script>alert(1)</script> [x](javascript:alert) | a & `b` *c*"
@@ -448,7 +449,7 @@ DRAWN = [name for name, experiment in EXPERIMENTS.items() if experiment.picture]
 
 @pytest.mark.parametrize("name", DRAWN)
 def test_a_picture_is_empty_without_arms(name):
-    figure = EXPERIMENTS[name].picture(Row(EXPERIMENTS[name], None, frozenset("1"), {}))
+    figure = EXPERIMENTS[name].picture(Row(EXPERIMENTS[name], None, frozenset("1"), {})).figure()
     assert figure.data == ()
     assert figure.layout.height > 0
 
@@ -468,7 +469,7 @@ def test_a_table_is_drawn_as_arms_seeds_paper_and_control():
     untrained = {1: record({"linear_probe": 0.5}), 2: record({"linear_probe": 0.6})}
     figure = arms.draw(
         Row(trained(), None, frozenset(), numbers, untrained), ("linear_probe", "z.std", "none")
-    )
+    ).figure()
     first = [trace for trace in figure.data if trace.xaxis == "x"]
     found = {name: [t for t in first if t.name == name] for name in {t.name for t in first}}
     assert list(found["a seed"][0].x) == [0.8, 0.9, 0.3, 0.4]
@@ -480,14 +481,33 @@ def test_a_table_is_drawn_as_arms_seeds_paper_and_control():
     assert sum(bool(trace.showlegend) for trace in figure.data) == 4
 
 
-def test_a_drawn_line_has_no_point_that_its_axis_cannot_show():
-    assert drawn([0, 1, 2, 3], [5, 0, None, 7], "xy") == ([1, 2, 3], [None, None, 7])
-    assert drawn([0, 1], [5, -1], "") == ([0, 1], [5, -1])
+def test_a_logarithmic_axis_has_gaps_at_values_that_it_cannot_show():
+    figure = style.sketch("t", "s", panels=["", ""])
+    for col in (1, 2):
+        style.line(figure, [0, 1, 2, 3], [5, 0, -1, 7], "line", style.BLUE, col=col)
+    style.logarithmic(figure, "y", col=2)
+    linear, logarithmic = figure.data
+    np.testing.assert_array_equal(linear.y, [5, 0, -1, 7])
+    np.testing.assert_array_equal(logarithmic.y, [5, np.nan, np.nan, 7])
+    np.testing.assert_array_equal(logarithmic.x, [0, 1, 2, 3])
+
+
+def test_the_script_of_the_page_can_draw_every_picture_of_the_committed_trials():
+    """Plotly draws nothing, and says nothing, for a kind of trace that its script lacks."""
+    script = (ROOT / "src/stopgrad/report/plotly-cartesian.min.js").read_text(encoding="utf-8")
+    known = set(re.findall(r'moduleType:"trace",name:"(\w+)"', script))
+    store = TrialStore(ROOT / "results/ledger")
+    for name in DRAWN:
+        trials = EXPERIMENTS[name].trials()
+        records = {arm: {seed: store.latest(t) for seed, t in own.items()} for arm, own in trials.items()}
+        kinds = {trace.type for trace in html.draw(Row(EXPERIMENTS[name], None, frozenset(), records)).data}
+        assert kinds, name
+        assert kinds <= known, name
 
 
 def test_a_picture_leaves_the_white_ground_and_its_inks_behind():
     figure = html.draw(empty(EXPERIMENTS["tian2021-fig4"]))
-    figure.add_scatter(x=[1], y=[2], marker={"color": html.style.INK})
+    assert html.style.INK in str(figure.data)
     page = html.picture(figure)
     assert '"paper_bgcolor":"rgba(0,0,0,0)"' in page
     assert html.style.INK not in page

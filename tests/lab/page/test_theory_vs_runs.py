@@ -1,4 +1,4 @@
-"""Predictions theory_vs_runs outcomes: what is counted, what the page says of it, and the two pictures."""
+"""Predictions and outcomes: what is counted, what the page says of it, and the two pictures."""
 
 from dataclasses import replace
 
@@ -97,8 +97,8 @@ def test_missing_trials_are_no_error(store):
         text = theory_vs_runs.markdown(rows)
         assert "No trial has both" in text
         assert theory_vs_runs.sections(rows)
-        assert section.spectrum_figure(pairs.collect(rows)).data == ()
-        assert section.time_figure(pairs.collect(rows)).data == ()
+        assert section.spectrum_figure(pairs.collect(rows)).data == []
+        assert section.time_figure(pairs.collect(rows)).data == []
 
 
 def test_a_prediction_that_theory_does_not_reach_is_counted_by_its_reason():

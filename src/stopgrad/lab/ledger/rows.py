@@ -50,6 +50,19 @@ class Row:
         }
 
     @property
+    def arms(self) -> list[str]:
+        """Names of the experiment's arms, in their order."""
+        return [arm.name for arm in self.experiment.arms]
+
+    def values(self, arm: str, measure: str) -> list[float]:
+        """Return a measure of each finished trial of an arm that has it."""
+        return [numbers[measure] for numbers in self.numbers.get(arm, {}).values() if measure in numbers]
+
+    def series(self, arm: str) -> list[dict[str, list[Any]]]:
+        """Return the series of each finished trial of an arm, in the order of the seeds."""
+        return [record.result.series for record in self.records.get(arm, {}).values()]
+
+    @property
     def seconds(self) -> float:
         """Total duration of its finished trials, including those shared with other experiments."""
         return sum(record.seconds for of_seed in self.records.values() for record in of_seed.values())

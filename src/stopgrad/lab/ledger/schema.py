@@ -17,8 +17,6 @@ from typing import TYPE_CHECKING, Any, Literal
 from stopgrad.lab.ledger.rules import DecisionRule
 
 if TYPE_CHECKING:
-    from plotly.graph_objects import Figure
-
     from stopgrad.lab.ledger.rows import Row
     from stopgrad.lab.ledger.scale import Scale
     from stopgrad.theory.figures.sketch import Sketch
@@ -200,7 +198,7 @@ class Experiment:
     base: Mapping[str, Any] = field(default_factory=dict)
     function: Function | None = None
     figure: "Callable[..., Sketch] | None" = None
-    picture: "Callable[[Row], Figure] | None" = None
+    picture: "Callable[[Row], Sketch] | None" = None
     quick: Mapping[str, Any] | None = None
     seeds: tuple[int, ...] = ()
     paper_numbers: Mapping[str, Mapping[str, float]] = field(default_factory=dict)

@@ -27,7 +27,7 @@ SEE = (
 )
 
 
-def draw(row: Row, names: Sequence[str] = ()) -> style.Figure:
+def draw(row: Row, names: Sequence[str] = ()) -> style.Sketch:
     """Plot arms and measures from the finished records; without records the figure has no data.
 
     ``names`` are measures, with a panel for each, such as ("linear_probe", "z.std"). Measures that no record
@@ -37,17 +37,16 @@ def draw(row: Row, names: Sequence[str] = ()) -> style.Figure:
     read = [name for name in measures.read_by(row.experiment.rule) if not measures.is_event(name)]
     numbers, names = row.numbers, names or list(dict.fromkeys(["linear_probe", "z.std", *read]))[:MOST_PANELS]
     shown = [n for n in names if any(n in v for of_seed in numbers.values() for v in of_seed.values())]
-    arms = [arm.name for arm in row.experiment.arms]
-    figure = style.canvas(
+    figure = style.sketch(
         escape(row.experiment.title),
         SEE,
         panels=[escape(measures.label(name)) if len(shown) > 1 else "" for name in shown] or [""],
-        height=PITCH * max(2, len(arms)),
+        height=PITCH * max(2, len(row.arms)),
         gap=0.05,
         share_y=True,
     )
     for col, name in enumerate(shown, start=1):
-        _panel(figure, row, arms, name, col)
+        _panel(figure, row, name, col)
     return figure
 
 
@@ -55,12 +54,13 @@ Point = tuple[float, float, str]
 """x, y and the text that appears when the mouse is over the point."""
 
 
-def _panel(figure: style.Figure, row: Row, arms: Sequence[str], name: str, col: int) -> None:
+def _panel(figure: style.Sketch, row: Row, name: str, col: int) -> None:
     """Draw a measure of all arms: the seeds, their mean, the paper's number and the untrained encoder."""
     seeds: list[Point] = []
     means: list[Point] = []
     theirs: list[Point] = []
     deviations: list[float] = []
+    arms = row.arms
     for place, arm in enumerate(arms):
         values = {s: v[name] for s, v in row.numbers.get(arm, {}).items() if name in v}
         for seed, value in values.items():
@@ -72,25 +72,15 @@ def _panel(figure: style.Figure, row: Row, arms: Sequence[str], name: str, col: 
         paper = row.experiment.paper_numbers.get(arm, {}).get(name)
         if paper is not None:
             theirs.append((paper, place + LIFT, f"the paper's number: {measures.number(name, paper)}"))
-    _dots(figure, col, "a seed", seeds, marker={"size": 6, "color": style.GREY, "opacity": 0.7})
-    _dots(
-        figure,
-        col,
-        "mean ± standard deviation",
-        means,
-        marker={"symbol": "square", "size": 9, "color": style.BLUE},
-        error_x={"array": deviations, "color": style.BLUE, "thickness": 1.5, "width": 4},
-    )
+    _dots(figure, col, "a seed", seeds, {"size": 6, "color": style.GREY, "opacity": 0.7})
+    square = {"symbol": "square", "size": 9, "color": style.BLUE}
+    _dots(figure, col, "mean ± standard deviation", means, square, error_x=style.error_bars(deviations))
     hollow = {"symbol": "diamond-open", "size": 11, "color": style.ORANGE, "line": {"width": 2}}
-    _dots(figure, col, "the paper's number", theirs, marker=hollow)
+    _dots(figure, col, "the paper's number", theirs, hollow)
     control = [r.result.numbers[name] for r in row.control.values() if name in r.result.numbers]
     if control:
-        said = f"untrained encoder: {measures.number(name, fmean(control))}"
-        style.scatter(
-            figure, "untrained encoder", col=col, mode="lines", x=[fmean(control)] * 2,
-            y=[-0.5, len(arms) - 0.5], hovertext=said, hoverinfo="text",
-            line={"color": style.GREEN, "dash": "dash", "width": 2},
-        )  # fmt: skip
+        x, y = [fmean(control)] * 2, [-0.5, len(arms) - 0.5]
+        style.line(figure, x, y, "untrained encoder", style.GREEN, dash="dash", col=col)
     figure.update_yaxes(
         tickvals=list(range(len(arms))),
         ticktext=["<br>".join(textwrap.wrap(escape(arm), LETTERS)) or " " for arm in arms],
@@ -106,10 +96,10 @@ def _panel(figure: style.Figure, row: Row, arms: Sequence[str], name: str, col: 
     figure.update_xaxes(nticks=7, tickformat=".0%" if accuracy else None, row=1, col=col)
 
 
-def _dots(figure: style.Figure, col: int, entry: str, points: Sequence[Point], **look: Any) -> None:
+def _dots(
+    figure: style.Sketch, col: int, entry: str, points: Sequence[Point], marker: dict[str, Any], **more: Any
+) -> None:
     """Draw the points of a legend entry, if there are any."""
     if points:
         x, y, texts = zip(*points, strict=True)
-        style.scatter(
-            figure, entry, col=col, mode="markers", x=x, y=y, hovertext=texts, hoverinfo="text", **look
-        )
+        style.dots(figure, x, y, entry, marker, col=col, hovertext=texts, hoverinfo="text", **more)

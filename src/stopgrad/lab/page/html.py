@@ -12,7 +12,7 @@ from stopgrad.lab.page import arms, tables
 from stopgrad.report import sections
 from stopgrad.report.page import frame, panel, section
 from stopgrad.theory.figures import style
-from stopgrad.theory.figures.sketch import Sketch
+from stopgrad.theory.figures.sketch import Figure, Sketch
 
 SHORT: dict[str, str] = {HOLDS: "holds", CONDITIONAL: "condition", FAILS: "fails", UNREACHABLE: "not"}
 """Verdict -> CSS class of its elements; experiments that have not been run have "open"."""
@@ -47,11 +47,11 @@ def render(rows: Sequence[Row], beside: Sequence[str] = ()) -> str:
     return frame("The ledger of claims", header, [*parts, *beside], made)
 
 
-def draw(row: Row) -> style.Figure | None:
+def draw(row: Row) -> Sketch | None:
     """Return the picture of an experiment; for a training without one, its arms and measures."""
     own = row.experiment
     if own.figure is not None:
-        return _sketch(own.figure).figure()
+        return _sketch(own.figure)
     if own.picture is not None:
         return own.picture(row)
     return arms.draw(row) if own.kind == "training" else None
@@ -63,24 +63,16 @@ def _sketch(figure: Callable[..., Sketch]) -> Sketch:
     return figure()
 
 
-def picture(figure: style.Figure, known: str = "") -> str:
-    """Return a figure as HTML, with its title as heading, unless that is ``known``, and its subtitle below.
-
-    `style.canvas` draws dark text on white. Here the background becomes transparent and the text takes
-    colours that can also be read on a dark page.
-    """
-    title, subtitle = figure.layout.title.text or "", figure.layout.title.subtitle.text or ""
-    heading, reading = (" ".join(text.replace("<br>", " ").split()) for text in (title, subtitle))
-    shown = _on_page(figure)
-    top = f"<h3>{heading}</h3>" if heading and heading != escape(known) else ""
-    wide = WIDE * _columns(figure) if _columns(figure) > 1 else NARROW
-    drawn = panel("", shown, "", "The trials of this picture have not been run.")
-    if not figure.data:
+def picture(sketch: Sketch, known: str = "") -> str:
+    """Return a picture as HTML, with its title above, unless that is ``known``, and its subtitle below."""
+    drawn = panel("", _on_page(sketch), "", "The trials of this picture have not been run.")
+    if not sketch.data:
         return drawn
-    return (
-        f'{top}<div class="scroll"><div style="min-width:{wide}px">{drawn}</div></div>'
-        f'<p class="note">{reading}</p>'
-    )
+    title = sketch.layout["title"]
+    top = "" if title["text"] == escape(known) else f"<h3>{title['text']}</h3>"
+    wide = WIDE * sketch.columns if sketch.columns > 1 else NARROW
+    reading = sections.note(title["subtitle"]["text"].replace("<br>", " "))
+    return f'{top}<div class="scroll"><div style="min-width:{wide}px">{drawn}</div></div>{reading}'
 
 
 def table(content: tables.Table, numbers: bool = True) -> str:
@@ -90,27 +82,15 @@ def table(content: tables.Table, numbers: bool = True) -> str:
     return sections.table(list(map(escape, content.head)), lines, columns)
 
 
-def _on_page(figure: style.Figure) -> style.Figure:
-    content = json.loads(figure.to_json(engine="json").replace(style.INK, style.GREY))
-    shown = require("plotly.graph_objects", "report").Figure(content)
-    top, bottom = figure.layout.margin.t or 0, figure.layout.margin.b or 0
-    new = min(top, TITLED if any(note.text for note in figure.layout.annotations) else BARE)
-    clear = "rgba(0,0,0,0)"
-    shown.update_layout(
-        title=None,
-        paper_bgcolor=clear,
-        plot_bgcolor=clear,
-        margin_t=new,
-        margin_b=min(bottom, BELOW),
-        height=(figure.layout.height or 450) - top + new - bottom + min(bottom, BELOW),
-    )
-    shown.update_annotations(font_color=None)
-    return shown
-
-
-def _columns(figure: style.Figure) -> int:
-    """Return the number of panels side by side."""
-    return len({axis.domain for axis in figure.select_xaxes() if axis.domain is not None}) or 1
+def _on_page(sketch: Sketch) -> Figure:
+    """Return a picture without its title and its white background, in colours that a dark page shows too."""
+    content = json.loads(json.dumps(sketch.content()).replace(style.INK, style.GREY))
+    shown = require("plotly.graph_objects", "report").Figure(content).update_layout(template="none")
+    top, bottom = shown.layout.margin.t, shown.layout.margin.b
+    margin = {"t": TITLED if shown.layout.annotations else BARE, "b": min(bottom, BELOW)}
+    height, clear = shown.layout.height - top - bottom + sum(margin.values()), "rgba(0,0,0,0)"
+    shown.update_layout(title=None, paper_bgcolor=clear, plot_bgcolor=clear, margin=margin, height=height)
+    return shown.update_annotations(font_color=None)
 
 
 def experiment(row: Row) -> str:

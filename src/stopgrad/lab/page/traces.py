@@ -4,15 +4,15 @@ Legend: one point per epoch, step or other x value; one value per seed.
 """
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from html import escape
 from typing import Any
 
 import numpy as np
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.statistics import summarise
-from stopgrad.lab.page.series import records
 from stopgrad.theory.figures import style
 
 TRAINED = 1
@@ -21,7 +21,7 @@ PAPER, AT_THE_END = "the paper's number", "linear probe at the end"
 """Legend entries of the marks beside the traces."""
 OURS, THEIRS = 1.05, 1.1
 """x of the marks beside the traces, as a multiple of the training's length."""
-SEE = "Lines are means, bands hold all seeds."
+SEE = "A line is the mean over the seeds, and its band covers all seeds."
 
 
 @dataclass(frozen=True)
@@ -32,6 +32,49 @@ class Band:
     mean: np.ndarray
     low: np.ndarray
     high: np.ndarray
+
+
+def colours(arms: Sequence[str]) -> dict[str, str]:
+    """Return arm -> colour, for as many arms as there are colours."""
+    return dict(zip(arms, style.SERIES, strict=False))
+
+
+def lines(
+    row: Row,
+    y: Mapping[str, str],
+    see: str,
+    *,
+    x: tuple[str | None, str] = ("t", style.SYMBOLS["t"]),
+    log: str = "",
+    since: float = -math.inf,
+) -> style.Sketch:
+    """Plot some series of all arms, with a panel for each series and a line for each arm.
+
+    Args:
+        row: the experiment.
+        y: name -> axis title of each series.
+        see: subtitle, see `style.sketch`.
+        x: name and axis title of the series on the x axis. For the name None and ``since``, see `collect`.
+        log: logarithmic axes: "", "x", "y" or "xy". Values that are not above 0 are not drawn there.
+    """
+    figure = style.sketch(escape(row.experiment.title), see, panels=[""] * len(y), legend=len(row.arms) > 1)
+    for col, (name, axis) in enumerate(y.items(), start=1):
+        draw_arms(figure, row, name, colours(row.arms), along=x[0], since=since, col=col)
+        style.axes(figure, x[1], axis, col=col)
+    for axis in log:
+        style.logarithmic(figure, axis)
+    return figure
+
+
+def eigenvalues(row: Row, name: str, see: str, titles: tuple[str, str]) -> style.Sketch:
+    """Plot the series ``name``, which has a list over time for each eigenvalue, with a panel for each arm."""
+    figure = style.sketch(escape(row.experiment.title), see, panels=row.arms, legend=False)
+    for col, arm in enumerate(row.arms, start=1):
+        for series in row.series(arm):
+            for values in series.get(name, []):
+                style.line(figure, series["t"], values, "eigenvalue", style.BLUE, col=col)
+        style.axes(figure, titles[0], titles[1] if col == 1 else "", col=col)
+    return figure
 
 
 def collect(
@@ -58,7 +101,7 @@ def collect(
     return Band(np.array(places, dtype=np.float64), mean, low, high)
 
 
-def draw(figure: style.Figure, trace: Band, arm: str, colour: str, **panel: Any) -> None:
+def draw(figure: style.Sketch, trace: Band, arm: str, colour: str, **panel: Any) -> None:
     """Draw the mean within a band that holds all seeds; nothing if there are no points."""
     if not len(trace.x):
         return
@@ -68,7 +111,7 @@ def draw(figure: style.Figure, trace: Band, arm: str, colour: str, **panel: Any)
 
 
 def draw_arms(
-    figure: style.Figure,
+    figure: style.Sketch,
     shown: Row,
     name: str,
     colours: Mapping[str, str],
@@ -79,36 +122,24 @@ def draw_arms(
 ) -> None:
     """Apply `collect` and `draw` to a series of several arms. ``colours`` is arm -> colour."""
     for arm, colour in colours.items():
-        draw(figure, collect(of_arm(shown, arm), name, along, since), arm, colour, **panel)
+        draw(figure, collect(shown.series(arm), name, along, since), arm, colour, **panel)
 
 
-def of_arm(row: Row, arm: str) -> list[Mapping[str, list[Any]]]:
-    """Return the series of an arm's finished trials, seed by seed."""
-    return [record.result.series for record in records(row, arm)]
-
-
-def values(row: Row, arm: str, measure: str) -> list[float]:
-    """Return the values of a measure from those finished trials of an arm that have it."""
-    found = [record.result.numbers for record in records(row, arm)]
-    return [numbers[measure] for numbers in found if measure in numbers]
-
-
-def level(figure: style.Figure, x: tuple[float, float], found: list[float], name: str, **panel: int) -> None:
+def level(figure: style.Sketch, x: tuple[float, float], found: list[float], name: str, **panel: int) -> None:
     """Draw a dashed line at the mean of ``found``, such as values of untrained weights, if there are any."""
     if found:
         style.line(figure, x, [np.mean(found)] * 2, name, style.GREY, dash="dash", **panel)
 
 
-def seeds(figure: style.Figure, x: float, found: list[float], name: str, colour: str, **panel: int) -> None:
+def seeds(figure: style.Sketch, x: float, found: list[float], name: str, colour: str, **panel: int) -> None:
     """Draw a dot at x for each seed's value, if there are any. They share the legend entry of a line."""
     if found:
         marker = {"size": 6, "color": colour, "opacity": 0.5}
-        dots = {"x": [x] * len(found), "y": found, "mode": "markers", "marker": marker}
-        style.scatter(figure, name, showlegend=False, **dots, **panel)
+        style.dots(figure, [x] * len(found), found, name, marker, showlegend=False, **panel)
 
 
 def ends(
-    figure: style.Figure,
+    figure: style.Sketch,
     x: float,
     found: Mapping[str, list[float]],
     colours: Mapping[str, str],
@@ -120,25 +151,13 @@ def ends(
     ``found`` is arm -> value of each seed, ``colours`` arm -> colour, and ``panel`` a ``row`` and a ``col``.
     """
     arms = {arm: summarise(list(of_seed)) for arm, of_seed in found.items() if of_seed}
-    _marks(
-        figure,
-        x,
-        {arm: summary.mean for arm, summary in arms.items()},
-        colours,
-        name,
-        "square",
-        error_y={
-            "array": [summary.std for summary in arms.values()],
-            "color": style.QUIET,
-            "thickness": 1.2,
-            "width": 3,
-        },
-        **panel,
-    )
+    means = {arm: summary.mean for arm, summary in arms.items()}
+    bars = style.error_bars([summary.std for summary in arms.values()])
+    _marks(figure, x, means, colours, name, "square", error_y=bars, **panel)
 
 
 def paper(
-    figure: style.Figure, x: float, shown: Row, measure: str, colours: Mapping[str, str], **panel: int
+    figure: style.Sketch, x: float, shown: Row, measure: str, colours: Mapping[str, str], **panel: int
 ) -> None:
     """Draw hollow diamonds at x: the paper's numbers of a measure for the arms in ``colours``."""
     theirs = shown.experiment.paper_numbers
@@ -147,7 +166,7 @@ def paper(
 
 
 def _marks(
-    figure: style.Figure,
+    figure: style.Sketch,
     x: float,
     points: Mapping[str, float],
     colours: Mapping[str, str],
@@ -156,21 +175,8 @@ def _marks(
     **more: Any,
 ) -> None:
     """Draw marks in the arms' colours. Of several calls with one name, only the first adds a legend entry."""
-    if not points:
-        return
-    style.scatter(
-        figure,
-        name,
-        x=[x] * len(points),
-        y=list(points.values()),
-        text=list(points),
-        mode="markers",
-        hovertemplate=f"%{{text}}: %{{y:.4g}}<extra>{name}</extra>",
-        marker={
-            "symbol": symbol,
-            "size": 9,
-            "color": [colours[arm] for arm in points],
-            "line": {"width": 2, "color": [colours[arm] for arm in points]},
-        },
-        **more,
-    )
+    if points:
+        own = [colours[arm] for arm in points]
+        marker = {"symbol": symbol, "size": 9, "color": own, "line": {"width": 2, "color": own}}
+        hover = {"text": list(points), "hovertemplate": f"%{{text}}: %{{y:.4g}}<extra>{name}</extra>"}
+        style.dots(figure, [x] * len(points), list(points.values()), name, marker, **hover, **more)

@@ -73,13 +73,13 @@ def mode_plane(
     draw_fixed(figure, plane)
     course = _course(settings, number("t_end", t_end, POSITIVE))
     style.line(figure, course.p, course.s, "solution", style.BLUE, width=3)
-    style.scatter(
-        figure, "start", x=[mode.p0.item()], y=[mode.s0.item()], mode="markers", cliponaxis=False,
-        marker={
-            "size": 12, "symbol": "diamond", "color": style.BLUE,
-            "line": {"color": style.PAPER, "width": 1.5},
-        },
-    )  # fmt: skip
+    marker = {
+        "size": 12,
+        "symbol": "diamond",
+        "color": style.BLUE,
+        "line": {"color": style.PAPER, "width": 1.5},
+    }
+    style.dots(figure, [mode.p0.item()], [mode.s0.item()], "start", marker, cliponaxis=False)
     style.axes(figure, style.SYMBOLS["p"], style.SYMBOLS["s"], **plane.ranges)
     return figure
 

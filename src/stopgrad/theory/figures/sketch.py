@@ -7,7 +7,7 @@ computation. So pictures are drawn on a `Sketch`, which has only the methods of 
 
 import base64
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
@@ -67,22 +67,12 @@ class Sketch:
                     "y": min(1.0, low + height), "yanchor": "bottom", "yref": "paper",
                 })  # fmt: skip
 
-    def add(self, kind: str, row: int = 1, col: int = 1, **trace: Any) -> None:
-        """Add a trace of type ``kind`` to a panel."""
+    def add(
+        self, kind: Literal["scatter", "heatmap", "contour"], row: int = 1, col: int = 1, **trace: Any
+    ) -> None:
+        """Add a trace to a panel. Our pages have a small version of plotly's script, without polar plots."""
         number = _number((row - 1) * self.columns + col - 1)
         self.data.append(Trace(type=kind, xaxis=f"x{number}", yaxis=f"y{number}", **trace))
-
-    def add_scatter(self, **trace: Any) -> None:
-        """Add points or lines."""
-        self.add("scatter", **trace)
-
-    def add_heatmap(self, **trace: Any) -> None:
-        """Add a heatmap."""
-        self.add("heatmap", **trace)
-
-    def add_contour(self, **trace: Any) -> None:
-        """Add contour lines."""
-        self.add("contour", **trace)
 
     def update_layout(self, **values: Any) -> None:
         """Update the layout. Nested dicts are merged."""

@@ -9,8 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from stopgrad.errors import require
-from stopgrad.theory.figures.sketch import Figure, Sketch
+from stopgrad.theory.figures.sketch import Sketch
 
 BLUE, ORANGE, GREEN, RED, PURPLE, GREY = "#2b83d6", "#e8710a", "#1f9d6b", "#d93a4a", "#9a6fd0", "#8a929c"
 SERIES = (BLUE, ORANGE, GREEN, PURPLE, RED, "#a5714f")
@@ -111,21 +110,8 @@ def sketch(
     return drawing
 
 
-def canvas(title: str, subtitle: str, **panels: Any) -> Figure:
-    """Create an empty picture as a plotly Figure, for pictures that need methods missing in `Sketch`.
-
-    Args:
-        title, subtitle, panels: see :func:`sketch`.
-    """
-    drawing = sketch(title, subtitle, **panels)
-    grid = {"rows": panels.get("rows", 1), "cols": drawing.columns}
-    figure = require("plotly.subplots", "report").make_subplots(**grid)
-    figure.layout = {"template": "none", **drawing.layout}
-    return figure
-
-
 def axes(
-    figure: Sketch | Figure,
+    figure: Sketch,
     x: str,
     y: str,
     *,
@@ -136,24 +122,52 @@ def axes(
 ) -> None:
     """Set the titles and ranges of a panel's axes."""
     font = {"size": 13}
-    for update, text, span in ((figure.update_xaxes, x, x_range), (figure.update_yaxes, y, y_range)):
-        update(title={"text": text, "standoff": 8, "font": font}, row=row, col=col)
+    for update, title, span in ((figure.update_xaxes, x, x_range), (figure.update_yaxes, y, y_range)):
+        update(title={"text": title, "standoff": 8, "font": font}, row=row, col=col)
         if span is not None:
             update(range=list(span), row=row, col=col)
 
 
-def scatter(figure: Sketch | Figure, name: str, **trace: Any) -> None:
+def logarithmic(figure: Sketch, axis: str, row: int | None = None, col: int | None = None) -> None:
+    """Make the ``axis`` ("x" or "y") of some panels logarithmic, by default of all.
+
+    Call this after drawing. Values that are not above 0 become gaps, or plotly draws lines down to the edge.
+    """
+    update = figure.update_xaxes if axis == "x" else figure.update_yaxes
+    update(type="log", nticks=6, row=row, col=col)
+    for trace in figure.data:
+        if figure.layout[trace[f"{axis}axis"].replace(axis, f"{axis}axis")].get("type") == "log":
+            values = np.asarray(trace[axis], dtype=np.float64)
+            trace[axis] = np.where(values > 0, values, np.nan)
+
+
+def scatter(figure: Sketch, name: str, **trace: Any) -> None:
     """Add a scatter trace. Traces with the same name share one legend entry.
 
     ``row`` and ``col`` select the panel, by default the first. The functions below pass them on as ``panel``.
     """
     first = not any(other.name == name and other.showlegend for other in figure.data)
-    own = {"name": name, "legendgroup": name, "showlegend": first, "row": 1, "col": 1}
-    figure.add_scatter(**own | trace)
+    own: dict[str, Any] = {"name": name, "legendgroup": name, "showlegend": first, "row": 1, "col": 1}
+    figure.add("scatter", **own | trace)
+
+
+def dots(figure: Sketch, x: Any, y: Any, name: str, marker: dict[str, Any], **trace: Any) -> None:
+    """Draw points. ``marker`` is how they look, in plotly's format."""
+    scatter(figure, name, x=x, y=y, mode="markers", marker=marker, **trace)
+
+
+def text(figure: Sketch, x: float, y: float, words: str, **trace: Any) -> None:
+    """Write a text at a point."""
+    scatter(figure, words, x=[x], y=[y], mode="text", text=words, showlegend=False, hoverinfo="skip", **trace)
+
+
+def error_bars(lengths: Sequence[float]) -> dict[str, Any]:
+    """Return bars of these lengths on both sides of points, for ``error_x`` or ``error_y`` of `dots`."""
+    return {"array": list(lengths), "color": QUIET, "thickness": 1.2, "width": 3}
 
 
 def line(
-    figure: Sketch | Figure,
+    figure: Sketch,
     x: Any,
     y: Any,
     name: str,
@@ -164,18 +178,11 @@ def line(
     **panel: int,
 ) -> None:
     """Draw a line, with a gap at each nan."""
-    scatter(
-        figure,
-        name,
-        x=np.asarray(x),
-        y=np.asarray(y),
-        mode="lines",
-        line={"color": colour, "dash": dash, "width": width, "simplify": False},
-        **panel,
-    )
+    look = {"color": colour, "dash": dash, "width": width, "simplify": False}
+    scatter(figure, name, x=np.asarray(x), y=np.asarray(y), mode="lines", line=look, **panel)
 
 
-def band(figure: Sketch | Figure, x: Any, low: Any, high: Any, name: str, colour: str, **panel: int) -> None:
+def band(figure: Sketch, x: Any, low: Any, high: Any, name: str, colour: str, **panel: int) -> None:
     """Shade the area between two lines of finite values. It shares the legend entry of the line ``name``."""
     scatter(
         figure,
@@ -192,9 +199,7 @@ def band(figure: Sketch | Figure, x: Any, low: Any, high: Any, name: str, colour
     )
 
 
-def flow_lines(
-    figure: Sketch | Figure, x: np.ndarray, y: np.ndarray, name: str, colour: str, **panel: int
-) -> None:
+def flow_lines(figure: Sketch, x: np.ndarray, y: np.ndarray, name: str, colour: str, **panel: int) -> None:
     """Draw one solution for each row of x and y (lines, points), with an arrow half-way along each."""
     gap = np.full((len(x), 1), np.nan)
     sizes = np.zeros((len(x), x.shape[1] + 1))
@@ -217,9 +222,8 @@ def flow_lines(
 
 
 def field(
-    figure: Sketch | Figure, x: Any, y: Any, dx: Any, dy: Any, span: tuple[float, float], name: str,
-    **panel: int,
-) -> None:  # fmt: skip
+    figure: Sketch, x: Any, y: Any, dx: Any, dy: Any, span: tuple[float, float], name: str, **panel: int
+) -> None:
     """Draw many arrows as one line. With a slider, this is redrawn ten times as fast as rotated markers.
 
     Args:
@@ -246,23 +250,17 @@ def field(
     )
 
 
-def point(figure: Sketch | Figure, x: float, y: float, stable: bool, **panel: int) -> None:
+def point(figure: Sketch, x: float, y: float, stable: bool, **panel: int) -> None:
     """Draw a fixed point: filled if it is stable, open if not."""
-    scatter(
-        figure,
-        "stable fixed point" if stable else "unstable fixed point",
-        x=np.array([x]),
-        y=np.array([y]),
-        mode="markers",
-        cliponaxis=False,
-        marker={"size": 11, "color": INK if stable else PAPER, "line": {"color": INK, "width": 2}},
-        **panel,
-    )
+    marker = {"size": 11, "color": INK if stable else PAPER, "line": {"color": INK, "width": 2}}
+    name = "stable fixed point" if stable else "unstable fixed point"
+    dots(figure, np.array([x]), np.array([y]), name, marker, cliponaxis=False, **panel)
 
 
 def regions(figure: Sketch, x: Any, y: Any, collapsed: np.ndarray) -> None:
     """Shade where modes collapse (True) and where they survive, with legend entries. Shape (y, x)."""
-    figure.add_heatmap(
+    figure.add(
+        "heatmap",
         x=np.asarray(x),
         y=np.asarray(y),
         z=collapsed.astype(np.float32),
@@ -274,20 +272,11 @@ def regions(figure: Sketch, x: Any, y: Any, collapsed: np.ndarray) -> None:
         name="collapsed",
     )
     for name, colour in (("collapses", COLLAPSE), ("survives", SURVIVE)):
-        scatter(
-            figure,
-            name,
-            x=np.array([np.nan]),
-            y=np.array([np.nan]),
-            mode="markers",
-            marker={"symbol": "square", "size": 13, "color": colour},
-            hoverinfo="skip",
-        )
+        nowhere, marker = np.array([np.nan]), {"symbol": "square", "size": 13, "color": colour}
+        dots(figure, nowhere, nowhere, name, marker, hoverinfo="skip")
 
 
-def colours(
-    figure: Sketch | Figure, x: Any, y: Any, z: np.ndarray, title: str, *, around_zero: bool = False
-) -> None:
+def colours(figure: Sketch, x: Any, y: Any, z: np.ndarray, title: str, *, around_zero: bool = False) -> None:
     """Draw a heatmap of values of shape (y, x), with a colour scale beside it.
 
     ``around_zero`` uses different colours for positive and negative values. The scale then ends at plus and
@@ -299,7 +288,8 @@ def colours(
         # plotly ignores ends that are equal, and 0 would no longer be white
         most = abs(float(np.nanmax(z))) or abs(float(np.nanmin(z))) or 1.0
         scale = {"colorscale": [[0, RED], [0.5, PAPER], [1, BLUE]], "zmin": -most, "zmax": most}
-    figure.add_heatmap(
+    figure.add(
+        "heatmap",
         x=np.asarray(x),
         y=np.asarray(y),
         z=z,
@@ -315,7 +305,7 @@ def colours(
 
 
 def boundary(
-    figure: Sketch | Figure,
+    figure: Sketch,
     x: Any,
     y: Any,
     z: np.ndarray,
@@ -328,7 +318,8 @@ def boundary(
     finite = z[np.isfinite(z)]
     if not (finite < level).any() or not (finite > level).any():
         return
-    figure.add_contour(
+    figure.add(
+        "contour",
         x=np.asarray(x),
         y=np.asarray(y),
         z=z.astype(np.float64),

@@ -165,12 +165,12 @@ def _reasons(found: Collected) -> tables.Table:
 # ---- pictures
 
 
-def spectrum_figure(found: Collected) -> style.Figure:
+def spectrum_figure(found: Collected) -> style.Sketch:
     """Plot predicted against measured final spectra of z, for near arms with a linear predictor.
 
     Each point is a mode.
     """
-    figure = style.canvas(
+    figure = style.sketch(
         "The spectrum of z that theory foresees, and the one that training leaves",
         "A point is the j-th largest share of an arm, mean over its seeds. On the line both are the same; "
         f"shares below {LEAST:g} are not drawn.",
@@ -191,12 +191,12 @@ def spectrum_figure(found: Collected) -> style.Figure:
     return figure
 
 
-def time_figure(found: Collected) -> style.Figure:
+def time_figure(found: Collected) -> style.Sketch:
     """Plot the predicted time of arrival against the epoch when z settles.
 
     Each point is a trial of a near arm with a linear predictor.
     """
-    figure = style.canvas(
+    figure = style.sketch(
         "When theory arrives, and when z settles",
         "A point is a trial. Measured: the first evaluated epoch from which std and effective rank of z stay "
         f"within {SETTLED:g} of their last values;<br>trials that settle no earlier are left out.",
@@ -223,12 +223,12 @@ def _mean_spectra(pairs: Sequence[PredictedRun]) -> np.ndarray:
     return np.array([[shares[:count] for shares in row] for row in rows]).mean(axis=0)
 
 
-def _points(figure: style.Figure, x: np.ndarray, y: np.ndarray, target: str) -> None:
+def _points(figure: style.Sketch, x: np.ndarray, y: np.ndarray, target: str) -> None:
     marker = {"size": 6, "color": COLOURS[target], "opacity": 0.6}
-    figure.add_scatter(x=x, y=y, mode="markers", name=target, marker=marker)
+    style.dots(figure, x, y, target, marker)
 
 
-def _same(figure: style.Figure, ends: tuple[float, float], exponents: str) -> None:
+def _same(figure: style.Sketch, ends: tuple[float, float], exponents: str) -> None:
     """Draw the line on which both values are the same, and make the axes logarithmic."""
     style.line(figure, ends, ends, "the same", style.GREY, dash="dot", width=1)
     figure.update_xaxes(type="log", exponentformat=exponents)

@@ -15,7 +15,7 @@ import numpy as np
 import torch
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.page.series import drawn, names, series
+from stopgrad.lab.page import traces
 from stopgrad.parts.distances import Cosine, Distance, Euclidean
 from stopgrad.parts.gradient import straight_through
 from stopgrad.theory.figures import style
@@ -77,21 +77,18 @@ def apart(found: np.ndarray, expected: np.ndarray) -> float:
     return float(np.abs(found - expected).max() / np.abs(expected).max())
 
 
-def draw_rates(row: Row) -> style.Figure:
+def draw_rates(row: Row) -> style.Sketch:
     """Draw how fast modes grow relative to their size, plain and with IsoLoss, for Theorems 1 and 2."""
-    figure = style.canvas(
+    figure = style.sketch(
         escape(row.experiment.title),
         "Small modes grow in proportion to their eigenvalue, which the IsoLoss takes away.",
-        panels=names(row),
+        panels=row.arms,
         share_y=True,
         gap=0.04,
     )
-    for col, arm in enumerate(names(row), start=1):
-        s = series(row, arm, "s")
+    for col, arm in enumerate(row.arms, start=1):
         for name, entry, colour in (("plain", "plain", style.BLUE), ("isoloss", "IsoLoss", style.ORANGE)):
-            x, y = drawn(s, series(row, arm, name), "x")
-            if x:
-                style.line(figure, x, y, entry, colour, col=col)
+            traces.draw(figure, traces.collect(row.series(arm), name, "s"), entry, colour, col=col)
         style.axes(figure, EIGENVALUE, "relative rate, dlog z / dt" if col == 1 else "", col=col)
     figure.update_xaxes(type="log", dtick=1)
     return figure

@@ -6,7 +6,7 @@ import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.page.series import courses
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.halvagal2023.common import ROUNDING, TIME, M, N, apart, rates, views
 
 
@@ -38,7 +38,7 @@ NOPRED = Experiment(
     claim="With W_p = I a linear network does not learn: its weights stand still in expectation.",
     function=without_predictor,
     picture=partial(
-        courses,
+        traces.lines,
         y={"norm_W": "‖W(t)‖ / ‖W(0)‖"},
         see="With a clean query W stands still, with noise on it W decays.",
         x=("t", TIME),

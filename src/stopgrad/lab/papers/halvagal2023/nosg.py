@@ -1,13 +1,13 @@
 """Appendices C.1 and C.2 of Halvagal et al. 2023: what happens without stop-gradient."""
 
+from functools import partial
+
 import numpy as np
 
-from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.page.series import names, series
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.halvagal2023.common import EIGENVALUE, ROUNDING, TIME, M, N, apart, rates, views
-from stopgrad.theory.figures import style
 from stopgrad.theory.representation import Loss, Siamese
 
 
@@ -66,22 +66,6 @@ def _published(
     return float((w**2).sum()) / before
 
 
-def draw(row: Row) -> style.Figure:
-    """Draw the eigenvalues over time, one panel per arm."""
-    figure = style.canvas(
-        "Without stop-gradient: collapse, and run-away",
-        "Every line is an eigenvalue. Euclidean: noise takes all of them. Cosine: some die, and the others "
-        "grow by what these lose.",
-        panels=names(row),
-        gap=0.06,
-    )
-    for col, arm in enumerate(names(row), start=1):
-        for values in series(row, arm, "s"):
-            style.line(figure, series(row, arm, "t"), values, "eigenvalue", style.BLUE, col=col)
-        style.axes(figure, TIME, EIGENVALUE if col == 1 else "", col=col)
-    return figure
-
-
 NOSG = Experiment(
     id="halvagal2023-nosg",
     section="appendix C.1 and C.2",
@@ -89,7 +73,13 @@ NOSG = Experiment(
     claim="Without stop-gradient the Euclidean loss collapses (C.1), and under the cosine loss all modes "
     "grow without bound (C.2).",
     function=without_stop_gradient,
-    picture=draw,
+    picture=partial(
+        traces.eigenvalues,
+        name="s",
+        see="Each line is an eigenvalue. With the Euclidean loss and noise, all go to 0. With the cosine "
+        "loss, some go to 0 and the others grow, so that their sum stays the same.",
+        titles=(TIME, EIGENVALUE),
+    ),
     arms=(
         Arm("Euclidean", {"loss": "euclidean"}),
         Arm("Euclidean, clean views", {"loss": "euclidean", "k": 0.0}),

@@ -146,16 +146,16 @@ AXES = {
 
 
 def draw_references(
-    figure: style.Figure, shown: Row, measure: str, colours: dict[str, str], **panel: int
+    figure: style.Sketch, shown: Row, measure: str, colours: dict[str, str], **panel: int
 ) -> None:
     """Draw the value of untrained weights and the paper's numbers in a panel."""
     last, control = last_epoch(shown), (START if measure == UNIFORMITY else UNTRAINED).name
-    traces.level(figure, (0, last), traces.values(shown, control, measure), UNTRAINED.name, **panel)
+    traces.level(figure, (0, last), shown.values(control, measure), UNTRAINED.name, **panel)
     if figure.data:
         traces.paper(figure, traces.THEIRS * last, shown, measure, colours, **panel)
 
 
 def last_epoch(row: Row) -> float:
     """Return the last epoch of all finished trials, or 1 if there are none."""
-    epochs = [s["epoch"][-1] for arm in row.records for s in traces.of_arm(row, arm) if s.get("epoch")]
+    epochs = [s["epoch"][-1] for arm in row.records for s in row.series(arm) if s.get("epoch")]
     return float(max(epochs, default=1))

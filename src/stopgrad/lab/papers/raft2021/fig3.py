@@ -12,7 +12,6 @@ from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, R
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.trials import temporary_run
 from stopgrad.lab.page import traces
-from stopgrad.lab.page.series import names
 from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, settings
 from stopgrad.theory.figures import style
 
@@ -74,7 +73,7 @@ ARCS = 36
 """Number of arcs in the picture, the same as in `circle`."""
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw the directions of the projections, as rings of bars.
 
     Each arm has two rings: one for directions from the mean, and one for directions from the origin. The
@@ -82,78 +81,44 @@ def draw(row: Row) -> style.Figure:
     seeds cannot be averaged. Only the first one is drawn.
     """
     kinds = (("angle", "entropy", "from the mean"), ("angle_origin", "entropy_origin", "from the origin"))
-    named = names(row)
-    figure = style.canvas(
+    figure = style.sketch(
         "Projections on the circle of their first two components",
-        "The longer a bar, the more test images point there: an even ring is spread, a spike crowded "
-        "(within: share of the fullest arc).<br>Below, directions are from the origin: a collapsed cloud is "
-        "a spike only there. One seed is drawn; H is the evenness (1 even, 0 a single arc) of all.",
-        panels=[_ring_heading(row, arm, *kind[1:]) for kind in kinds for arm in named],
+        "The longer a bar, the more test images lie in this direction. The number in a ring is the share of "
+        "its longest bar. The rings show one seed.<br>H is the entropy of all seeds: 1 for an even ring, and "
+        "0 for a single bar. A collapse shows only in the lower row.",
+        panels=[_ring_heading(row, arm, *kind[1:]) for kind in kinds for arm in row.arms],
         rows=len(kinds),
         height=240,
         gap=0.03,
         row_gap=0.16,
+        legend=False,
     )
-    figure.update_xaxes(visible=False)
-    figure.update_yaxes(visible=False)
     for r, (angle, *_) in enumerate(kinds, start=1):
-        for c, arm in enumerate(named, start=1):
-            angles = next((s[angle] for s in traces.of_arm(row, arm) if s.get(angle)), None)
-            if angles is not None:
-                _ring(figure, angles, arm, style.SERIES[c - 1], r, c)
+        for c, (arm, colour) in enumerate(traces.colours(row.arms).items(), start=1):
+            if angles := next(iter(row.series(arm)), {}).get(angle):
+                _ring(figure, angles, arm, colour, row=r, col=c)
+    figure.update_xaxes(visible=False, range=[-2.1, 2.1])
+    figure.update_yaxes(visible=False, range=[-2.1, 2.1], scaleanchor="x")
     return figure
 
 
 def _ring_heading(row: Row, arm: str, measure: str, of: str) -> str:
     """Return the heading of a ring, with the mean and the standard deviation of its entropy."""
-    found = traces.values(row, arm, measure)
-    said = ""
-    if found:
-        summary = summarise(found)
-        said = f": H = {summary.mean:.2f} ± {summary.std:.2f}"
+    found = row.values(arm, measure)
+    said = ": H = {0.mean:.2f} ± {0.std:.2f}".format(summarise(found)) if found else ""
     return f"{arm}<br><span style='font-size:11px'>{of}{said}</span>"
 
 
-def _ring(figure: style.Figure, angles: list[float], arm: str, colour: str, row: int, col: int) -> None:
-    """Draw the shares of the arcs as bars around a circle. The longest bar fills the panel."""
+def _ring(figure: style.Sketch, angles: list[float], arm: str, colour: str, **panel: Any) -> None:
+    """Draw the shares of the arcs as bars on a circle of radius 1. The longest bar has the length 1."""
     counts, edges = np.histogram(angles, bins=ARCS, range=(-np.pi, np.pi))
-    shares = counts / len(angles)
-    panel = figure.get_subplot(row, col)
-    number = sum(trace.type == "barpolar" for trace in figure.data) + 1
-    name = "polar" if number == 1 else f"polar{number}"
-    bare = {"showticklabels": False, "ticks": "", "showline": False, "showgrid": False}
-    figure.update_layout(
-        {
-            name: {
-                "domain": {"x": panel.xaxis.domain, "y": panel.yaxis.domain},
-                "hole": 0.55,
-                "radialaxis": {**bare, "range": [0, float(shares.max())]},
-                "angularaxis": {**bare, "showline": True, "linecolor": style.GRID},
-                "bgcolor": style.PAPER,
-            }
-        }
-    )
-    figure.add_barpolar(
-        r=shares,
-        theta=np.degrees((edges[:-1] + edges[1:]) / 2),
-        width=[360 / ARCS] * ARCS,
-        subplot=name,
-        name=arm,
-        legendgroup=arm,
-        showlegend=not any(other.name == arm for other in figure.data),
-        marker={"color": colour, "line": {"width": 0}},
-        hovertemplate="%{r:.1%} of the images<extra>" + arm + "</extra>",
-    )
-    figure.add_annotation(
-        text=f"{shares.max():.1%}",
-        x=sum(panel.xaxis.domain) / 2,
-        y=sum(panel.yaxis.domain) / 2,
-        xref="paper",
-        yref="paper",
-        xanchor="center",
-        yanchor="middle",
-        showarrow=False,
-    )
+    circle = np.exp(1j * edges)
+    tops = np.repeat(circle, 2)[1:-1] * np.repeat(1 + counts / counts.max(), 2)
+    outline = np.concatenate([tops, circle[::-1]])
+    look = {"fill": "toself", "fillcolor": colour, "line": {"width": 0}, "hoverinfo": "skip"}
+    style.scatter(figure, arm, x=outline.real, y=outline.imag, mode="lines", **look, **panel)
+    style.line(figure, circle.real, circle.imag, arm, colour, width=1, **panel)
+    style.text(figure, 0, 0, f"{counts.max() / len(angles):.1%}", **panel)
 
 
 SHORT = {"epochs": 12}

@@ -4,7 +4,6 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Indistinguishable
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import traces
-from stopgrad.lab.page.series import names
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     ALIGNMENT,
@@ -24,9 +23,9 @@ from stopgrad.lab.papers.raft2021.common import (
 from stopgrad.theory.figures import style
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw loss, uniformity, alignment and accuracy over the epochs, with one line per predictor."""
-    figure = style.canvas(
+    figure = style.sketch(
         "BYOL with four predictors, epoch by epoch",
         "The paper: with any learned predictor L<sub>uniform</sub> falls below that of untrained weights; "
         f"without one loss and<br>L<sub>align</sub> go to 0 and h crowds together. {traces.SEE}",
@@ -34,24 +33,18 @@ def draw(row: Row) -> style.Figure:
         rows=2,
         height=260,
     )
-    colours = _colours(row)
+    colours = traces.colours([arm for arm in row.arms if arm not in (UNTRAINED.name, START.name)])
     panels = (("loss", 1, 1), (UNIFORMITY, 1, 2), (ALIGNMENT, 2, 1), ("online_probe", 2, 2))
     for name, r, c in panels:
         traces.draw_arms(figure, row, name, colours, since=traces.TRAINED, row=r, col=c)
         style.axes(figure, "epoch", AXES.get(name, "accuracy"), row=r, col=c)
         if name != "loss":
             draw_references(figure, row, PROBE if name == "online_probe" else name, colours, row=r, col=c)
-    probes = {arm: traces.values(row, arm, PROBE) for arm in colours}
+    probes = {arm: row.values(arm, PROBE) for arm in colours}
     traces.ends(figure, traces.OURS * last_epoch(row), probes, colours, traces.AT_THE_END, row=2, col=2)
     figure.update_xaxes(rangemode="tozero")
     figure.update_yaxes(tickformat=".0%", row=2, col=2)
     return figure
-
-
-def _colours(row: Row) -> dict[str, str]:
-    """Return the colours of the trained arms, arm -> colour."""
-    trained = [arm for arm in names(row) if arm not in (UNTRAINED.name, START.name)]
-    return dict(zip(trained, style.SERIES, strict=False))
 
 
 LEARNED = ("MLP", "linear", "identity start")

@@ -23,9 +23,9 @@ from stopgrad.lab.papers.raft2021.common import (
 from stopgrad.theory.figures import style
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw alignment and uniformity over the epochs, with one column per method and one colour per beta."""
-    figure = style.canvas(
+    figure = style.sketch(
         "Alignment and uniformity over training, by β",
         "The paper: without a predictor BYOL' lets the views agree whatever β is, while RAFT keeps them "
         f"apart;<br>with a linear one RAFT spreads h, which lowers L<sub>uniform</sub>. {traces.SEE}",

@@ -57,27 +57,17 @@ def identity_start(changes: Mapping[str, Any], untrained: Mapping[str, Any], see
     return Result(numbers, {UNIFORMITY: [start, *trace], "loss": trained.series["loss"]})
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw the loss and the uniformity of h over the epochs."""
-    figure = style.canvas(
-        "A linear predictor that starts at the identity",
-        "The paper: h crowds together at once (L<sub>uniform</sub> rises from its value at the start, "
-        f"dashed) and<br>spreads again after 10 to 20 of 300 epochs. {traces.SEE}",
-        panels=["training loss", "uniformity of h"],
-        height=300,
+    see = (
+        "In the paper, the vectors h first crowd together, so that L<sub>uniform</sub> rises above its value "
+        f"at the start (dashed).<br>They spread again after 10 to 20 of 300 epochs. {traces.SEE}"
     )
-    series = traces.of_arm(row, "all")
-    name = "BYOL, identity start"
-    loss = traces.collect(series, "loss", along=None, since=traces.TRAINED)
-    traces.draw(figure, loss, name, style.ORANGE)
-    spread = traces.collect(series, UNIFORMITY, along=None, since=traces.TRAINED)
-    traces.draw(figure, spread, name, style.ORANGE, col=2)
-    starts = [s[UNIFORMITY][0] for s in series if s.get(UNIFORMITY) and s[UNIFORMITY][0] is not None]
-    last = float(spread.x[-1]) if len(spread.x) else 1.0
-    traces.level(figure, (0, last), starts, UNTRAINED.name, col=2)
-    figure.update_xaxes(rangemode="tozero")
-    style.axes(figure, "epoch", AXES["loss"])
-    style.axes(figure, "epoch", AXES[UNIFORMITY], col=2)
+    axes = {name: AXES[name] for name in ("loss", UNIFORMITY)}
+    figure = traces.lines(row, axes, see, x=(None, "epoch"), since=traces.TRAINED)
+    found = [series[UNIFORMITY] for series in row.series("all") if UNIFORMITY in series]
+    last = max(map(len, found), default=1) - 1
+    traces.level(figure, (0, last), [values[0] for values in found], UNTRAINED.name, col=2)
     return figure
 
 

@@ -2,17 +2,16 @@
 
 import copy
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 import torch
 from torch import Tensor
 
 from stopgrad.catalog import CATALOG
-from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.page import traces
-from stopgrad.lab.page.series import drawn, names
 from stopgrad.lab.papers.raft2021.common import PREDICTORS
 from stopgrad.method import Method, SiameseLearner
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
@@ -21,7 +20,6 @@ from stopgrad.parts.gradient import Tangential
 from stopgrad.parts.pairing import raft_pairs
 from stopgrad.parts.target import Ema
 from stopgrad.theory import raft
-from stopgrad.theory.figures import style
 
 
 def correspondence(predictor: Mapping[str, Any], b: float = 1.0, steps: int = 50, seed: int = 0) -> Result:
@@ -119,32 +117,6 @@ def _tangential_error(learner: SiameseLearner) -> float:
     return float((rows[0] - rows[1]).abs().max() / rows[0].abs().max())
 
 
-def draw(row: Row) -> style.Figure:
-    """Draw the difference |L_RAFT - L_BYOL' + 4 beta| at every step."""
-    figure = style.canvas(
-        "RAFT from (θ, −W) beside BYOL' from (θ, W)",
-        "With a predictor the two losses stay 4β apart, to rounding, in every step of Adam; without one "
-        "there is no W to negate.<br>Steps without any difference have no point.",
-        height=300,
-    )
-    for colour, arm in zip(style.SERIES, names(row), strict=False):
-        for series in traces.of_arm(row, arm):
-            gaps = series.get("loss_gap")
-            if gaps:
-                steps, above_zero = drawn(range(1, len(gaps) + 1), gaps, "y")
-                figure.add_scatter(
-                    x=steps,
-                    y=above_zero,
-                    name=arm,
-                    mode="lines+markers",
-                    line={"color": colour, "width": 1.5},
-                    marker={"size": 5},
-                )
-    style.axes(figure, "step of Adam", "|L<sub>RAFT</sub> − L<sub>BYOL'</sub> + 4β|")
-    figure.update_yaxes(type="log")
-    return figure
-
-
 TWINS = {"linear": PREDICTORS["linear"], "MLP": {**PREDICTORS["MLP"], "hidden": 32}}
 """The predictors with weights. The MLP is small."""
 
@@ -156,7 +128,14 @@ THM51 = Experiment(
     "b. This holds for any predictor that ends in a linear layer, and with plain gradients, which are "
     "already tangential. Without a predictor, the two methods do not correspond.",
     function=correspondence,
-    picture=draw,
+    picture=partial(
+        traces.lines,
+        y={"loss_gap": "|L<sub>RAFT</sub> − L<sub>BYOL'</sub> + 4β|"},
+        see="With a predictor, the two losses differ by 4β in every step, except for rounding errors. A line "
+        "has gaps where the error is exactly 0.",
+        x=(None, "step of Adam"),
+        log="y",
+    ),
     arms=(
         Arm("linear", {"predictor": TWINS["linear"]}),
         Arm("MLP, beta 10", {"predictor": TWINS["MLP"], "b": 10.0}),

@@ -12,7 +12,7 @@ from scipy.linalg import subspace_angles
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.page.series import colours, series
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import ROUNDING
 from stopgrad.theory.figures import style
 from stopgrad.theory.flow import Flow
@@ -107,9 +107,9 @@ def _views(
     }  # fmt: skip
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw the eigenvalues of the modes, and how well the learned rows match the largest modes."""
-    figure = style.canvas(
+    figure = style.sketch(
         "What is learned of data that are not isotropic",
         "Left the eigenvalues of Σ_d Σ_s⁻¹. Right, for every start, the cosine of the learned rows' span and "
         "that of the modes with the largest: 1 where they are one.",
@@ -118,10 +118,10 @@ def draw(row: Row) -> style.Figure:
         gap=0.12,
     )
     for col, name in ((1, "rho"), (2, "overlap")):
-        for arm, colour in colours(row).items():
-            if values := series(row, arm, name):
-                places, marker = list(range(1, len(values) + 1)), {"color": colour, "size": 7}
-                style.scatter(figure, arm, col=col, x=places, y=values, mode="markers", marker=marker)
+        for arm, colour in traces.colours(row.arms).items():
+            for series in row.series(arm):
+                places = list(range(1, len(series[name]) + 1))
+                style.dots(figure, places, series[name], arm, {"color": colour, "size": 7}, col=col)
         figure.update_xaxes(dtick=1, row=1, col=col)
     style.axes(figure, "mode", "ρ, eigenvalue", col=1)
     style.axes(figure, "start", "cosine", col=2)

@@ -6,7 +6,7 @@ import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.page.series import courses
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, N2, ROUNDING
 from stopgrad.theory.figures import style
 from stopgrad.theory.flow import Flow
@@ -64,9 +64,11 @@ DECOUPLED = Experiment(
     "modes (p, s, tau), with tau held as well as moving.",
     function=decoupled,
     picture=partial(
-        courses,
-        y={"p": style.SYMBOLS["p"]},
-        see="Eigenvalues of W_p in the matrices' flow, a line each; those of independent modes lie on them.",
+        traces.eigenvalues,
+        name="p",
+        see="Each line is an eigenvalue of W<sub>p</sub> in the flow of the matrices. The independent modes "
+        "give the same lines.",
+        titles=(style.SYMBOLS["t"], style.SYMBOLS["p"]),
     ),
     arms=(Arm("tau held", {"target": "held"}), Arm("tau moving", {"target": "ema"})),
     rule=All(Always("tau held", "error", high=ROUNDING), Always("tau moving", "error", high=ROUNDING)),

@@ -7,6 +7,7 @@ predictor, F (D, D) the correlation E[z z^T].
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+import numpy as np
 from torch import Tensor
 
 from stopgrad import diagnostics
@@ -14,7 +15,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, DecisionRule, HoldsIf, Within
 from stopgrad.lab.ledger.schema import DIGITS, MINUTES, QUICK, SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.trials import rounded
-from stopgrad.lab.page.series import colours, drawn, records, series
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.arms import PAPER_DECAY, RECIPE_DECAY, SCALED_DECAY
 from stopgrad.method import Learner
 from stopgrad.parts.predictors.learned import LinearPredictor
@@ -92,9 +93,9 @@ PANELS = {
 """Place of a panel -> the series of `figure2` that it shows, and the title of its axis."""
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw the spectra of W_p and of F over training, their alignment, and how symmetric W_p is."""
-    figure = style.canvas(
+    figure = style.sketch(
         "What training makes of a linear predictor",
         "The first three panels show one seed. Each line is an epoch, the thicker the later. "
         "Leading eigenvalues of both matrices grow, the rest goes to 0; "
@@ -111,29 +112,21 @@ def draw(row: Row) -> style.Figure:
         height=280,
         gap=0.12,
     )
-    for arm, colour in colours(row).items():
+    for arm, colour in traces.colours(row.arms).items():
         for (line, col), (name, _) in PANELS.items():
-            spectra = series(row, arm, name)
+            spectra = next(iter(row.series(arm)), {}).get(name, [])
             for epoch, values in enumerate(spectra, start=1):
-                points = drawn(list(range(1, len(values) + 1)), values, "y" if name == "s" else "")
-                style.line(figure, *points, arm, colour, row=line, col=col, width=2 * epoch / len(spectra))
-        for record in records(row, arm):
-            _shares(figure, arm, record.result, colour)
+                places, width = range(1, len(values) + 1), 2 * epoch / len(spectra)
+                style.line(figure, places, values, arm, colour, row=line, col=col, width=width)
+        for series in row.series(arm):
+            for name, entry, dash in (("asymmetry", arm, "solid"), ("negative", f"{arm}, negative", "dot")):
+                along = np.linspace(0, 1, len(series[name]))
+                style.line(figure, along, series[name], entry, colour, row=2, col=2, dash=dash, width=1)
     for (line, col), (_, axis) in PANELS.items():
         style.axes(figure, "j, in descending order", axis, row=line, col=col)
-    figure.update_yaxes(type="log", row=1, col=2)
+    style.logarithmic(figure, "y", row=1, col=2)
     style.axes(figure, "share of the training", "share (0: none)", row=2, col=2)
     return figure
-
-
-def _shares(figure: style.Figure, arm: str, result: Result, colour: str) -> None:
-    """Draw the asymmetric and the negative share of W_p over the training."""
-    for name, dash in (("asymmetry", "solid"), ("negative", "dot")):
-        values = result.series.get(name)
-        if values:
-            along = [step / (len(values) - 1) for step in range(len(values))]
-            entry = arm if name == "asymmetry" else f"{arm}, negative"
-            style.line(figure, along, values, entry, colour, row=2, col=2, dash=dash, width=1)
 
 
 DECAYS = (RECIPE_DECAY, SCALED_DECAY)

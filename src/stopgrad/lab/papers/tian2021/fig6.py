@@ -10,16 +10,16 @@ from stopgrad.lab.papers.tian2021.arms import CRASH, CRASH_ON_PHOTOGRAPHS, PROBE
 from stopgrad.theory.figures import style
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw the accuracy of the linear probe against the predictor's relative learning rate."""
-    figure = style.canvas(
+    figure = style.sketch(
         "A faster symmetric predictor, no EMA",
         "Means with standard deviations over the seeds, and every seed as a dot. In the paper the symmetric "
         "predictor fails at α_p = 1 and works beyond.",
         height=320,
     )
     for (name, arms), colour in zip(CURVES.items(), style.SERIES, strict=False):
-        of_arm = {_rate(arm): traces.values(row, arm.name, PROBE) for arm in arms}
+        of_arm = {_rate(arm): row.values(arm.name, PROBE) for arm in arms}
         found = {rate: values for rate, values in of_arm.items() if values}
         if found:
             style.line(figure, list(found), list(map(fmean, found.values())), name, colour)

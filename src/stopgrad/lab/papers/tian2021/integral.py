@@ -8,7 +8,7 @@ from scipy.integrate import solve_ivp
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.page.series import courses
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import ROUNDING
 from stopgrad.theory import modes as of_mode
 from stopgrad.theory.figures import style
@@ -54,7 +54,7 @@ INTEGRAL = Experiment(
     "of the weights so far (Eq. 15).",
     function=integral,
     picture=partial(
-        courses,
+        traces.lines,
         y={name: style.SYMBOLS[name] for name in ("p", "s", "tau")},
         see="With c = 0 it stays on the parabola s = p² / α_p, from elsewhere it draws near at the rate 2η.",
     ),

@@ -10,7 +10,7 @@ from torch import Tensor
 
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Experiment, Result
-from stopgrad.lab.page.series import courses
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, random_flow
 from stopgrad.theory import sgd
 from stopgrad.theory.flow import Flow
@@ -66,7 +66,7 @@ LEMMA1 = Experiment(
     "at first order in the learning rate.",
     function=lemma1,
     picture=partial(
-        courses,
+        traces.lines,
         y={"twin_error": "relative distance of W, SGD from flow"},
         see="The distance falls in proportion to the learning rate.",
         x=("lr", "learning rate"),

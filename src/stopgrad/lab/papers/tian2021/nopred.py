@@ -7,7 +7,7 @@ from scipy.linalg import expm
 
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.page.series import courses
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, ROUNDING, SIZE, random_flow
 
 
@@ -37,7 +37,7 @@ NOPRED = Experiment(
     "W -> 0 when both views are noisy.",
     function=without_predictor,
     picture=partial(
-        courses,
+        traces.lines,
         y={"norm_W": SIZE},
         see="With both views noisy, with stop-gradient as well as without, and sooner without.",
         log="y",

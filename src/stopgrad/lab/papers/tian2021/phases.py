@@ -133,18 +133,20 @@ def agreement(predicted: Sequence[bool], observed: Sequence[bool | None]) -> dic
 
 
 Grid = np.ndarray
-ROW_NAMES = ("alpha_p", "beta")
-"""Settings that can differ between the rows of a panel."""
 FEWER = "predicted: one mode fewer lives"
-MARKS = {
-    "training collapsed": ("x", 8, style.PAPER, style.INK),
-    "not as predicted": ("circle-open", 15, style.RED, style.RED),
-    "diverged": ("star", 9, style.INK, style.PAPER),
+MARKS: dict[str, dict[str, Any]] = {
+    "training collapsed": {
+        "symbol": "x",
+        "size": 8,
+        "color": style.PAPER,
+        "line": {"color": style.INK, "width": 1},
+    },
+    "not as predicted": {"symbol": "circle-open", "size": 15, "color": style.RED, "line": {"width": 2}},
+    "diverged": {"symbol": "star", "size": 9, "color": style.INK, "line": {"color": style.PAPER, "width": 1}},
 }
-"""Symbol, size, colour and edge colour of each mark."""
 
 
-def draw(row: Row, *, measure: str, scale: str, title: str, see: str, counts: bool) -> style.Figure:
+def draw(row: Row, *, measure: str, scale: str, title: str, see: str, counts: bool) -> style.Sketch:
     """Draw one panel: a map of a measure, marks where training collapsed, and the predicted boundary.
 
     Args:
@@ -154,10 +156,12 @@ def draw(row: Row, *, measure: str, scale: str, title: str, see: str, counts: bo
         counts: whether ``predicted`` and ``observed`` are numbers of surviving modes. If not, they are 1 for
             collapse.
     """
-    varied = next(name for name in ROW_NAMES if name in row.experiment.arms[0].changes)
-    found = {arm.changes[varied]: result for arm in row.experiment.arms if (result := _first(row, arm.name))}
+    arms = row.experiment.arms
+    varied = next(name for name in VARIED if name in arms[0].changes)
+    first = {arm.changes[varied]: next(iter(row.records.get(arm.name, {}).values()), None) for arm in arms}
+    found = {value: record.result for value, record in first.items() if record and record.result.series}
     results = [found[value] for value in sorted(found)]
-    figure = style.canvas(title, f"{see} {_table(results)}", height=520)
+    figure = style.sketch(title, f"{see} {_table(results)}", height=520)
     style.axes(figure, style.SYMBOLS["eta"], style.SYMBOLS[varied])
     if not results:
         return figure
@@ -177,21 +181,13 @@ def draw(row: Row, *, measure: str, scale: str, title: str, see: str, counts: bo
         ("diverged", ~measured),
     ):
         if where.any():
-            _marks(figure, at[0][where], at[1][where], name)
+            style.dots(figure, at[0][where], at[1][where], name, MARKS[name])
     for update in (figure.update_xaxes, figure.update_yaxes):
         update(type="log", showgrid=False, exponentformat="none")
     figure.update_xaxes(range=np.log10(x[[0, -1]]).tolist())
     figure.update_yaxes(range=np.log10(y[[0, -1]]).tolist())
     figure.update_layout(plot_bgcolor=style.GRID, legend={"itemsizing": "constant"})
     return figure
-
-
-def _first(row: Row, arm: str) -> Result | None:
-    """Return the first result of an arm that has the series to draw, or None."""
-    for record in row.records.get(arm, {}).values():
-        if {"eta", "observed", "predicted"} <= record.result.series.keys():
-            return record.result
-    return None
 
 
 def _table(results: list[Result]) -> str:
@@ -232,15 +228,3 @@ def _borders(x: Grid, y: Grid, values: Grid) -> tuple[list[float | None], list[f
         lines[0].extend((float(x0), float(x1), None))
         lines[1].extend((float(y0), float(y1), None))
     return lines
-
-
-def _marks(figure: style.Figure, x: Grid, y: Grid, name: str) -> None:
-    """Draw the mark called ``name`` at every point."""
-    symbol, size, colour, edge = MARKS[name]
-    marker = {
-        "symbol": symbol,
-        "size": size,
-        "color": colour,
-        "line": {"color": edge, "width": 1 + (size > 9)},
-    }
-    figure.add_scatter(name=name, x=x, y=y, mode="markers", marker=marker)

@@ -8,7 +8,7 @@ import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.page.series import courses
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, N2, ROUNDING, SIZE, random_flow
 from stopgrad.theory import flow as flows
 from stopgrad.theory.linear_algebra import symmetric_part
@@ -54,7 +54,7 @@ THM2 = Experiment(
     claim="With W_a = W and no stop-gradient, vec(W)' = -H vec(W), and W -> 0.",
     function=theorem2,
     picture=partial(
-        courses,
+        traces.lines,
         y={"norm_W": SIZE},
         see="It stays only where views share a direction without noise and nothing decays.",
         log="y",

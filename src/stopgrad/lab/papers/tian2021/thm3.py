@@ -6,7 +6,7 @@ import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Experiment, Result
-from stopgrad.lab.page.series import courses
+from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.common import N1, N2
 from stopgrad.theory.reduced import Reduced
 
@@ -62,7 +62,7 @@ THM3 = Experiment(
     "0 the bound of lambda_min(K) over time: the infimum in the text, the maximum in the appendix.",
     function=theorem3,
     picture=partial(
-        courses,
+        traces.lines,
         y={"norm": "‖[F, W<sub>p</sub>]‖, over the start's", "lowest_K": "least eigenvalue of K"},
         see="The norm may grow while K has an eigenvalue below 0, and falls after.",
     ),

@@ -1,13 +1,11 @@
 """What several claims of Zhang et al. 2022 share: settings, costs, the paper's numbers, parts of pictures."""
 
 from collections.abc import Sequence
-from html import escape
 from typing import Any
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import Arm
 from stopgrad.lab.page import traces
-from stopgrad.lab.page.series import colours
 from stopgrad.theory.figures import style
 
 PROBE = "linear_probe"
@@ -34,41 +32,29 @@ def reported(accuracy: float, collapsed: bool, **measures: float) -> dict[str, f
 ENDS = {"plain": "z ends in batch normalisation", "none": "z ends without it"}
 """Final batch normalisation of the projector -> heading of the panel for its arms."""
 FOLLOWED = {
-    "online_probe": ("online probe", "accuracy"),
-    "knn": ("kNN", "accuracy"),
-    "z.std": ("spread of z", "std of z × √D (1 isotropic)"),
-    "p.std": ("spread of p", "std of p × √D (1 isotropic)"),
+    "online_probe": "accuracy of the online probe",
+    "knn": "kNN accuracy",
+    "z.std": "std of z × √D (1: isotropic)",
+    "p.std": "std of p × √D (1: isotropic)",
 }
-"""Series of a training -> heading of its panel, and axis title."""
+"""Series of a training -> axis title."""
 
 
-def draw_training(row: Row, followed: Sequence[str], see: str) -> style.Figure:
-    """Plot series over the epochs, one panel each. The online probe's panel also shows the final probe."""
-    figure = style.canvas(
-        escape(row.experiment.title),
-        f"{see}<br>{traces.SEE}",
-        panels=[FOLLOWED[name][0] for name in followed],
-        height=300,
-    )
-    coloured = colours(row)
-    for col, name in enumerate(followed, start=1):
-        drawn = [traces.collect(traces.of_arm(row, arm), name, since=traces.TRAINED) for arm in coloured]
-        for trace, (arm, colour) in zip(drawn, coloured.items(), strict=True):
-            traces.draw(figure, trace, arm, colour, col=col)
-        if name == "online_probe":
-            last = max((trace.x[-1] for trace in drawn if len(trace.x)), default=1)
-            probes = {arm: traces.values(row, arm, PROBE) for arm in coloured}
-            traces.ends(figure, traces.OURS * last, probes, coloured, traces.AT_THE_END, col=col)
-            if figure.data:
-                traces.paper(figure, traces.THEIRS * last, row, PROBE, coloured, col=col)
-        style.axes(figure, "epoch", FOLLOWED[name][1], col=col)
-        if FOLLOWED[name][1] == "accuracy":
-            figure.update_yaxes(tickformat=".0%", row=1, col=col)
+def draw_training(row: Row, followed: Sequence[str], see: str) -> style.Sketch:
+    """Plot the online probe and the series ``followed`` over the epochs, and mark the final linear probe."""
+    axes = {name: FOLLOWED[name] for name in ("online_probe", *followed)}
+    figure = traces.lines(row, axes, f"{see}<br>{traces.SEE}", x=("epoch", "epoch"), since=traces.TRAINED)
+    if figure.data:
+        last, colours = max(trace.x.max() for trace in figure.data), traces.colours(row.arms)
+        probes = {arm: row.values(arm, PROBE) for arm in colours}
+        traces.ends(figure, traces.OURS * last, probes, colours, traces.AT_THE_END)
+        traces.paper(figure, traces.THEIRS * last, row, PROBE, colours)
+    for col, name in enumerate(axes, start=1):
+        figure.update_yaxes(tickformat=".0%" if name in ("online_probe", "knn") else None, col=col)
     figure.update_xaxes(rangemode="tozero")
     return figure
 
 
 def ending_colours(row: Row, final_bn: str) -> dict[str, str]:
     """Return arm -> colour for the arms of one panel, see `ENDS`."""
-    ending = [arm.name for arm in row.experiment.arms if arm.changes["final_bn"] == final_bn]
-    return dict(zip(ending, style.SERIES, strict=False))
+    return traces.colours([arm.name for arm in row.experiment.arms if arm.changes["final_bn"] == final_bn])

@@ -3,12 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
-from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.lab.page import traces
-from stopgrad.lab.page.series import colours
 from stopgrad.parts.distances import Decorrelation
-from stopgrad.theory.figures import style
 
 
 def correlation(
@@ -47,12 +43,3 @@ def correlation(
     if probe:
         numbers["linear_probe"] = training.probe()
     return Result(numbers, {"epoch": list(range(epochs + 1)), "covariance": trace})
-
-
-COVARIANCE = "covariance of z"
-
-
-def draw_covariance(figure: style.Figure, row: Row, col: int) -> None:
-    """Draw a panel with the covariance of every arm over the epochs."""
-    traces.draw_arms(figure, row, "covariance", colours(row), col=col)
-    style.axes(figure, "epoch", COVARIANCE, col=col)

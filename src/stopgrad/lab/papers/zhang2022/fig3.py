@@ -15,7 +15,7 @@ FIG3 = Trained(
     arms=(SIMSIAM, Arm("inverse predictor", {"method": "simsiam-inverse-predictor"})),
     picture=partial(
         draw_training,
-        followed=("online_probe", "knn", "z.std"),
+        followed=("knn", "z.std"),
         see="The paper: with a learned inverse SimSiam still trains, slightly below SimSiam itself.",
     ),
     rule=HoldsIf(

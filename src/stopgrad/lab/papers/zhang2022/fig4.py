@@ -61,9 +61,9 @@ def _component(name: str, Z: Tensor, noise: torch.Generator) -> Tensor:
     return {"o": o.expand_as(r), "r": r}[name]
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw m_o and m_r at every step, with one column per kind of projector."""
-    figure = style.canvas(
+    figure = style.sketch(
         "Pushing the centre, pushing the residual",
         "The paper: a push along the centre o raises m<sub>o</sub> and lowers m<sub>r</sub>, one along the "
         f"residual r does the opposite, a random one little.<br>{traces.SEE}",

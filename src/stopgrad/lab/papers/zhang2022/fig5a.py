@@ -14,7 +14,6 @@ from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
-from stopgrad.lab.page.series import names
 from stopgrad.lab.papers.zhang2022.common import ROUNDING, RUN_GIB, SHORT
 from stopgrad.theory.decomposition import zhang2022_fig5a
 from stopgrad.theory.figures import style
@@ -52,14 +51,14 @@ def figure5a(final_bn: str, seed: int, changes: Mapping[str, Any] | None = None)
     return Result(numbers, series)
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Subtract a share of the centre from o_e, and draw the cosine of the result and the centre."""
-    figure = style.canvas(
+    figure = style.sketch(
         "How much of the centre is in o<sub>e</sub>",
         "A curve is at 0 where the share η of the centre that o<sub>e</sub> holds is taken out of it. The "
         "paper: η<sub>p</sub> = −0.5 for SimSiam, η<sub>z</sub> = 0.2 for its mirror image (dotted). "
         f"<br>{traces.SEE} Filled squares: our mean shares.",
-        panels=names(row),
+        panels=row.arms,
         height=320,
         share_y=True,
     )
@@ -68,35 +67,21 @@ def draw(row: Row) -> style.Figure:
         ("mirror", "z", "mirror: o<sub>p</sub> − o<sub>z</sub> and o<sub>z</sub>", style.ORANGE),
     )
     theirs = row.experiment.paper_numbers.get("SimSiam", {})
-    for col, arm in enumerate(names(row), start=1):
+    for col, arm in enumerate(row.arms, start=1):
         for name, node, entry, colour in curves:
             share = f"eta_{node}"
-            trace = traces.collect(traces.of_arm(row, arm), name, "eta")
+            trace = traces.collect(row.series(arm), name, "eta")
             traces.draw(figure, trace, entry, colour, col=col)
             if len(trace.x) and share in theirs:
                 entry = f"the paper's η<sub>{node}</sub>"
                 style.line(figure, [theirs[share]] * 2, [-1, 1], entry, colour, col=col, dash="dot")
-            _crossing(figure, traces.values(row, arm, share), f"our η<sub>{node}</sub>", colour, col)
+            if found := row.values(arm, share):
+                ours, square = summarise(found), {"symbol": "square", "size": 9, "color": colour}
+                bars = style.error_bars([ours.std])
+                style.dots(figure, [ours.mean], [0], f"our η<sub>{node}</sub>", square, error_x=bars, col=col)
         style.axes(figure, "η, share of the centre", "cosine" if col == 1 else "", col=col)
     figure.update_yaxes(showticklabels=True)
     return figure
-
-
-def _crossing(figure: style.Figure, found: list[float], name: str, colour: str, col: int) -> None:
-    """Mark the share at which the curve is 0: its mean and standard deviation over the seeds."""
-    if found:
-        summary = summarise(found)
-        figure.add_scatter(
-            x=[summary.mean],
-            y=[0.0],
-            name=name,
-            showlegend=False,
-            mode="markers",
-            marker={"symbol": "square", "size": 9, "color": colour},
-            error_x={"array": [summary.std], "thickness": 1.2, "width": 3, "color": colour},
-            row=1,
-            col=col,
-        )
 
 
 IDENTITIES = tuple(

@@ -63,9 +63,9 @@ PHASES = (("SimSiam", 5), ("collapsing loss", 6), ("de-correlation alone", 6))
 """Phases of a training, with the default number of epochs in `figure5b`."""
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw m_r at every step, with one panel per kind of projector, and mark where the phases begin."""
-    figure = style.canvas(
+    figure = style.sketch(
         "De-correlation after a collapse",
         "The paper: the collapsing loss takes m<sub>r</sub> down, de-correlation alone brings it back at "
         f"once. That of l2-normalised vectors is satisfied by a collapse.<br>{traces.SEE}",
@@ -77,13 +77,10 @@ def draw(row: Row) -> style.Figure:
     for col, final_bn in enumerate(ENDS, start=1):
         ending = ending_colours(row, final_bn)
         traces.draw_arms(figure, row, "m_r", ending, along=None, col=col)
-        steps = max((len(s.get("m_r", [])) for arm in ending for s in traces.of_arm(row, arm)), default=0)
+        steps = max((len(s.get("m_r", [])) for arm in ending for s in row.series(arm)), default=0)
         begin = 0.0
         for name, length in PHASES if steps else ():
-            figure.add_annotation(
-                text=name, x=begin, y=1.06, xanchor="left", showarrow=False, row=1, col=col,
-                font={"size": 11, "color": style.QUIET},
-            )  # fmt: skip
+            style.text(figure, begin, 1.06, name, textposition="middle right", textfont={"size": 11}, col=col)
             begin += steps * length / epochs
             if begin < steps:
                 style.line(figure, [begin] * 2, [0, 1], "next loss", style.GREY, col=col, dash="dot", width=1)

@@ -72,9 +72,9 @@ PEAK = (0.1, 0.2)
 """Temperatures between which the paper's cosine is largest."""
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw the cosines of r_e and o_e with the de-correlating gradient over the temperature."""
-    figure = style.canvas(
+    figure = style.sketch(
         "InfoNCE's residual gradient and de-correlation",
         "The paper: r<sub>e</sub> points where de-correlation does over a wide range, most of all at τ "
         f"around 0.1 or 0.2 (dotted).<br>{traces.SEE}",
@@ -84,7 +84,7 @@ def draw(row: Row) -> style.Figure:
         ("r_e", "r<sub>e</sub>", style.BLUE),
         ("o_e", "o<sub>e</sub>", style.ORANGE),
     ):
-        trace = traces.collect(traces.of_arm(row, "all"), name, "temperature")
+        trace = traces.collect(row.series("all"), name, "temperature")
         traces.draw(figure, trace, entry, colour)
     if figure.data:
         for peak in PEAK:

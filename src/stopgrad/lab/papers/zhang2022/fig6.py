@@ -1,25 +1,12 @@
 """Fig. 6 of Zhang et al. 2022: the covariance of z over training."""
 
-from stopgrad.lab.ledger.rows import Row
+from functools import partial
+
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import RUN_GIB, SHORT, SIMSIAM
-from stopgrad.lab.papers.zhang2022.covariance import correlation, draw_covariance
-from stopgrad.theory.figures import style
-
-
-def draw(row: Row) -> style.Figure:
-    """Draw the covariance of z over the epochs."""
-    figure = style.canvas(
-        "Covariance over training",
-        "The paper: SimSiam and InfoNCE lower it after the first epochs, InfoNCE without r<sub>e</sub> keeps "
-        f"it high.<br>{traces.SEE}",
-        height=340,
-    )
-    draw_covariance(figure, row, 1)
-    return figure
-
+from stopgrad.lab.papers.zhang2022.covariance import correlation
 
 HIGHER = Greater("InfoNCE without r_e", "InfoNCE", "covariance")
 
@@ -30,7 +17,13 @@ FIG6 = Experiment(
     claim="SimSiam and InfoNCE lower the covariance of z after the first epochs; InfoNCE without r_e keeps "
     "it high.",
     function=correlation,
-    picture=draw,
+    picture=partial(
+        traces.lines,
+        y={"covariance": "covariance of z"},
+        see="In the paper, SimSiam and InfoNCE lower the covariance after the first epochs. InfoNCE without "
+        f"r<sub>e</sub> does not.<br>{traces.SEE}",
+        x=("epoch", "epoch"),
+    ),
     quick={"changes": {"epochs": 3}},
     arms=(
         SIMSIAM,

@@ -4,36 +4,32 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
 from stopgrad.lab.page import traces
-from stopgrad.lab.page.series import colours
 from stopgrad.lab.papers.zhang2022.common import PROBE, RUN_GIB, SHORT
-from stopgrad.lab.papers.zhang2022.covariance import COVARIANCE, correlation, draw_covariance
+from stopgrad.lab.papers.zhang2022.covariance import correlation
 from stopgrad.theory.figures import style
 
 
-def draw(row: Row) -> style.Figure:
+def draw(row: Row) -> style.Sketch:
     """Draw the accuracy and the covariance over the temperature, and the covariance over the epochs."""
-    figure = style.canvas(
+    figure = style.sketch(
         "Temperature of InfoNCE: accuracy and covariance",
         "The paper: the higher the temperature, the more covariance is left in z and the lower the accuracy. "
         f"Dots are seeds, squares means with their deviation.<br>{traces.SEE}",
         panels=["linear probe", "covariance at the end", "covariance over training"],
         height=320,
     )
-    for col, (measure, axis) in enumerate(((PROBE, "accuracy"), ("covariance", COVARIANCE)), start=1):
-        for arm, colour in colours(row).items():
-            found = traces.values(row, arm, measure)
-            temperature = _temperature(row, arm)
-            traces.seeds(figure, temperature, found, arm, colour, col=col)
-            traces.ends(figure, temperature, {arm: found}, {arm: colour}, "mean of the seeds", col=col)
+    colours, covariance = traces.colours(row.arms), "covariance of z"
+    for col, (measure, axis) in enumerate(((PROBE, "accuracy"), ("covariance", covariance)), start=1):
+        for arm in row.experiment.arms:
+            found, temperature = row.values(arm.name, measure), arm.changes["temperature"]
+            traces.seeds(figure, temperature, found, arm.name, colours[arm.name], col=col)
+            traces.ends(figure, temperature, {arm.name: found}, colours, "mean of the seeds", col=col)
         style.axes(figure, "τ, temperature", axis, col=col)
         figure.update_xaxes(type="log", tickvals=[0.1, 0.2, 0.5, 1, 5], row=1, col=col)
     figure.update_yaxes(tickformat=".0%", row=1, col=1)
-    draw_covariance(figure, row, 3)
+    traces.draw_arms(figure, row, "covariance", colours, col=3)
+    style.axes(figure, "epoch", covariance, col=3)
     return figure
-
-
-def _temperature(row: Row, arm: str) -> float:
-    return float(next(a.changes["temperature"] for a in row.experiment.arms if a.name == arm))
 
 
 TEMPERATURES = (0.1, 0.2, 0.5, 1.0, 5.0)

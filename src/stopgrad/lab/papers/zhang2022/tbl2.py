@@ -28,7 +28,7 @@ TBL2 = Trained(
     },
     picture=partial(
         draw_training,
-        followed=("online_probe", "z.std", "p.std"),
+        followed=("z.std", "p.std"),
         see="The paper: all but SimSiam collapse (spread to 0). With the predictor on both paths the loss "
         "compares p, not z.",
     ),
