@@ -77,7 +77,7 @@ nav:
       - Matrices, reduced: theory/reduced.md
       - Matrices, whole: theory/flow.md
       - Data that are not isotropic: theory/nonisotropic.md
-      - Going on from good weights: theory/continuing.md
+      - Training from pretrained weights: theory/continuing.md
       - Representations: theory/representation.md
       - Decomposition of gradients: theory/decomposition.md
       - Predictions: theory/predict.md

@@ -64,5 +64,5 @@ def test_what_takes_too_long_is_refused_in_words(steps, tmp_path, monkeypatch):
     monkeypatch.setattr(app, "LONGEST", 0.0)
     started, body = ask(tmp_path, steps, leave_after=10**9)
     assert started["status"] == 422
-    assert "given up after 0 s" in json.loads(body["body"])["detail"]
+    assert "stopped after 0 s" in json.loads(body["body"])["detail"]
     assert len(steps) <= solver.STRIDE

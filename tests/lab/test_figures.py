@@ -233,13 +233,15 @@ def test_fig10_points_where_the_flow_points(drawn):
     for col, plane in enumerate(panels, start=1):
         arrow = line(figure, "direction of the flow", col)
         x, y = (np.reshape(values, (-1, 6)) for values in (arrow.x, arrow.y))
-        across, up = np.meshgrid(plane.x, plane.y)
-        moving = np.hypot(plane.dx, plane.dy) > 0
-        np.testing.assert_allclose((x[:, 0] + x[:, 1]) / 2, across[moving], atol=1e-12)
-        np.testing.assert_allclose((y[:, 0] + y[:, 1]) / 2, up[moving], atol=1e-12)
-        step = 0.65 * (plane.x[1] - plane.x[0])
-        np.testing.assert_allclose((x[:, 1] - x[:, 0]) / step, plane.dx[moving], atol=1e-12)
-        np.testing.assert_allclose((y[:, 1] - y[:, 0]) / step, plane.dy[moving], atol=1e-12)
+        length = np.hypot(plane.dx, plane.dy)
+        moving = length > 0
+        np.testing.assert_allclose((x[:, 0] + x[:, 1]) / 2, plane.x[moving], atol=1e-12)
+        np.testing.assert_allclose((y[:, 0] + y[:, 1]) / 2, plane.y[moving], atol=1e-12)
+        step = 0.6 * np.ptp(plane.x) / 5
+        for ends, change in ((x, plane.dx), (y, plane.dy)):
+            np.testing.assert_allclose(
+                (ends[:, 1] - ends[:, 0]) / step, change[moving] / length[moving], atol=1e-12
+            )
     rest = line(figure, "stable fixed point", 2)
     assert (rest.x[0], rest.y[0]) == (0.5, 0.5)
 
@@ -253,10 +255,7 @@ def test_fig10_panels_are_the_flow():
         (right, lambda x, y: slopes(1.0, x, y, **numbers)[1:]),
     ):
         for i, j in ((0, 3), (5, 8), (2, 2)):
-            dx, dy = change(plane.x[j], plane.y[i])
-            assert np.allclose(np.array([plane.dx[i, j], plane.dy[i, j]]) * np.hypot(dx, dy), [dx, dy])
-        length = np.hypot(plane.dx, plane.dy)
-        assert np.allclose(length[length > 0], 1)
+            assert np.allclose([plane.dx[i, j], plane.dy[i, j]], change(plane.x[i, j], plane.y[i, j]))
         for x, y, _ in plane.points:
             assert np.abs(change(x, y)).max() < 1e-12
     x, y = left.curves[fig10.STABLE]
@@ -275,8 +274,7 @@ def test_tied_panel_lies_on_the_invariant_ray_for_any_alpha_p():
     assert np.abs(slopes(2 * w, w, w_a, **numbers)).max() < 1e-12
     w, w_a = middle.curves[fig10.STILL]
     assert np.abs(slopes(2 * w, w, w_a, **numbers)[1]).max() < 1e-12
-    dw, dw_a = slopes(2 * middle.x[3], middle.x[3], middle.y[0], **numbers)[1:]
-    assert np.allclose(np.array([dw, dw_a]) / np.hypot(dw, dw_a), [middle.dx[0, 3], middle.dy[0, 3]])
+    assert np.allclose(slopes(2 * middle.x, middle.x, middle.y, **numbers)[1:], [middle.dx, middle.dy])
 
 
 # Figures of the representation

@@ -98,8 +98,8 @@ def test_each_replacement_is_named():
         target=Ema(tau=0.95), predictor=Linear(symmetric=True), distance="euclidean"
     )
     assert [what.part for what in found.replaced] == [
-        "cosine distance", "MLP predictor", "EMA that slows down", "final batch normalisation",
-        "momentum 0.9", "schedule of the rate",
+        "cosine distance", "MLP predictor", "schedule of the EMA", "final batch normalisation",
+        "momentum 0.9", "schedule of the learning rate",
     ]  # fmt: skip
 
 

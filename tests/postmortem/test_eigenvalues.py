@@ -173,14 +173,14 @@ def test_it_starts_where_the_modes_exist(tmp_path):
 
 REASONS = {
     "turned away": ({}, [row(0, alignment=0.4), row(1, alignment=0.5)], "at most 50% of the projections"),
-    "adam": ({"optimizer": {"name": "adamw"}}, [row(0), row(1)], "modes are of SGD"),
+    "adam": ({"optimizer": {"name": "adamw"}}, [row(0), row(1)], "not 'adamw'"),
     "too fast": ({"optimizer": {"lr": 50.0}}, [row(0), row(1)], "lr: 50"),
     "at the end": ({}, [row(0, alignment=0.1), row(EPOCHS)], "only from the last epoch on"),
     "first row": ({}, [row(0)], "first epoch has not ended"),
     "nothing seen": ({}, [row(0, s=[0.0, 0.0], shared=[None, None], pace=[None, None]), row(1)], "F is 0"),
     "unknown mean": (
         {"method": "directpred", "predictor": {"rho": "mean"}, "distance": "euclidean"},
-        [row(1), row(2)], "lags further",
+        [row(1), row(2)], "the current correlation",
     ),
 }  # fmt: skip
 

@@ -44,10 +44,7 @@ def test_a_page_is_whole_and_asks_nothing_of_the_network(drawn, tmp_path):
     write_figure(drawn["tian2021-fig4"], path)
     assert path.read_text() == page
     write_figure(drawn["tian2021-fig7"], path)
-    assert (
-        "<title>The target stays proportional to the network: Wa = τ W holds nearly</title>"
-        in path.read_text()
-    )
+    assert "<title>The target&#x27;s weights Wa stay almost proportional to W</title>" in path.read_text()
 
 
 def test_a_failed_write_leaves_the_old_file(drawn, tmp_path, monkeypatch):

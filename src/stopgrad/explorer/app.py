@@ -186,8 +186,8 @@ async def _drawn(request: Request, view: View, values: dict[str, Any]) -> dict[s
         watching.cancel()
     if answer is None and not gone.is_set():
         raise UsageError(
-            f"given up after {LONGEST:g} s: what these values ask for takes longer; a larger eta, a smaller "
-            "beta or alpha_p, or a shorter time axis takes less"
+            f"stopped after {LONGEST:g} s, because these values take too long. Try a larger eta, a smaller "
+            "beta or alpha_p, or a shorter time axis"
         )
     return answer
 

@@ -93,7 +93,7 @@ class View:
         """Pydantic model of a request. It checks the range of each control and forbids other arguments."""
         fields: dict[str, Any] = {control.name: _field(control) for control in self.controls}
         if self.slow is not None:
-            fields[self.slow] = (bool, Field(True, description="With what takes longer."))
+            fields[self.slow] = (bool, Field(True, description="Also draw the slow parts."))
         return create_model(f"{self.name}_query", __config__=ConfigDict(extra="forbid"), **fields)
 
 
@@ -149,8 +149,8 @@ VIEWS: dict[str, View] = {
         ),
         View(
             "triplet", "Three weights", "Three weights: w, w_p and w_a",
-            "Data whose views agree to a share only, one weight each of network, predictor and target "
-            "(Tian et al. 2021, appendix D, Fig. 10).",
+            "The network, the predictor and the target have one weight each. Two views of an image agree "
+            "only in part (Tian et al. 2021, appendix D, Fig. 10).",
             ("tian2021-fig10",),
             (
                 Slider("l_d", "λ_d, what two views share", 0, 1, 0.5),
@@ -160,7 +160,7 @@ VIEWS: dict[str, View] = {
         ),
         View(
             "eigenvalues", "Two eigenvalues", "Two eigenvalues of the representation",
-            "What a predictor in closed form does to two neurons, under the Euclidean and the cosine loss "
+            "How two neurons learn with a predictor in closed form, for the Euclidean loss, the cosine loss "
             "and IsoLoss (Halvagal et al. 2023). Click into the plane to start there.",
             ("two-eigenvalues",),
             (
@@ -176,15 +176,15 @@ VIEWS: dict[str, View] = {
                 Slider("first", "λ₁ at the start", 0, 1.5, 0.1),
                 Slider("second", "λ₂ at the start", 0, 1.5, 0.6),
                 Slider("exponent", "exponent of the predictor's spectrum", 0.25, 2, 1.0),
-                Slider("eps", "ε, added to it", 0, 0.5, 0.0),
+                Slider("eps", "ε, added to the predictor's eigenvalues", 0, 0.5, 0.0),
                 Slider("t_end", T_END.label, 1, 1000, 20, "log"),
             ),
             click=("first", "second"),
         ),
         View(
             "matrices", "Matrices", "Predictor and correlation as matrices",
-            "Before modes part, predictor and correlation are matrices whose eigenvectors have to agree "
-            "(Tian et al. 2021, Theorem 3).",
+            "Predictor and correlation are matrices. They split into independent modes only after their "
+            "eigenvectors have aligned (Tian et al. 2021, Theorem 3).",
             ("matrix-flow",),
             (
                 ETA, ALPHA_P, SIGMA2, Slider("tau", TAU.label, 0, 1.5, 1.0),
@@ -195,21 +195,21 @@ VIEWS: dict[str, View] = {
             ),
         ),
         View(
-            "continuing", "Good weights", "Going on from good weights",
-            "Whoever starts from pretrained weights wants to keep what they know and to learn what is new. "
-            "How fast the target follows decides between the two.",
+            "continuing", "Pretrained", "Training from pretrained weights",
+            "If you start from pretrained weights, you want to keep their features and to learn new ones. A "
+            "slow target keeps more, and a fast one learns more.",
             ("continuing",),
             (
                 Slider("strength", "w(0), strength of the start's features", 0.05, 2, 1.0),
                 replace(ETA, default=0.02), ALPHA_P, replace(BETA, default=0.01),
-                replace(T_END, label="t, how long training has gone on", default=200),
+                replace(T_END, label="t, length of the training", default=200),
             ),
         ),
         View(
             "phase", "Phase diagram", "Phase diagram over any two parameters",
-            "Every point is a mode, solved to the end of the time axis. Over weight decay and the rate of "
-            "predictor or target networks were trained as well: they stand below, under the boundary "
-            "predicted for their own data.",
+            "Each point is a mode at the end of the time axis. For the weight decay with α_p or β, we also "
+            "trained networks. Their results are below, with the boundary that the theory predicts for their "
+            "data.",
             ("phase-diagram",),
             (
                 Choice("x", "horizontal axis", AXES, "eta=0:0.4:41"),

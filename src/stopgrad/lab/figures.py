@@ -54,7 +54,12 @@ FIGURES: dict[str, Figure] = {
         Figure("mode-plane", "One mode in the plane of p and s, from one start", "", mode.mode_plane),
         Figure("mode-course", "p, s, tau and k of one mode over time", "", mode.mode_course),
         Figure("two-eigenvalues", "Two eigenvalues of a representation", "", pair.two_eigenvalues),
-        Figure("continuing", "What stays of good weights, and what is learned", "", continuing.continuing),
+        Figure(
+            "continuing",
+            "What training keeps of pretrained weights, and what it learns",
+            "",
+            continuing.continuing,
+        ),
         Figure("matrix-flow", "Predictor and correlation as matrices", "", matrices.matrix_flow),
     )
 }

@@ -49,10 +49,10 @@ class Replacement(NamedTuple):
     centred: bool = False
 
     def __str__(self) -> str:
-        return f"{self.part} -> {self.by}{', of centred moments' if self.centred else ''}"
+        return f"{self.part} -> {self.by}{', with centred data' if self.centred else ''}"
 
 
-SCHEDULE = Replacement("schedule of the rate", "its mean", of_time=True)
+SCHEDULE = Replacement("schedule of the learning rate", "its mean", of_time=True)
 
 
 @dataclass(frozen=True)
@@ -104,10 +104,8 @@ def counterpart(settings: RunSettings) -> Counterpart | NoCounterpart:
         return NoCounterpart(_reason(method) or "")
     if not isinstance(method.gradient, Exact | StraightThrough):
         # these gradients are not valid with the Euclidean distance, so `predict` cannot be called
-        return NoCounterpart(
-            f"gradient: the modes are of the exact gradient and of straight-through, not of "
-            f"'{method.gradient.kind}'"
-        )
+        kind = method.gradient.kind
+        return NoCounterpart(f"gradient: the theory covers 'exact' and 'straight-through', but not '{kind}'")
     method, replaced = _nearest(method)
     grade: Grade = "far" if isinstance(settings.predictor, Mlp) else "near"
     reason = _reason(method) or _beyond_optimiser(settings, method)
@@ -156,7 +154,7 @@ def _nearest(method: Method) -> tuple[Method, list[Replacement]]:
     normalises = isinstance(method.distance, Cosine | SquaredL2)
     predictor, target = method.predictor, method.target
     if normalises:
-        by = "Euclidean, of z and p divided by their lengths"
+        by = "Euclidean distance of rescaled z and p"
         replaced.append(Replacement(f"{method.distance.kind} distance", by))
         method = method.but(distance="euclidean")
     if normalises and isinstance(predictor, Spectral) and predictor.eps_form == "code":
@@ -169,7 +167,7 @@ def _nearest(method: Method) -> tuple[Method, list[Replacement]]:
         replaced.append(Replacement("MLP predictor", "linear"))
         method = method.but(predictor=Linear(symmetric=predictor.symmetric))
     if isinstance(target, Ema) and target.schedule == "cosine":
-        replaced.append(Replacement("EMA that slows down", "constant at its mean rate"))
+        replaced.append(Replacement("schedule of the EMA", "its mean"))
         method = method.but(target=target.but(schedule="constant", tau=(1 + target.tau) / 2))
     return method, replaced
 
@@ -178,10 +176,10 @@ def _of_run(settings: RunSettings) -> list[Replacement]:
     """Return the replacements for parts of the run outside the method."""
     replaced = []
     if settings.projector.final_bn != "none":
-        replaced.append(Replacement("final batch normalisation", "none, of z divided by its deviations"))
+        replaced.append(Replacement("final batch normalisation", "a constant scale for each dimension"))
     if settings.optimizer.momentum > 0:
         momentum = f"momentum {settings.optimizer.momentum:g}"
-        replaced.append(Replacement(momentum, "a larger rate", of_time=True))
+        replaced.append(Replacement(momentum, "a larger learning rate", of_time=True))
     if settings.schedule.name != "constant" or settings.schedule.warmup_epochs > 0:
         replaced.append(SCHEDULE)
     return replaced
@@ -190,16 +188,16 @@ def _of_run(settings: RunSettings) -> list[Replacement]:
 def _beyond_optimiser(settings: RunSettings, method: Method) -> str | None:
     own, predictor = settings.optimizer, settings.optimizer.predictor
     if own.name != "sgd":
-        return f"optimizer: '{own.name}' does not step along the gradient; the modes are of SGD"
+        return f"optimizer: the theory covers 'sgd', but not '{own.name}'"
     if own.clip is not None:
-        return "optimizer: clip bounds the gradient, which the modes' equations do not"
+        return "optimizer: the theory does not cover clipped gradients"
     if not isinstance(method.predictor, Linear):
         return None
     decay = own.weight_decay if predictor.weight_decay is None else predictor.weight_decay
     if predictor.decay == "group":
         decay *= predictor.lr_scale
     if decay != own.weight_decay:
-        return "optimizer: the predictor's weight decay is not the encoder's; the modes are of one for both"
+        return "optimizer: the theory needs the same weight decay for predictor and encoder"
     return None
 
 

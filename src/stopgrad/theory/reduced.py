@@ -25,7 +25,8 @@ from scipy.linalg import expm
 
 from stopgrad.errors import UsageError
 from stopgrad.theory.domain import increasing, matrix, number, of_shape
-from stopgrad.theory.linear_algebra import alignments, symmetric_part
+from stopgrad.theory.flow.model import Spectra
+from stopgrad.theory.linear_algebra import symmetric_part
 from stopgrad.theory.solver import Blocks, integrate
 
 
@@ -87,7 +88,7 @@ class Reduced:
 
 
 @dataclass(frozen=True, eq=False)
-class ReducedTrajectory:
+class ReducedTrajectory(Spectra):
     """Trajectory of the reduced system.
 
     Attributes:
@@ -100,16 +101,6 @@ class ReducedTrajectory:
     t: np.ndarray
     W_p: np.ndarray
     F: np.ndarray
-
-    @property
-    def commutator(self) -> np.ndarray:
-        """L = F W_p - W_p F. (N, n2, n2)"""
-        return self.F @ self.W_p - self.W_p @ self.F
-
-    @property
-    def commutator_norm(self) -> np.ndarray:
-        """||L||_F. (N,)"""
-        return np.linalg.norm(self.commutator, axis=(1, 2))
 
     @property
     def K(self) -> np.ndarray:
@@ -138,21 +129,6 @@ class ReducedTrajectory:
         """
         lowest = np.minimum.accumulate(self.lowest_K)
         return np.exp(-2 * lowest * self.t) * self.commutator_norm[0]
-
-    @property
-    def eigenvalues_F(self) -> np.ndarray:
-        """Eigenvalues of F in increasing order. (N, n2)"""
-        return np.linalg.eigvalsh(self.F)
-
-    @property
-    def eigenvalues_W_p(self) -> np.ndarray:
-        """Eigenvalues of the symmetric part of W_p in increasing order. (N, n2)"""
-        return np.linalg.eigvalsh(symmetric_part(self.W_p))
-
-    @property
-    def alignment(self) -> np.ndarray:
-        """Mean |cos| of the angle between u and W_p u over the eigenvectors u of F, in [0, 1]. (N,)"""
-        return alignments(self.F, self.W_p).mean(axis=1)
 
 
 def nearly_aligned(

@@ -106,8 +106,8 @@ def test_the_page_has_each_verdict_and_number(store, fill):
     assert cells(page, tables.CONTROL)[1] == "51.5 ± 0.7 %"
     assert cells(page, "less") == ["less", "0.123"]
     assert cells(page, "more") == ["more", "0.00789"]
-    assert 'left of "less" must be \\<= 0.01 in every trial: 0.1235: **does not hold here**' in page
-    assert 'left of "more" must be \\<= 0.01 in every trial: 0.00789: **holds**' in page
+    assert 'left of "less" is 0.1235, must be \\<= 0.01: **does not hold here**' in page
+    assert 'left of "more" is 0.00789, must be \\<= 0.01: **holds**' in page
     assert "- trials: 8\n" in page
     assert "- seeds of training: 1, 2\n" in page
     assert f"- time: {(6 * 90 + 2) / 3600:.3g} hours of a core" in page
@@ -512,7 +512,7 @@ def test_a_picture_leaves_the_white_ground_and_its_inks_behind():
     assert '"paper_bgcolor":"rgba(0,0,0,0)"' in page
     assert html.style.INK not in page
     assert "<h3>Three fixed points or one: the flow on the parabola</h3>" in page
-    assert "a mode has one number left" in page
+    assert "p alone describes a mode" in page
 
 
 @pytest.mark.parametrize("pictures", [False, pytest.param(True, marks=pytest.mark.slow)])

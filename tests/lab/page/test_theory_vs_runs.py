@@ -68,8 +68,8 @@ def test_the_matrix_counts_each_trial_once():
     assert counted["not collapsed", "not collapsed"] == counted["not collapsed", "diverged"] == 1
     assert sum(counted.values()) == 4
     said = pairs.agreement(found.pairs)
-    assert said.startswith("the same in 2 of 4 trials, in all seeds of 0 of 2 arms")
-    assert said.endswith('"not collapsed" of every trial is right in 2')
+    assert said.startswith("The prediction is right in 2 of 4 trials, and for all seeds in 0 of 2 arms.")
+    assert said.endswith("Always predicting 'not collapsed' would be right in 2 trials.")
 
 
 def test_the_page_says_what_was_counted():
@@ -82,10 +82,10 @@ def test_the_page_says_what_was_counted():
     assert "| predicted: collapsed | 0 | 1 |" in text
     assert "| predicted: not collapsed | 1 | 0 |" in text
     assert "| linear predictor, EMA | 1 | 0 | 1 | 0 |" in text
-    assert "theory's end lies at epoch 90, the run has 24 epochs" in text
-    assert "Theory has no word on 1 arms" in text
-    assert "1 trials wait" in text
-    assert "| pairing: the modes are of" in text
+    assert "the theory needs 90 epochs or more, and the run has 24" in text
+    assert "The theory does not cover 1 arms" in text
+    assert "The predictions of 1 trials are not computed yet" in text
+    assert "| pairing: the theory only covers" in text
     (page,) = theory_vs_runs.sections(rows)
     assert page.startswith('<section id="beside">')
     assert page.count("<figure>") == 2
@@ -106,7 +106,7 @@ def test_a_prediction_that_theory_does_not_reach_is_counted_by_its_reason():
     predictions = {trial: exact.unreached("lr: 0.1 is too large, 7", too_fast=True)}
     found = pairs.collect(rows_of(one, results={trial: outcome(True)}, predictions=predictions))
     assert found.pairs == []
-    assert found.none == {"lr: too large for the flow to stand for SGD": {"tian2021-example byol-np"}}
+    assert found.none == {pairs.TOO_FAST: {"tian2021-example byol-np"}}
 
 
 def pair(said, came):

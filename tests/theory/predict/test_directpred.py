@@ -1,4 +1,4 @@
-"""DirectPred as the code has it and as the text has it."""
+"""DirectPred as in the authors' code, and as in the paper's text."""
 
 import numpy as np
 import pytest

@@ -251,7 +251,8 @@ class _Ends(DecisionRule):
     def _decide(self, numbers: Numbers) -> Verdict:
         values = list(_values(numbers, self.arm, f"{self.node}.{self.EVENT}").values())
         yes = round(sum(values))
-        what = f'"{self.arm}" {self.VERB} on {yes} of {len(values)} seeds, {self.fraction:.0%} are needed'
+        found = f"{self.VERB} on {yes} of {len(values)} seeds"
+        what = f'{self.node} of "{self.arm}" {found}, {self.fraction:.0%} are needed'
         holds = yes >= self.fraction * len(values) - 1e-9
         return Verdict(HOLDS if holds else FAILS, what, {"n": len(values), "yes": yes})
 

@@ -22,8 +22,8 @@ LETTERS = 26
 LIFT, DROP = -0.1, 0.2
 """Vertical shifts of the mean and of the seeds' dots, in arms, so that they do not hide each other."""
 SEE = (
-    "A dot is a seed, a filled square the mean with its standard deviation, a hollow diamond the paper's "
-    "number, the dashed line the untrained encoder."
+    "Dots are seeds. A square is their mean with its standard deviation. A diamond is the paper's number, "
+    "and the dashed line is the untrained encoder."
 )
 
 

@@ -151,8 +151,7 @@ def _parts(parts: Sequence[tables.Part]) -> str:
     """Return the parts as a list, indented by their depth."""
     lines = []
     for part in parts:
-        figures = f"{escape(part.figures)}: " if part.figures else ""
-        became = "" if part.outcome is None else f": {figures}<b>{escape(part.outcome)}</b>"
+        became = "" if part.outcome is None else f": <b>{escape(part.outcome)}</b>"
         lines.append(f'<li style="margin-left:{1.2 * part.depth:g}rem">{escape(part.says)}{became}</li>')
     return f"<ul>{''.join(lines)}</ul>"
 

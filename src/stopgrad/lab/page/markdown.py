@@ -106,8 +106,7 @@ def _judged(row: Row) -> list[str]:
 
 
 def _part(part: tables.Part) -> str:
-    figures = f"{plain(part.figures)}: " if part.figures else ""
-    became = "" if part.outcome is None else f": {figures}**{plain(part.outcome)}**"
+    became = "" if part.outcome is None else f": **{plain(part.outcome)}**"
     return f"{'  ' * part.depth}- {plain(part.says)}{became}"
 
 

@@ -56,15 +56,13 @@ class Part:
 
     Attributes:
         depth: 0 for the whole rule.
-        says: the rule in words; for a combined rule, how its parts are joined.
+        says: the rule in words, with the numbers that decided; for a combined rule, how its parts are joined.
         outcome: None while there is no verdict, or if other parts have the outcome.
-        figures: the numbers that decided.
     """
 
     depth: int
     says: str
     outcome: str | None = None
-    figures: str = ""
 
 
 def by_paper(rows: Sequence[Row]) -> dict[str, list[Row]]:
@@ -282,28 +280,14 @@ def _parts(
             yield Part(depth + 1, f"{len(own) - len(new)} of the checks above")
     elif isinstance(rule, HoldsIf):
         above = rule.general.rules if isinstance(rule.general, All) else ()
-        yield Part(depth, "the claim as it stands")
+        yield Part(depth, "without a condition")
         yield from _parts(rule.general, statistics.get("general"), depth + 1)
         yield Part(depth, f"under the condition '{rule.condition}'")
         yield from _parts(rule.conditional, statistics.get("conditional"), depth + 1, above)
-    else:
-        yield Part(depth, str(rule), reached, "" if verdict is None else _decided(verdict))
-
-
-def _decided(verdict: Mapping[str, Any]) -> str:
-    """Return the numbers that decided a simple rule, formatted for its kind; without numbers, the reason."""
-    match verdict["statistics"]:
-        case {"n": 1, "mean": mean}:
-            return f"{mean:.4g}"
-        case {"n": n, "mean": mean, "low": low, "high": high}:
-            return f"{mean:.4g} (95 % interval {low:.4g} to {high:.4g}, n = {n})"
-        case {"n": _, "smallest": low, "largest": high}:
-            return f"{low:.4g}" if low == high else f"{low:.4g} to {high:.4g}"
-        case {"trials": n, "mean": mean, "smallest": low, "largest": high}:
-            return f"{mean:.4g} ({low:.4g} to {high:.4g}, {n} trials)"
-        case {"n": n, "yes": yes}:
-            return f"{yes} of {n} seeds"
-    return str(verdict["why"])
+    elif verdict and statistics:
+        yield Part(depth, verdict["why"], reached)
+    else:  # there are no numbers: not run yet, diverged, or not reachable
+        yield Part(depth, str(rule) + (f" ({verdict['why']})" if verdict and rule.reads() else ""), reached)
 
 
 def _shown(row: Row) -> list[str]:

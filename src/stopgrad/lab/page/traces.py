@@ -57,7 +57,8 @@ def lines(
         x: name and axis title of the series on the x axis. For the name None and ``since``, see `collect`.
         log: logarithmic axes: "", "x", "y" or "xy". Values that are not above 0 are not drawn there.
     """
-    figure = style.sketch(escape(row.experiment.title), see, panels=[""] * len(y), legend=len(row.arms) > 1)
+    title = escape(row.experiment.title)
+    figure = style.sketch(title, see, panels=[""] * len(y), gap=0.1, legend=len(row.arms) > 1)
     for col, (name, axis) in enumerate(y.items(), start=1):
         draw_arms(figure, row, name, colours(row.arms), along=x[0], since=since, col=col)
         style.axes(figure, x[1], axis, col=col)

@@ -27,17 +27,17 @@ def continuing(
     alpha_p, eta, end = number("alpha_p", alpha_p), number("eta", eta), number("t_end", t_end)
     shared = np.linspace(0.01, 1, whole("points", points, 2))
     figure = style.sketch(
-        "Going on from good weights: what stays, and what is learned",
-        "A target that stays as it was keeps features that views hardly agree about, and learns little that "
-        "is new.<br>One that follows forgets the first and learns the second.",
-        panels=("a feature that the start has", "a feature that it hardly has"),
+        "Training from pretrained weights: what is kept, and what is learned",
+        "A fixed target keeps features that the views hardly share, but the network learns little that is "
+        "new.<br>With a target that follows, it forgets these features and learns new ones.",
+        panels=("a strong feature of the pretrained weights", "a weak feature"),
         height=360,
         gap=0.12,
     )
     targets = {
-        "target stays": style.BLUE,
+        "fixed target": style.BLUE,
         f"target follows, β = {beta:g}": style.GREEN,
-        "no target of its own": style.ORANGE,
+        "no separate target": style.ORANGE,
     }
     # all targets, starts and points are solved together
     starts, rates = np.array([[strength], [ABSENT]]), np.array([0.0, beta])[:, None, None]
@@ -52,7 +52,7 @@ def continuing(
         for (name, colour), strengths in zip(targets.items(), after, strict=True):
             style.line(figure, shared, strengths[col - 1].numpy(), name, colour, col=col)
         style.axes(
-            figure, "λ<sub>d</sub>, what two views share of it", "its strength w after t" if col == 1 else "",
+            figure, "λ<sub>d</sub>, the part that two views share", "strength w at t" if col == 1 else "",
             col=col, x_range=(0, 1), y_range=(0, 1.05 * max(strength, 1 / alpha_p**0.5)),
         )  # fmt: skip
     return figure

@@ -126,12 +126,12 @@ def _phase_texts(colour: str, fixed: Mapping[str, float]) -> tuple[str, str]:
     readings = {
         "s": (
             "How much of a mode is left",
-            "s at the end: 0 (dark) is collapse, brighter is a stronger feature.",
+            "The colour is s at the end. 0 (dark) is a collapse, and brighter is a stronger feature.",
         ),
         "min_k": (
-            "Where eigenspaces align throughout",
-            "The smallest k on the way. Where it is positive (blue), the eigenspaces of predictor and data "
-            "turn towards each other all along.",
+            "Where the eigenspaces align at all times",
+            "The colour is the smallest k over time. If it is positive (blue), the eigenspaces of predictor "
+            "and data align at all times.",
         ),
         "collapsed": ("What collapses", "Red settings end at s = 0."),
     }

@@ -37,10 +37,10 @@ def matrix_flow(
     t = np.concatenate([[0.0], np.geomspace(FIRST, end, whole("points", points, 2))])
     path = Reduced(W_p, F, tau, alpha_p, eta, sigma2).trajectory(t, rtol=1e-8)
     figure = style.sketch(
-        "Predictor and correlation turn towards each other",
-        "Each line is an eigenvalue of W<sub>p</sub> or of F = W X W<sup>T</sup>. Alignment is the mean "
-        "cosine of u and W<sub>p</sub> u<br>over F's eigenvectors u; the commutator's norm must fall below "
-        "Theorem 3's bound.",
+        "The eigenvectors of predictor and correlation align",
+        "Top: each line is an eigenvalue of W<sub>p</sub> or of F = W X W<sup>T</sup>. The alignment is the "
+        "mean cosine of u and W<sub>p</sub> u<br>over the eigenvectors u of F. The norm of the commutator "
+        "stays below the bound of Theorem 3.",
         panels=("eigenvalues of W<sub>p</sub>", "eigenvalues of F", "alignment", "‖[F, W<sub>p</sub>]‖"),
         rows=2,
         height=220,

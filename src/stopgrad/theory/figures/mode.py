@@ -61,11 +61,13 @@ def mode_plane(
     mode = Modes(**dict(settings))
     rest = 1.0 if fixed_tau is None else mode.fixed_tau.item()
     plane = plane_of(mode.alpha_p.item(), mode.eta.item(), mode.sigma2.item(), rest, p_range, s_max)
-    end = fate(mode) if mode.held or basin else "Where this start ends takes longer to tell."
+    end = fate(mode) if mode.held or basin else "The end of this start is not computed yet."
     figure = style.sketch("The plane of a mode", f"{regime(mode)[1]}<br>{end}", height=440)
     if mode.held:
         draw_basin(figure, plane, POINTS)
-        _draw_slopes(figure, plane)
+        grid = plane.start(*plane.mesh(ARROWS))
+        dp, ds, _ = slopes(grid.p0, grid.s0, grid.fixed_tau, grid)
+        style.directions(figure, *plane.mesh(ARROWS), dp.numpy(), ds.numpy())
         draw_nullclines(figure, plane, POINTS)
     elif basin:
         _shade_solved(figure, plane, mode)
@@ -101,8 +103,8 @@ def mode_course(
     )
     course = _course(settings, number("t_end", t_end, POSITIVE))
     figure = style.sketch(
-        "Its course in time",
-        "Where k is above 0, the eigenspaces of predictor and data turn towards each other.",
+        "The mode over time",
+        "While k is above 0, the eigenspaces of predictor and data align.",
         panels=("predictor", "data", "the target's share", "alignment"),
         rows=2,
         height=246,
@@ -154,15 +156,3 @@ def _shade_solved(figure: style.Sketch, plane: Plane, mode: Modes) -> None:
     p0, s0 = plane.mesh(COARSE)
     rest = {name: getattr(mode, name) for name in ("tau0", "alpha_p", "beta", "eta", "sigma2")}
     style.regions(figure, p0[0], s0[:, 0], collapses(Modes(p0=p0, s0=s0, **rest)).numpy())
-
-
-def _draw_slopes(figure: style.Sketch, plane: Plane) -> None:
-    """Draw the directions of the flow as arrows of equal length on the page."""
-    low, high = plane.p_range
-    p, s = np.meshgrid(np.linspace(low, high, ARROWS), np.linspace(0, plane.s_max, ARROWS))
-    held = plane.start(p, s)
-    dp, ds, _ = (rate.numpy() for rate in slopes(held.p0, held.s0, held.fixed_tau, held))
-    width, height = high - low, plane.s_max
-    size = np.hypot(dp / width, ds / height)
-    share = np.divide(0.6 / ARROWS, size, out=np.zeros_like(size), where=size > 0)
-    style.field(figure, p, s, share * dp, share * ds, (width, height), "direction of the flow")

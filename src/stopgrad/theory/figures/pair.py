@@ -13,15 +13,15 @@ NOISE = (0.0, 0.01)  # of the query and the key, as in the published figures
 
 READINGS: dict[Loss, dict[Variant, str]] = {
     "euclidean": {
-        "plain": "Every eigenvalue goes to 1; a small one waits long, since its rate is in λ itself.",
-        "isoloss": "Every eigenvalue goes to 1, small ones as fast as others.",
+        "plain": "Both eigenvalues go to 1. A small one takes longer, because its rate is proportional to λ.",
+        "isoloss": "Both eigenvalues go to 1, and small ones grow as fast as others.",
         "no-stop-gradient": "Without stop-gradient eigenvalues only fall.",
         "no-predictor": "Without a predictor nothing is learned.",
     },
     "cosine": {
-        "plain": "The two become equal, at their mean at the start: their sum is conserved.",
-        "isoloss": "The two become equal, small ones as fast as others; λ^(1 + exponent) keeps its mean.",
-        "no-stop-gradient": "Without stop-gradient the eigenvalues part.",
+        "plain": "Both eigenvalues end at their initial mean, because their sum is conserved.",
+        "isoloss": "The eigenvalues become equal, and the mean of λ^(1 + exponent) is conserved.",
+        "no-stop-gradient": "Without stop-gradient, the eigenvalues move apart.",
         "no-predictor": "Without a predictor nothing is learned.",
     },
 }
@@ -52,11 +52,12 @@ def two_eigenvalues(
     figure = style.sketch(
         "Two eigenvalues of the representation",
         f"{READINGS[loss][variant]}<br>A clean view predicts one with noise of variance {NOISE[1]:g}.",
-        panels=("where they go", "in time"),
+        panels=("in their plane", "over time"),
         height=380,
         gap=0.12,
     )
-    _draw_directions(figure, network, most)
+    grid = np.array(np.meshgrid(*[np.linspace(0, most, ARROWS)] * 2))
+    style.directions(figure, *grid, *np.apply_along_axis(network.spectrum_rates, 0, grid))
     style.line(figure, [0, most], [0, most], "equal", style.GREY, dash="dot", width=1.5)
     if loss == "euclidean" and variant in ("plain", "isoloss"):
         rest = (1 - eps) ** (1 / exponent) if eps < 1 else 0.0
@@ -77,13 +78,3 @@ def _solve(network: Siamese, start: np.ndarray, end: float) -> tuple[np.ndarray,
         lambda _, s: network.spectrum_rates(s.clip(min=0)), (0, end), start, "LSODA", t, rtol=1e-7, atol=1e-10
     )
     return course.t, course.y.clip(min=0)
-
-
-def _draw_directions(figure: style.Sketch, network: Siamese, most: float) -> None:
-    axis = np.linspace(0, most, ARROWS)
-    x, y = np.meshgrid(axis, axis)
-    rates = np.array([network.spectrum_rates(s) for s in np.stack([x.ravel(), y.ravel()], axis=1)])
-    size = np.linalg.norm(rates, axis=1, keepdims=True)
-    share = np.divide(0.6 * most / ARROWS, size, out=np.zeros_like(size), where=size > 1e-12)
-    dx, dy = (share * rates).T
-    style.field(figure, x.ravel(), y.ravel(), dx, dy, (most, most), "direction of the flow")

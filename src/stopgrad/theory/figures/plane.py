@@ -151,9 +151,9 @@ def _reading(modes: Modes, plane: Plane, edge: np.ndarray) -> str:
     if not modes.held and not modes.beta.any():
         return "The target never moves."
     if not edge.size:
-        return "There is too much decay for anything to last."
+        return "The weight decay is so large that every start collapses."
     if not modes.held:
-        return "Where their border leaves the dotted edge, it is because the target lags behind."
+        return "Their border differs from the dotted line because the target lags behind."
     if plane.eta == 0:
         return "Without decay the edge is known in closed form."
     return "The edge is the solution that runs into the unstable fixed point."

@@ -250,6 +250,14 @@ def field(
     )
 
 
+def directions(figure: Sketch, x: np.ndarray, y: np.ndarray, dx: Any, dy: Any, **panel: int) -> None:
+    """Draw the directions (dx, dy) of a flow on the grid x, y, as arrows of equal length. (N, N) each"""
+    span = np.ptp(x), np.ptp(y)
+    size = np.hypot(dx / span[0], dy / span[1])
+    share = np.divide(0.6 / len(x), size, out=np.zeros_like(size), where=size > 1e-12)
+    field(figure, x, y, share * dx, share * dy, span, "direction of the flow", **panel)
+
+
 def point(figure: Sketch, x: float, y: float, stable: bool, **panel: int) -> None:
     """Draw a fixed point: filled if it is stable, open if not."""
     marker = {"size": 11, "color": INK if stable else PAPER, "line": {"color": INK, "width": 2}}

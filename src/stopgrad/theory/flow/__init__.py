@@ -13,6 +13,14 @@ Shapes: X, X' (n1, n1); W, W_a (n2, n1); W_p (n2, n2); N times. All numbers floa
 """
 
 from stopgrad.theory.flow.config import from_config, run_config
-from stopgrad.theory.flow.model import Flow, FlowTrajectory, theorem2_matrix, theorem2_rate
+from stopgrad.theory.flow.model import Flow, FlowTrajectory, Spectra, theorem2_matrix, theorem2_rate
 
-__all__ = ["Flow", "FlowTrajectory", "from_config", "run_config", "theorem2_matrix", "theorem2_rate"]
+__all__ = [
+    "Flow",
+    "FlowTrajectory",
+    "Spectra",
+    "from_config",
+    "run_config",
+    "theorem2_matrix",
+    "theorem2_rate",
+]

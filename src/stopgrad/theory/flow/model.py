@@ -217,8 +217,49 @@ class Flow:
         return self.eta if self.predictor == "optimal" else 0.0
 
 
+class Spectra:
+    """Eigenvalues and alignment of the predictor ``W_p`` and the correlation ``F``, (N, n2, n2) each."""
+
+    W_p: np.ndarray
+    F: Any
+
+    @property
+    def eigenvalues_F(self) -> np.ndarray:
+        """Eigenvalues of F in increasing order. (N, n2)"""
+        return np.linalg.eigvalsh(self.F)
+
+    @property
+    def eigenvalues_W_p(self) -> np.ndarray:
+        """Eigenvalues of the symmetric part of W_p in increasing order. (N, n2)"""
+        return np.linalg.eigvalsh(symmetric_part(self.W_p))
+
+    @property
+    def commutator(self) -> np.ndarray:
+        """L = F W_p - W_p F. (N, n2, n2)"""
+        return self.F @ self.W_p - self.W_p @ self.F
+
+    @property
+    def commutator_norm(self) -> np.ndarray:
+        """||L||_F. (N,)"""
+        return np.linalg.norm(self.commutator, axis=(1, 2))
+
+    @property
+    def alignments(self) -> np.ndarray:
+        """|cos| of the angle between u and W_p u, for each eigenvector u of F. (N, n2)
+
+        The order is that of :attr:`eigenvalues_F`. The value is 1 if u is also an eigenvector of W_p. For
+        equal eigenvalues of F, such as the zeros if n2 > n1, u is arbitrary. Source: tian2021, Fig. 2.
+        """
+        return alignments(self.F, self.W_p)
+
+    @property
+    def alignment(self) -> np.ndarray:
+        """The mean of :attr:`alignments` over the eigenvectors, in [0, 1]. (N,)"""
+        return self.alignments.mean(axis=1)
+
+
 @dataclass(frozen=True, eq=False)
-class FlowTrajectory:
+class FlowTrajectory(Spectra):
     """Trajectory of a flow, or of the corresponding trained network (:mod:`stopgrad.theory.sgd`).
 
     Attributes:
@@ -252,35 +293,6 @@ class FlowTrajectory:
     def F(self) -> np.ndarray:
         """W X W^T, symmetric. (N, n2, n2)"""
         return symmetric_part(self.W @ self.flow.X @ self.W.mT)
-
-    @property
-    def eigenvalues_F(self) -> np.ndarray:
-        """Eigenvalues of F in increasing order. (N, n2)"""
-        return np.linalg.eigvalsh(self.F)
-
-    @property
-    def eigenvalues_W_p(self) -> np.ndarray:
-        """Eigenvalues of the symmetric part of W_p in increasing order. (N, n2)"""
-        return np.linalg.eigvalsh(symmetric_part(self.W_p))
-
-    @property
-    def commutator_norm(self) -> np.ndarray:
-        """||F W_p - W_p F||_F. (N,)"""
-        return np.linalg.norm(self.F @ self.W_p - self.W_p @ self.F, axis=(1, 2))
-
-    @property
-    def alignments(self) -> np.ndarray:
-        """|cos| of the angle between u and W_p u, for each eigenvector u of F. (N, n2)
-
-        The order is that of :attr:`eigenvalues_F`. The value is 1 if u is also an eigenvector of W_p. For
-        equal eigenvalues of F, such as the zeros if n2 > n1, u is arbitrary. Source: tian2021, Fig. 2.
-        """
-        return alignments(self.F, self.W_p)
-
-    @property
-    def alignment(self) -> np.ndarray:
-        """The mean of :attr:`alignments` over the eigenvectors, in [0, 1]. (N,)"""
-        return self.alignments.mean(axis=1)
 
     @property
     def target_cosine(self) -> np.ndarray:

@@ -6,8 +6,8 @@ from typing import Any
 import numpy as np
 
 ASSUMPTIONS = (
-    "For one linear layer without bias, weights that start along the data's eigenvectors, and plain SGD with "
-    "small steps; eta decays encoder and predictor alike."
+    "The theory assumes one linear layer without bias, weights that start along the data's eigenvectors, and "
+    "plain SGD with small steps. Encoder and predictor have the same weight decay eta."
 )
 
 

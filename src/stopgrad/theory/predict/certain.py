@@ -22,8 +22,8 @@ class NoPredictor(ModeEquations):
     """No predictor, with or without stop-gradient."""
 
     note = (
-        "No predictor: W' = -W (X' + eta I), without stop-gradient -W (2 X' + eta I) (tian2021, section 2; "
-        "its Eq. 57 multiplies from the wrong side)."
+        "No predictor: W' = -W (X' + eta I). Without stop-gradient, W' = -W (2 X' + eta I). Source: "
+        "tian2021, section 2. Its Eq. 57 has the two factors in the wrong order."
     )
     fallback = "predictor"
     numbers = ("eta",)
@@ -52,8 +52,8 @@ class Unstopped(ModeEquations):
     """Linear predictor without stop-gradient; p is an unknown too."""
 
     note = (
-        "No stop-gradient: w decays at l_s - |l_d| + eta or faster, whatever the predictor does (tian2021, "
-        "Theorem 2); where that is 0, the sign of s - (1 - p)^2 / alpha_p, which is conserved, decides."
+        "No stop-gradient: w decays at the rate l_s - |l_d| + eta or faster, with any predictor (tian2021, "
+        "Theorem 2). If this rate is 0, a mode survives if s > (1 - p)^2 / alpha_p at the start."
     )
     fallback = "stop_gradient"
     learned = True
@@ -129,11 +129,11 @@ def of_matrices(
     elif isinstance(method.predictor, Linear):
         edge = float(scipy.linalg.eigvalsh(X @ np.linalg.solve(sigma_s, X))[-1]) / 4
         certain, cause, rate = eta > edge, "eta", None if ema else eta - edge
-        note = f"eta is above lambda_max(X Sigma_s^-1 X) / 4 = {edge:.6g}: no pull can make up for it."
+        note = f"eta is above lambda_max(X Sigma_s^-1 X) / 4 = {edge:.6g}, so every start collapses."
     if not certain:
         raise Beyond(
-            "statistics: X and X' do not commute, so that there are no modes to follow; "
-            "stopgrad.theory.predict.data.joint_modes with a tolerance drops what does not commute"
+            "statistics: X and X' do not commute, so the data have no independent modes. For an "
+            "approximation, call stopgrad.theory.predict.data.joint_modes with a tolerance"
         )
     largest = float(np.linalg.eigvalsh(sigma_s)[-1])
     check_steps(lr, largest * ((1.0 if bare else start) + (not stops)) + eta)

@@ -29,16 +29,16 @@ class DirectPredEquations(ModeEquations):
             self.note, self.fallback, self.parts = Unstopped.note, "stop_gradient", Unstopped.parts
         elif rule.eps_form == "code":
             self.note = (
-                "DirectPred as the authors' code has it: the largest mode has the same p at any size, and "
-                "the Euclidean distance shrinks it at p (p l_s - l_d) + eta (derived here from that code); a "
-                "distance that normalises lengths does not feel it."
+                "DirectPred as in the authors' code: p of the largest mode does not depend on its size. So "
+                "the Euclidean distance shrinks this mode at the rate p (p l_s - l_d) + eta. We derived this "
+                "from the code. A distance that normalises the vectors does not have this problem."
             )
             self.fallback, self.parts = "eps_form", (("eps_form", "text"),)
         else:
             ends = "l_s p^2 - l_d p + eta = 0" if self.power else "p = (l_d - eta) / l_s"
             self.note = (
-                f"DirectPred as the text has it (tian2021, section 4): fixed points at {ends}; the one that "
-                "is reached was found by integration."
+                f"DirectPred as in the paper's text (tian2021, section 4): the fixed points are at {ends}. "
+                "The equations were solved to find which one is reached."
             )
             self.numbers = ("eta", "s0")
 
@@ -58,15 +58,15 @@ class DirectPredEquations(ModeEquations):
         if self.rate is not None:
             if self.rate > 0:
                 return True
-            raise Beyond("target: without stop-gradient, noise and weight decay DirectPred has no known end")
+            raise Beyond("target: the theory of DirectPred needs stop-gradient, noise or weight decay")
         if self.rule.eps_form == "text":
             return False
         top = float(self.rule.eigenvalues(torch.ones(1, dtype=torch.float64)))
         if (top**self.power * (top * x.l_s - np.abs(x.l_d)) + x.eta > 0).all():
             return True
         raise Beyond(
-            f"predictor: its largest eigenvalue is {top:g} at any size, so that a mode with l_d / l_s above "
-            "it may grow without end; modes have no fixed points then"
+            f"predictor: its largest eigenvalue is always {top:g}. A mode with a larger l_d / l_s may grow "
+            "without limit, so the theory cannot say where it ends"
         )
 
     def settled(self) -> State:

@@ -48,7 +48,7 @@ def of_modes(inputs: ModeInputs, steps: int | None = None) -> Prediction:
     dead = not alive.any()
     notes = [ASSUMPTIONS, equations.note]
     if inputs.data.dropped > ROUNDING:
-        notes.append(f"Data: {inputs.data.dropped:.2g} of them is off the modes and was left out.")
+        notes.append(f"A share of {inputs.data.dropped:.2g} of the data fits no mode and was left out.")
     return Prediction(
         collapses=dead,
         modes=modes,

@@ -241,7 +241,7 @@ class ModeEquations(ABC):
                 if reached > seen:
                     states.extend(solver.dense_output()(t[seen:reached]).T)
                     seen = reached
-        raise Beyond(f"p0: the modes could not be followed beyond t = {solver.t:g}")
+        raise Beyond(f"p0: the equations could not be solved beyond t = {solver.t:g}")
 
     def _leapt(self, old: np.ndarray, new: np.ndarray) -> bool:
         """Return whether a step was so long that LSODA missed the fast rise of a tiny weight."""

@@ -19,7 +19,7 @@ KNOWN: dict[type, tuple[str, ...]] = {
 def reached(method: Method | Supervised) -> Method:
     """Return the method if the theory covers it, and raise `Beyond` if not."""
     if isinstance(method, Supervised):
-        raise Beyond("method: it learns from labels; the theory is of pairs of views")
+        raise Beyond("method: it learns from labels, and the theory needs pairs of views")
     for name, wrong in (
         ("predictor", _beyond_predictor(method)),
         ("distance", _beyond_distance(method)),
@@ -35,33 +35,27 @@ def reached(method: Method | Supervised) -> Method:
 def _beyond_predictor(method: Method) -> str | None:
     predictor = method.predictor
     if isinstance(predictor, Mlp):
-        return "an MLP is not linear, and its averages over the data depend on more than X and X'"
+        return "an MLP is not linear, and the theory needs a linear predictor"
     known = next((fields for kind, fields in KNOWN.items() if type(predictor) is kind), None)
     if known is None:
-        return f"'{predictor.kind}' is none whose modes are known; those of identity, linear and spectral are"
+        return f"the theory covers 'identity', 'linear' and 'spectral', but not '{predictor.kind}'"
     for name, setting in type(predictor).model_fields.items():
         if name not in known and getattr(predictor, name) != setting.default:
-            return f"{name} = {getattr(predictor, name)!r} is not in the equations of the modes"
+            return f"the theory does not cover {name} = {getattr(predictor, name)!r}"
     if isinstance(predictor, Spectral) and predictor.rho == "mean":
-        return "rho = 'mean' lags further and further behind the network; the modes are of Fhat = E[z z^T]"
+        return "rho = 'mean' averages over the whole training, and the theory needs the current correlation"
     return None
 
 
 def _beyond_distance(method: Method) -> str | None:
-    kind = method.distance.kind
     if isinstance(method.distance, Euclidean):
         return None
-    if method.distance.normalises:
-        return (
-            f"'{kind}' divides by each sample's length, so that its averages do not close in "
-            "X and X' (without weight decay it keeps tr(W W^T)); 'euclidean' is what the modes are of"
-        )
-    return f"'{kind}' is more than a square of a difference; 'euclidean' is what the modes are of"
+    return f"the theory covers 'euclidean', but not '{method.distance.kind}'"
 
 
 def _beyond_pairing(method: Method) -> str | None:
     if set(method.pairing) != set(CROSS_VIEW) or len(method.pairing) != len(CROSS_VIEW):
-        return f"the modes are of {' + '.join(map(str, CROSS_VIEW))}"
+        return f"the theory only covers {' + '.join(map(str, CROSS_VIEW))}"
     return None
 
 
@@ -69,15 +63,15 @@ def _beyond_target(method: Method) -> str | None:
     if isinstance(method.target, Same):
         return None
     if not isinstance(method.target, Ema):
-        return f"'{method.target.kind}' is neither the network nor a moving average of its weights"
+        return f"the theory covers 'same' and 'ema', but not '{method.target.kind}'"
     if method.target.init != "copy":
-        return f"init = '{method.target.init}', and the modes are of a target that starts as the network"
+        return f"the theory needs init = 'copy', not '{method.target.init}'"
     if method.target.centring is not None:
-        return "centring takes the mean from the keys, which is not in the equations of the modes"
+        return "the theory does not cover centring"
     if method.target.schedule != "constant":
-        return "fixed points and basins are those of a constant moving average, not of a schedule"
+        return "the theory needs a constant tau, not a schedule"
     if method.target.tau == 1:
-        return "tau = 1 never moves the target, and learns what a random network does"
+        return "the theory needs tau < 1, because with tau = 1 the target never changes"
     return None
 
 
@@ -85,10 +79,10 @@ def _beyond_gradient(method: Method) -> str | None:
     if isinstance(method.gradient, Exact) or isinstance(method.predictor, Identity):
         return None
     if not isinstance(method.gradient, StraightThrough):
-        return f"the modes are of the exact gradient and of straight-through, not of '{method.gradient.kind}'"
+        return f"the theory covers 'exact' and 'straight-through', but not '{method.gradient.kind}'"
     if not isinstance(method.predictor, Spectral):
-        return "'straight-through' gives a learned predictor no gradient; it is of predictors in closed form"
-    return None if method.stops_gradient else "'straight-through' is of targets with stop-gradient"
+        return "with 'straight-through' a learned predictor gets no gradient; use a spectral predictor"
+    return None if method.stops_gradient else "'straight-through' needs a stop-gradient"
 
 
 def check_steps(lr: float, fastest: float) -> None:
@@ -98,6 +92,6 @@ def check_steps(lr: float, fastest: float) -> None:
     """
     if lr * fastest > 1:
         raise TooFast(
-            f"lr: {lr:g} is too large for the flow to stand for SGD, a mode moves at the rate {fastest:.3g}: "
-            f"theory needs lr <= {1 / fastest:.3g}, or data scaled down"
+            f"lr: {lr:g} is too large for the theory, which assumes small steps. Use at most "
+            f"{1 / fastest:.3g}, or scale the data down"
         )

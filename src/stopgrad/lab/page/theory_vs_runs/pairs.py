@@ -19,7 +19,7 @@ from stopgrad.training.settings import RunSettings, validate
 
 Fate = Literal["collapsed", "not collapsed", "diverged"]
 FATES: tuple[Fate, ...] = ("collapsed", "not collapsed", "diverged")
-TOO_FAST = "lr: too large for the flow to stand for SGD"
+TOO_FAST = "lr: too large for the theory, which assumes small steps"
 """The reason of all seeds whose learning rate is too large. Their own reasons differ in the numbers."""
 SETTLED = 0.1
 """Std and effective rank of z have settled once they differ from their last values by at most this share."""
@@ -163,8 +163,6 @@ def matrix(pairs: Iterable[PredictedRun]) -> dict[tuple[Fate, Fate], int]:
 
 def agreement(pairs: Sequence[PredictedRun]) -> str:
     """Say in how many trials and arms both agree, and how often the best constant answer would be right."""
-    if not pairs:
-        return "no trial has both"
     same = sum(pair.agrees for pair in pairs)
     arms: dict[tuple[str, str], list[bool]] = {}
     for pair in pairs:
@@ -172,22 +170,22 @@ def agreement(pairs: Sequence[PredictedRun]) -> str:
     whole = sum(all(of_seed) for of_seed in arms.values())
     most, count = Counter(pair.observed for pair in pairs).most_common(1)[0]
     return (
-        f"the same in {same} of {len(pairs)} trials, in all seeds of {whole} of {len(arms)} arms; "
-        f'to say "{most}" of every trial is right in {count}'
+        f"The prediction is right in {same} of {len(pairs)} trials, and for all seeds in {whole} of "
+        f"{len(arms)} arms. Always predicting '{most}' would be right in {count} trials."
     )
 
 
-def suspects(pair: PredictedRun) -> list[str]:
-    """List what differs between theory and run and may explain a disagreement. No cause was isolated."""
-    found = []
-    if not pair.theory.numbers["arrived"]:
-        when = pair.theory.numbers.get("epochs")
-        lies = "never comes" if when is None else f"lies at epoch {when:.0f}"
-        found.append(f"theory's end {lies}, the run has {pair.settings.epochs} epochs")
+def suspects(pairs: Sequence[PredictedRun]) -> list[str]:
+    """List what may explain that theory and runs disagree, for trials of one arm. No cause was isolated."""
+    first = pairs[0]
     # replacements that only affect the speed occur in every run, and explain no single disagreement
-    found += [str(what) for what in pair.counterpart.replaced if not what.of_time]
-    if pair.predicted == "collapsed" and _decays(pair):
-        found.append("weight decay, whose shrinking a normalising distance does not feel")
+    found = [str(what) for what in first.counterpart.replaced if not what.of_time]
+    if late := [p.theory.numbers.get("epochs", np.inf) for p in pairs if not p.theory.numbers["arrived"]]:
+        found.append(
+            f"the theory needs {min(late):.0f} epochs or more, and the run has {first.settings.epochs}"
+        )
+    if first.predicted == "collapsed" and _decays(first):
+        found.append("weight decay shrinks z, but the run's distance ignores its length")
     return found
 
 

@@ -27,8 +27,8 @@ from stopgrad.report.page import section
 from stopgrad.theory.figures import style
 
 GRADES: dict[Grade, str] = {
-    "near": "near: distance, rates or normalisation replaced",
-    "far": "far: an MLP predictor replaced by a linear one",
+    "near": "near: only the distance, the learning rates or the normalisation are replaced",
+    "far": "far: an MLP predictor is also replaced by a linear one",
 }
 HEADING = "Theory beside practice"
 LEAST = 1e-5
@@ -37,12 +37,13 @@ COLOURS = {"EMA": style.BLUE, "stop-gradient alone": style.ORANGE, "no stop-grad
 """Source of the keys -> colour."""
 
 ABOUT = (
-    "For every trained arm with a linear counterpart, the theory's prediction from the statistics of the "
-    "untrained network of the same seed, made without a step of training: the encoder is taken as it starts, "
-    "one linear layer is followed by the equations of Tian et al. 2021, and collapse is read from the modes "
-    "that are left as it is from z. Definitions were fixed before outcomes were looked at, but for one that "
-    "stopgrad.lab.ledger.prediction names. Trials of one arm differ in the seed alone and are no "
-    "independent cases."
+    "Can the theory predict whether a training collapses? We compute its prediction from the untrained "
+    "network of the same seed. The theory assumes that only the last linear layer and the predictor learn, "
+    "as in the equations of Tian et al. 2021. Parts of a method that it does not cover are replaced by "
+    "similar ones. The same rule for a collapse is applied to the predicted modes and to the trained vectors "
+    "z. We fixed the definitions before we saw the results, except for one that "
+    "stopgrad.lab.ledger.prediction names. The trials of one arm differ only in the seed, so they are not "
+    "independent."
 )
 
 
@@ -84,13 +85,12 @@ def sections(rows: Sequence[Row]) -> list[str]:
 
 def _says(pairs: Sequence[PredictedRun]) -> str:
     if not pairs:
-        return "No trial has both, a prediction and an outcome."
+        return "No trial has both a prediction and a result."
     beyond = sum(not pair.theory.numbers["arrived"] for pair in pairs)
     dropped = np.median([pair.theory.numbers["dropped"] for pair in pairs])
-    said = agreement(pairs)
     return (
-        f"Prediction and outcome are {said}. In {beyond} of them the predicted end lies beyond the run. To "
-        f"decouple the modes {dropped:.0%} of the measured matrices were dropped (median)."
+        f"{agreement(pairs)} In {beyond} trials, the theory reaches its final state only after the last "
+        f"epoch. To get independent modes, it ignores {dropped:.0%} of the measured matrices (median)."
     )
 
 
@@ -118,8 +118,8 @@ def _disagreements(pairs: Sequence[PredictedRun]) -> tables.Table:
     for name, own in grouped(wrong, lambda pair: f"{pair.experiment}, {pair.arm}"):
         for what, same in grouped(own, lambda pair: f"{pair.predicted} / {pair.observed}"):
             seeds = ", ".join(str(pair.settings.seed) for pair in sorted(same, key=lambda p: p.settings.seed))
-            rows.append((name, seeds, what, "; ".join(dict.fromkeys(r for p in same for r in suspects(p)))))
-    head = ("arm", "seeds", "predicted / observed", "what parts theory and run")
+            rows.append((name, seeds, what, "; ".join(suspects(same))))
+    head = ("arm", "seeds", "predicted / observed", "possible reasons")
     return tables.Table(head, tuple(rows) or ((tables.NONE,) * len(head),))
 
 
@@ -129,29 +129,31 @@ def _figures_say(found: Collected) -> str:
     both = [row for row in map(spectra, pairs) if row[0].size and row[1].size]
     times = [(p.theory.numbers["epochs"], p.settled) for p in pairs if "epochs" in p.theory.numbers]
     known = np.array([row for row in times if row[1] is not None], dtype=float)
-    said = f"Near arms with a learned linear predictor, trials: {len(pairs)}."
+    said = f"This part compares {len(pairs)} trials of the first group that have a learned linear predictor."
     if both:
         shared = np.median([overlap(*row) for row in both])
         ranks = [(p.theory.numbers["rank"], p.run.numbers.get("z.effective_rank")) for p in pairs]
         first, second = np.array([row for row in ranks if row[1] is not None], dtype=float).reshape(-1, 2).T
         said += (
-            f" Of the final spectrum of z a share of {shared:.2f} is as predicted (median of {len(both)}; 1 "
-            f"is all). Effective rank, median: {np.median(first):.3g} predicted, {np.median(second):.3g} "
-            "measured."
+            f"The predicted and the measured final spectrum of z have an overlap of {shared:.2f}, where 1 "
+            f"means equal (median of {len(both)}). The median effective rank is {np.median(first):.3g} in "
+            f"theory and {np.median(second):.3g} in the runs."
         )
     if known.size:
         ratio = np.median(known[:, 1] / known[:, 0])
         said += (
-            f" {len(known)} of these trials settle before their last evaluation, at {ratio:.2g} times the "
-            "predicted epoch (median)."
+            f"In {len(known)} trials, z stops changing before the last evaluation. This takes {ratio:.2g} "
+            "times as many epochs as predicted (median)."
         )
     return said
 
 
 def _waiting(found: Collected) -> str:
     arms = sum(map(len, found.none.values()))
-    said = f"Theory has no word on {arms} arms, by reason:" if arms else "Theory reaches every arm."
-    return said + (f" {found.waiting} trials wait for a prediction to be run." if found.waiting else "")
+    said = f"The theory does not cover {arms} arms." if arms else "The theory covers all arms."
+    return said + (
+        f" The predictions of {found.waiting} trials are not computed yet." if found.waiting else ""
+    )
 
 
 def _reasons(found: Collected) -> tables.Table:
@@ -171,9 +173,9 @@ def spectrum_figure(found: Collected) -> style.Sketch:
     Each point is a mode.
     """
     figure = style.sketch(
-        "The spectrum of z that theory foresees, and the one that training leaves",
-        "A point is the j-th largest share of an arm, mean over its seeds. On the line both are the same; "
-        f"shares below {LEAST:g} are not drawn.",
+        "Predicted and measured spectrum of z",
+        "Each point is a direction of z in one arm, as a mean over the seeds. On the line, prediction and "
+        f"measurement are equal. Shares below {LEAST:g} are not drawn.",
         height=420,
     )
     for target, pairs in grouped(found.linear(), lambda pair: pair.target):
@@ -197,9 +199,10 @@ def time_figure(found: Collected) -> style.Sketch:
     Each point is a trial of a near arm with a linear predictor.
     """
     figure = style.sketch(
-        "When theory arrives, and when z settles",
-        "A point is a trial. Measured: the first evaluated epoch from which std and effective rank of z stay "
-        f"within {SETTLED:g} of their last values;<br>trials that settle no earlier are left out.",
+        "Predicted and measured time until z stops changing",
+        "Each point is a trial. The measured time is the first evaluated epoch after which std and effective "
+        f"rank of z stay within {SETTLED:.0%} of their last values.<br>Trials in which they change until the "
+        "end are left out.",
         height=380,
     )
     for target, pairs in grouped(found.linear(), lambda pair: pair.target):
@@ -210,7 +213,7 @@ def time_figure(found: Collected) -> style.Sketch:
     if figure.data:
         ends = (min(min(t.x.min(), t.y.min()) for t in figure.data), max(t.x.max() for t in figure.data))
         _same(figure, ends, "none")
-        style.axes(figure, "predicted epoch of arrival", "epoch from which z's measures rest")
+        style.axes(figure, "predicted epochs", "measured epochs")
     return figure
 
 

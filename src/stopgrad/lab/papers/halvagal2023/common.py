@@ -81,7 +81,8 @@ def draw_rates(row: Row) -> style.Sketch:
     """Draw how fast modes grow relative to their size, plain and with IsoLoss, for Theorems 1 and 2."""
     figure = style.sketch(
         escape(row.experiment.title),
-        "Small modes grow in proportion to their eigenvalue, which the IsoLoss takes away.",
+        "With the plain loss, small modes grow in proportion to their eigenvalue. IsoLoss removes this "
+        "factor.",
         panels=row.arms,
         share_y=True,
         gap=0.04,

@@ -58,9 +58,9 @@ def figure(points: int = 151, seed: int = 2) -> style.Sketch:
     points, seed = whole("points", points, 2), whole("seed", seed, 0)
     figure = style.sketch(
         "Two neurons: the Euclidean loss ends at 1, the cosine loss at equal eigenvalues",
-        "Both eigenvalues of each start, in its colour. Euclidean: every one ends at 1, and small ones take "
-        "long to start.<br>Cosine: the two become equal, at their mean at the start (dotted): this loss does "
-        "not see how large W is. λ is the predictor's eigenvalue too.",
+        "Each colour is a start with two eigenvalues. With the Euclidean loss, all end at 1, and small ones "
+        "take longer.<br>With the cosine loss, both end at their initial mean (dotted), because this loss "
+        "ignores the size of W. λ is also the predictor's eigenvalue.",
         panels=[f"{name} loss" for name in LOSSES],
         share_y=True,
         height=380,
@@ -82,8 +82,8 @@ FIG4 = Experiment(
     id="halvagal2023-fig4",
     section="appendix A, Fig. 4",
     title="Two neurons from three starts",
-    claim="Under the Euclidean loss both eigenvalues end at 1 from every start; under the cosine loss they "
-    "become equal, at a value that the start decides: their mean there.",
+    claim="With the Euclidean loss, both eigenvalues end at 1 from every start. With the cosine loss, both "
+    "end at their initial mean.",
     function=figure4,
     figure=figure,
     arms=tuple(Arm(name, {"loss": loss}) for name, loss in LOSSES.items()),

@@ -80,10 +80,9 @@ def figure(steps: int = STEPS, batch: int = BATCH, seed: int = SEED) -> style.Sk
     steps, batch, seed = whole("steps", steps, 300), whole("batch", batch), whole("seed", seed, 0)
     figure = style.sketch(
         "Ten ReLU neurons learn as linear ones do",
-        "Each line is an eigenvalue of W W<sup>T</sup>. Plain and IsoLoss draw them together, IsoLoss "
-        "without keeping the small ones waiting;<br>"
-        "without stop-gradient they die (Euclidean) or part (cosine), without a predictor nothing moves. "
-        "Gradient descent on noisy Gaussian views.",
+        "Each line is an eigenvalue of W W<sup>T</sup> during gradient descent on noisy Gaussian views. They "
+        "come closer with the plain loss and with IsoLoss.<br>Without stop-gradient, they fall (Euclidean) "
+        "or move apart (cosine). Without a predictor, they hardly change.",
         panels=list(PANELS),
         rows=2,
         height=250,

@@ -17,7 +17,7 @@ NO_LOSS = 0.03
 ISOLOSS = Trained(
     id="halvagal2023-isoloss",
     section="section 4, Eq. 17; abstract",
-    title="IsoLoss beside DirectPred, with and without EMA",
+    title="IsoLoss and DirectPred, with and without EMA",
     claim="IsoLoss is better than DirectPred and does without an EMA target. (That it equalises the rates "
     "of modes is part of halvagal2023-thm1 and -thm2.)",
     arms=(

@@ -69,7 +69,7 @@ def _published(
 NOSG = Experiment(
     id="halvagal2023-nosg",
     section="appendix C.1 and C.2",
-    title="Without stop-gradient: collapse, and run-away",
+    title="Collapse and unbounded growth without stop-gradient",
     claim="Without stop-gradient the Euclidean loss collapses (C.1), and under the cosine loss all modes "
     "grow without bound (C.2).",
     function=without_stop_gradient,
@@ -86,8 +86,9 @@ NOSG = Experiment(
         Arm("cosine", {"loss": "cosine", "t_end": 60.0}),
     ),
     rule=HoldsIf(
-        "the loss is Euclidean, with noise on a view or eigenvalues below 1; under the cosine loss their "
-        "sum is conserved and modes die, and what runs away is the gradient as the published code divides it",
+        "the loss is Euclidean, and a view has noise or the eigenvalues are below 1. With the cosine loss, "
+        "their sum is conserved and some modes collapse. It only grows with the gradient of the published "
+        "code, which has another denominator",
         All(
             Always("Euclidean", "left", high=1e-3),
             Always("Euclidean, clean views", "left", high=1e-3),

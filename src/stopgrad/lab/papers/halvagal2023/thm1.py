@@ -76,8 +76,8 @@ THM1 = Experiment(
     id="halvagal2023-thm1",
     section="appendix B, Theorem 1, Eqs. 8 and 9; appendix C.4.1",
     title="Modes under the Euclidean loss, plain and IsoLoss",
-    claim="In a linear network on Gaussian inputs mode m moves by lam_m (1 - lam_m) z_m in expectation, "
-    "whatever the others do; the IsoLoss takes the factor lam_m away, so that small modes grow at equal "
+    claim="In a linear network with Gaussian inputs, mode m moves by lam_m (1 - lam_m) z_m on average, "
+    "independently of the other modes. IsoLoss removes the factor lam_m, so that small modes grow at equal "
     "rates.",
     function=theorem1,
     picture=draw_rates,

@@ -108,9 +108,9 @@ THM2 = Experiment(
     id="halvagal2023-thm2",
     section="appendix B, Theorem 2, Eqs. 10 and 11; appendix C.4.2",
     title="Modes under the cosine loss, plain and IsoLoss",
-    claim="The gradient of a pair couples the modes as in Eq. 10, and Eq. 11 is its mean for close "
-    "eigenvalues: modes draw together, and a dominant one falls while all others rise. The IsoLoss takes "
-    "the factor lam_m away.",
+    claim="The gradient of a pair couples the modes as in Eq. 10. Eq. 11 is its mean if the eigenvalues are "
+    "close. The eigenvalues come closer to each other: a dominant one falls while all others rise. IsoLoss "
+    "removes the factor lam_m.",
     function=theorem2,
     picture=draw_rates,
     arms=(Arm("4 modes", {"modes": 4}), Arm("8 modes", {"modes": 8})),

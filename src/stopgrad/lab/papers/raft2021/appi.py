@@ -71,7 +71,7 @@ EXIST = (Always("all", "miscounted", high=0.0), Always("all", "residual", high=1
 APPI = Experiment(
     id="raft2021-appi",
     section="appendix I",
-    title="Encoders that a linear predictor holds still",
+    title="Fixed points of the encoder for a linear predictor",
     claim="W theta = theta B A^-1 has a solution other than theta = 0 if and only if W and B A^-1 share an "
     "eigenvalue. This is what prevents collapse.",
     function=fixed_encoders,

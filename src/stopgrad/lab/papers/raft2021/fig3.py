@@ -133,8 +133,8 @@ FIG3 = Experiment(
     id="raft2021-fig3",
     section="appendix F.1, Fig. 3",
     title="Projections on the circle of their first two components",
-    claim="BYOL, BYOL' and RAFT with a predictor spread the images over the circle, BYOL without one crowds "
-    "them.",
+    claim="With a predictor, BYOL, BYOL' and RAFT spread the images over the circle. Without one, BYOL puts "
+    "them close together.",
     function=circle,
     picture=draw,
     quick={"changes": {**QUICK, "epochs": 2}},
@@ -146,8 +146,8 @@ FIG3 = Experiment(
     ),
     seeds=SEEDS,
     rule=HoldsIf(
-        "directions are from the origin: taken from the mean, as principal components are, they show a "
-        "collapsed cloud as if it were large",
+        "directions are measured from the origin; measured from the mean, as for principal components, even "
+        "collapsed vectors look spread out",
         All(*(Greater(method, "BYOL without predictor", "entropy", by=0.05) for method in METHODS)),
         All(*(Greater(method, "BYOL without predictor", "entropy_origin", by=0.05) for method in METHODS)),
     ),

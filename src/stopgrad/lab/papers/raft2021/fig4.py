@@ -27,8 +27,9 @@ def draw(row: Row) -> style.Sketch:
     """Draw loss, uniformity, alignment and accuracy over the epochs, with one line per predictor."""
     figure = style.sketch(
         "BYOL with four predictors, epoch by epoch",
-        "The paper: with any learned predictor L<sub>uniform</sub> falls below that of untrained weights; "
-        f"without one loss and<br>L<sub>align</sub> go to 0 and h crowds together. {traces.SEE}",
+        "In the paper, L<sub>uniform</sub> falls below that of untrained weights with every learned "
+        "predictor. Without a predictor,<br>the loss and L<sub>align</sub> go to 0, and the vectors h crowd "
+        f"together. {traces.SEE}",
         panels=["training loss", "uniformity of h", "alignment of p", "linear evaluation"],
         rows=2,
         height=260,

@@ -27,8 +27,9 @@ def draw(row: Row) -> style.Sketch:
     """Draw alignment and uniformity over the epochs, with one column per method and one colour per beta."""
     figure = style.sketch(
         "Alignment and uniformity over training, by β",
-        "The paper: without a predictor BYOL' lets the views agree whatever β is, while RAFT keeps them "
-        f"apart;<br>with a linear one RAFT spreads h, which lowers L<sub>uniform</sub>. {traces.SEE}",
+        "In the paper, without a predictor, the views agree for every β with BYOL', and stay apart with "
+        "RAFT.<br>With a linear predictor, RAFT spreads the vectors h, which lowers L<sub>uniform</sub>. "
+        f"{traces.SEE}",
         panels=[*GROUPS.values()] + [""] * len(GROUPS),
         rows=2,
         height=270,

@@ -132,7 +132,7 @@ THM51 = Experiment(
         traces.lines,
         y={"loss_gap": "|L<sub>RAFT</sub> − L<sub>BYOL'</sub> + 4β|"},
         see="With a predictor, the two losses differ by 4β in every step, except for rounding errors. A line "
-        "has gaps where the error is exactly 0.",
+        "has gaps around the steps with an error of exactly 0.",
         x=(None, "step of Adam"),
         log="y",
     ),

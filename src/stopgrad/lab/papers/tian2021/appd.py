@@ -110,9 +110,9 @@ def _views(
 def draw(row: Row) -> style.Sketch:
     """Draw the eigenvalues of the modes, and how well the learned rows match the largest modes."""
     figure = style.sketch(
-        "What is learned of data that are not isotropic",
-        "Left the eigenvalues of Σ_d Σ_s⁻¹. Right, for every start, the cosine of the learned rows' span and "
-        "that of the modes with the largest: 1 where they are one.",
+        "What a network learns from data that are not isotropic",
+        "Left: the eigenvalues of Σ_d Σ_s⁻¹. Right: the cosine between the learned rows of W and the largest "
+        "modes, for each start. It is 1 if they span the same space.",
         panels=["modes", "starts"],
         height=260,
         gap=0.12,
@@ -140,7 +140,7 @@ _MODES = (
 APPD = Experiment(
     id="tian2021-appd",
     section="appendix D.1 and D.2, Eq. 103",
-    title="What is learned of data that are not isotropic",
+    title="What a network learns from data that are not isotropic",
     claim="Rows of W end in the span of the left eigenvectors of Sigma_d Sigma_s^-1 with the largest "
     "eigenvalues: those of Sigma_x (Sigma_x + Sigma_n)^-1 under additive scrambling, of P_c under "
     "multiplicative.",

@@ -59,9 +59,9 @@ def _diagonal(matrices: np.ndarray) -> np.ndarray:
 DECOUPLED = Experiment(
     id="tian2021-decoupled",
     section="section 3.1, Eqs. 11-13",
-    title="Modes run on their own",
-    claim="On isotropic data, from starts whose eigenspaces agree, the matrices' flow is that of independent "
-    "modes (p, s, tau), with tau held as well as moving.",
+    title="Modes develop independently",
+    claim="If the data are isotropic and the eigenspaces agree at the start, the matrices develop like "
+    "independent modes (p, s, tau). This holds for a fixed tau and for one that changes.",
     function=decoupled,
     picture=partial(
         traces.eigenvalues,

@@ -59,7 +59,7 @@ ARMS = {"alpha_p 1": 1.0, "alpha_p 3": 3.0}
 EQ107 = Experiment(
     id="tian2021-eq107",
     section="appendix D.4, Eq. 107",
-    title="The energy of one mode before a fixed target",
+    title="The energy of one mode with a fixed target",
     claim="With a fixed target, predictor and encoder of a mode lower E = l_s / 2 (w_a l_d / l_s - w_p w)^2. "
     "For alpha_p = 1 they follow its plain gradient. The origin is a saddle point, and E falls to 0 from "
     "almost every start.",

@@ -64,8 +64,7 @@ class Panel(NamedTuple):
 
     Attributes:
         axes: names of the horizontal and the vertical weight.
-        x, y: the grid, (N,) each.
-        dx, dy: direction of the flow at y[i] and x[j], of unit length (0 at fixed points). (N, N)
+        x, y, dx, dy: the grid, and the flow on it. (N, N) each
         curves: curves by name, with x in the first row and y in the second. (2, K) each
         points: fixed points x, y and whether they are stable.
     """
@@ -118,7 +117,7 @@ def panels(
     w, w_p = np.meshgrid(wide, wide)
     change = slopes(w_p, w, 1.0, **numbers)
     left = Panel(
-        f"target held at {W_A} = 1", (W, W_P), wide, wide, *_unit(change[1], change[0]),
+        f"target held at {W_A} = 1", (W, W_P), w, w_p, change[1], change[0],
         {STABLE: np.concatenate([-hyperbola[:, ::-1], [[np.nan]] * 2, hyperbola], axis=1)},
         ((0.0, 0.0, False),),
     )  # fmt: skip
@@ -128,24 +127,18 @@ def panels(
     fine = np.linspace(-1, 1, 200)
     rest = ratio / root
     middle = Panel(
-        f"{W_P} = √α<sub>p</sub> w", (W, W_A), narrow, narrow, *_unit(change[1], change[2]),
+        f"{W_P} = √α<sub>p</sub> w", (W, W_A), w, w_a, *change[1:],
         {STILL_A: np.stack([fine, fine]), STILL: np.stack([fine, fine**2 * root / ratio])},
         ((0.0, 0.0, False), (rest, rest, True)),
     )  # fmt: skip
 
     change = slopes(1.0, w, w_a, **numbers)
     right = Panel(
-        f"no predictor, {W_P} = 1", (W, W_A), narrow, narrow, *_unit(change[1], change[2]),
+        f"no predictor, {W_P} = 1", (W, W_A), w, w_a, *change[1:],
         {STILL_A: np.stack([fine, fine]), STILL: np.stack([fine, fine / ratio])},
         ((0.0, 0.0, True),),
     )  # fmt: skip
     return left, middle, right
-
-
-def _unit(dx: np.ndarray, dy: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
-    length = np.hypot(dx, dy)
-    length = np.where(length > 0, length, 1.0)
-    return dx / length, dy / length
 
 
 def figure(
@@ -154,26 +147,22 @@ def figure(
     """Plot the flow of the weights w, w_p and w_a in three planes, see `panels`."""
     drawn = panels(l_d, l_s, alpha_p, beta, whole("points", points, 2))
     figure = style.sketch(
-        "The predictor makes a solution that does not collapse",
-        "Left: online weight w and predictor w<sub>p</sub> lift each other off 0, onto the hyperbola. "
-        "Middle: the target follows; starts with w > 0 leave 0 for a stable point,<br>starts with w < 0 fall "
-        "into 0. Right: without a predictor all collapse. "
-        f"λ<sub>d</sub> = {l_d:g}, λ<sub>s</sub> = {l_s:g}, "
+        "With a predictor, there is a solution that does not collapse",
+        "Left: the online weight w and the predictor w<sub>p</sub> leave 0 and end on the hyperbola. Middle: "
+        "the target follows. Starts with w > 0 reach a stable point,<br>and those with w < 0 go to 0. Right: "
+        f"without a predictor, all starts collapse. λ<sub>d</sub> = {l_d:g}, λ<sub>s</sub> = {l_s:g}, "
         f"α<sub>p</sub> = {alpha_p:g}, β = {beta:g}.",
         panels=[panel.title for panel in drawn],
         height=330,
         gap=0.09,
     )
     for col, panel in enumerate(drawn, start=1):
-        length = 0.65 * (panel.x[1] - panel.x[0])
-        x, y = np.meshgrid(panel.x, panel.y)
-        dx, dy = length * panel.dx, length * panel.dy
-        style.field(figure, x, y, dx, dy, (1.0, 1.0), "direction of the flow", col=col)
+        style.directions(figure, panel.x, panel.y, panel.dx, panel.dy, col=col)
         for name, (across, up) in panel.curves.items():
             style.line(figure, across, up, name, COLOURS[name], col=col)
         for place in panel.points:
             style.point(figure, *place, col=col)
-        x_range, y_range = (1.05 * ticks[[0, -1]] for ticks in (panel.x, panel.y))
+        x_range, y_range = (1.05 * ticks.flat[[0, -1]] for ticks in (panel.x, panel.y))
         style.axes(figure, *panel.axes, col=col, x_range=x_range, y_range=y_range)
         # one scale for both axes, so that all arrows have the same length
         figure.update_yaxes(scaleanchor=f"x{col if col > 1 else ''}", constrain="domain", row=1, col=col)

@@ -96,12 +96,10 @@ PANELS = {
 def draw(row: Row) -> style.Sketch:
     """Draw the spectra of W_p and of F over training, their alignment, and how symmetric W_p is."""
     figure = style.sketch(
-        "What training makes of a linear predictor",
-        "The first three panels show one seed. Each line is an epoch, the thicker the later. "
-        "Leading eigenvalues of both matrices grow, the rest goes to 0; "
-        "W<sub>p</sub> turns the eigenvectors u of F less and less (cosine 1: not at all). The last panel "
-        "shows every seed: both shares fall where W<sub>p</sub> becomes symmetric and positive "
-        "semi-definite.",
+        "How training changes a linear predictor",
+        "The first three panels show one seed. Each line is an epoch, and later epochs are thicker. A cosine "
+        "of 1 means that the eigenvector u of F is also one of W<sub>p</sub>. The last panel shows all "
+        "seeds. Both shares are 0 if W<sub>p</sub> is symmetric and positive semi-definite.",
         panels=[
             "eigenvalues of W<sub>p</sub>",
             "eigenvalues of F",
@@ -115,8 +113,8 @@ def draw(row: Row) -> style.Sketch:
     for arm, colour in traces.colours(row.arms).items():
         for (line, col), (name, _) in PANELS.items():
             spectra = next(iter(row.series(arm)), {}).get(name, [])
-            for epoch, values in enumerate(spectra, start=1):
-                places, width = range(1, len(values) + 1), 2 * epoch / len(spectra)
+            for age, values in enumerate(reversed(spectra)):  # the legend shows the first line
+                places, width = range(1, len(values) + 1), 2 - 2 * age / len(spectra)
                 style.line(figure, places, values, arm, colour, row=line, col=col, width=width)
         for series in row.series(arm):
             for name, entry, dash in (("asymmetry", arm, "solid"), ("negative", f"{arm}, negative", "dot")):

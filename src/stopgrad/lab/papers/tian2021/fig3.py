@@ -79,10 +79,10 @@ def figure(
     points = whole("points", points, 10)
     planes = [plane_of(alpha_p, eta, sigma2, tau, p_range, s_max) for eta in decays]
     figure = style.sketch(
-        "Where a mode goes: flow of p and s while τ is held",
-        "A solution ends at p = τ / (1 + σ²) or near it, a feature learned, or at s = 0, collapse (red). "
-        "Without decay whole lines are fixed,<br>so the start is never forgotten. With decay all falls "
-        f"onto the parabola; there two points attract, or with too much decay only 0. {held_text(planes[0])}",
+        "Flow of p and s for a fixed τ",
+        "A mode learns a feature (it ends near p = τ / (1 + σ²)) or collapses (s = 0, red). Without weight "
+        "decay, its end depends on its start.<br>With weight decay, it ends at one of two points on the "
+        f"parabola, and with too much, always at 0. {held_text(planes[0])}",
         panels=[f"η = {eta:g}" for eta in decays],
         height=390,
         share_y=True,
@@ -122,7 +122,7 @@ def solutions(plane: Plane, points: int) -> tuple[np.ndarray, np.ndarray]:
 FIG3 = Experiment(
     id="tian2021-fig3",
     section="section 3.2, Fig. 3",
-    title="Where starts go: eta 0, 0.01 and 1",
+    title="Which starts collapse, for eta 0, 0.01 and 1",
     claim="Without weight decay, training ends on two lines of fixed points, and starts with s > p^2 / "
     "alpha_p escape collapse. Weak decay moves every start to the parabola, where it ends at 0 or at p+. "
     "With strong decay, 0 is the only fixed point.",

@@ -62,10 +62,10 @@ def figure(
     share, variance = number("tau", tau, POSITIVE), number("sigma2", sigma2)
     figure = style.sketch(
         "Three fixed points or one: the flow on the parabola",
-        "On α<sub>p</sub> s = p² a mode has one number left. p grows where p' > 0 (arrows); starts below "
-        "the unstable p₋ fall to 0.<br>"
-        "More decay moves p₋ up and p₊ down (right) until they meet; beyond, collapse is all that is left. "
-        f"τ = {share:g}, σ² = {variance:g}; α<sub>p</sub> does not matter.",
+        "On the parabola α<sub>p</sub> s = p², p alone describes a mode. It grows where p' > 0 (arrows). "
+        "Starts below the unstable p₋ go to 0.<br>With more weight decay, p₋ and p₊ come closer (right). "
+        f"After they meet, every start collapses. τ = {share:g}, σ² = {variance:g}; α<sub>p</sub> has no "
+        "effect.",
         panels=(*(f"η = {eta:g}" for eta in decays), "all η"),
         height=320,
         gap=0.055,

@@ -68,11 +68,10 @@ def figure(
     )
     target = f"β = {beta:g}" if fixed_tau is None else f"τ held at {fixed_tau:g}"
     figure = style.sketch(
-        "Weight decay and a slow target both lift k above 0, at a price",
-        "k is the mode's eigenvalue of Theorem 3's K: where it is positive for all modes, the eigenspaces of "
-        "predictor and data turn towards each other.<br>More decay (top) lifts k, but lowers p or ends it; a "
-        f"slower target (bottom) lifts k, but learns later. p(0) = {p0:g}, σ² = {sigma2:g}, "
-        f"α<sub>p</sub> = {alpha_p:g}.",
+        "Weight decay and a slow target both raise k",
+        "k is the mode's eigenvalue of K in Theorem 3. If it is positive for all modes, the eigenspaces of "
+        "predictor and data align.<br>More weight decay (top) also lowers p or causes a collapse. A slower "
+        f"target (bottom) also delays learning. p(0) = {p0:g}, σ² = {sigma2:g}, α<sub>p</sub> = {alpha_p:g}.",
         panels=[
             f"{what} {row}" for row in (f"({target})", f"(η = {eta:g}, τ(0) = 0)") for what in ("p", "τ", "k")
         ],

@@ -14,8 +14,8 @@ def draw(row: Row) -> style.Sketch:
     """Draw the accuracy of the linear probe against the predictor's relative learning rate."""
     figure = style.sketch(
         "A faster symmetric predictor, no EMA",
-        "Means with standard deviations over the seeds, and every seed as a dot. In the paper the symmetric "
-        "predictor fails at α_p = 1 and works beyond.",
+        "Squares are means with standard deviations, and dots are seeds. In the paper, the symmetric "
+        "predictor fails at α<sub>p</sub> = 1 and works with larger values.",
         height=320,
     )
     for (name, arms), colour in zip(CURVES.items(), style.SERIES, strict=False):

@@ -87,10 +87,10 @@ def figure(
     )  # fmt: skip
     t = log_times(number("t_end", t_end, (FIRST, False)), whole("points", points, 2))
     figure = style.sketch(
-        "The target stays proportional to the network: W<sub>a</sub> = τ W holds nearly",
-        "Cosine between the target's weights W<sub>a</sub> and the network's W: 1 where one is a multiple of "
-        f"the other.<br>Lines are means of {runs} random starts, shades span lowest to highest. "
-        f"n = {n}, σ² = {variance:g}, W<sub>a</sub>(0) = 0.",
+        "The target's weights W<sub>a</sub> stay almost proportional to W",
+        "Cosine between the target's weights W<sub>a</sub> and the network's weights W. It is 1 if one is a "
+        f"multiple of the other.<br>A line is the mean of {runs} random starts, and its band covers all of "
+        f"them. n = {n}, σ² = {variance:g}, W<sub>a</sub>(0) = 0.",
         panels=[f"η = {eta:g}" for eta in decays],
         share_y=True,
         gap=0.045,

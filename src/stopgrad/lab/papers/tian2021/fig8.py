@@ -72,10 +72,9 @@ def figure(
     t = log_times(number("t_end", t_end, (FIRST, False)), whole("points", points, 2))
     figure = style.sketch(
         "The predictor becomes symmetric by itself",
-        "W<sub>p</sub> = A + B with A symmetric and B antisymmetric, its gradient free. "
-        "B (dashed) vanishes for every η and τ.<br>"
-        "A (solid) stays, unless much decay or a small τ drag it to 0 as well. "
-        f"n = {n}, σ² = {variance:g}, F(0) = W<sub>p</sub><sup>T</sup> W<sub>p</sub>.",
+        "W<sub>p</sub> = A + B, where A is symmetric and B antisymmetric. B (dashed) goes to 0 for every η "
+        "and τ, although the gradient is not changed.<br>A (solid) only goes to 0 with a large η and a small "
+        f"τ. n = {n}, σ² = {variance:g}, F(0) = W<sub>p</sub><sup>T</sup> W<sub>p</sub>.",
         panels=[f"η = {eta:g}" for eta in decays],
         share_y=True,
         gap=0.045,

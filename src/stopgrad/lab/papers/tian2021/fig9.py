@@ -62,10 +62,9 @@ def figure(
     t = log_times(number("t_end", t_end, (FIRST, False)), whole("points", points, 2))
     figure = style.sketch(
         "Eigenspaces that nearly agree can drift apart before they align",
-        "Norm of the commutator F W<sub>p</sub> − W<sub>p</sub> F over its value at the start. While K has "
-        "negative eigenvalues, which needs little decay and<br>a large τ, the norm can grow many times over "
-        "(above the dotted line). It shrinks once features are learned, or die. "
-        f"n = {n}, σ² = {variance:g}.",
+        "Norm of the commutator F W<sub>p</sub> − W<sub>p</sub> F, divided by its initial value. With a "
+        "small η and a large τ, K has negative eigenvalues,<br>and the norm can grow (above the dotted "
+        f"line). It falls after the features are learned or have collapsed. n = {n}, σ² = {variance:g}.",
         panels=[f"η = {eta:g}" for eta in decays],
         share_y=True,
         gap=0.045,
@@ -85,7 +84,7 @@ def figure(
 FIG9 = Experiment(
     id="tian2021-fig9",
     section="appendix B, Fig. 9",
-    title="The commutator can shoot up",
+    title="The commutator can grow",
     claim="With little decay and a large tau the commutator of F and W_p can grow many times over, even from "
     "eigenspaces that nearly agree; with more decay it does not.",
     function=figure9,

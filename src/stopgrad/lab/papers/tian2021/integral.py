@@ -56,7 +56,8 @@ INTEGRAL = Experiment(
     picture=partial(
         traces.lines,
         y={name: style.SYMBOLS[name] for name in ("p", "s", "tau")},
-        see="With c = 0 it stays on the parabola s = p² / α_p, from elsewhere it draws near at the rate 2η.",
+        see="With c = 0, the mode stays on the parabola s = p² / α<sub>p</sub>. From other starts, it "
+        "approaches the parabola at the rate 2η.",
     ),
     arms=(Arm("c = 0, tau(0) = 0", {"c": "zero"}), Arm("any c and tau(0)", {"c": "free"})),
     rule=HoldsIf(

@@ -67,7 +67,7 @@ LEMMA1 = Experiment(
     function=lemma1,
     picture=partial(
         traces.lines,
-        y={"twin_error": "relative distance of W, SGD from flow"},
+        y={"twin_error": "relative distance between W of SGD and of the flow"},
         see="The distance falls in proportion to the learning rate.",
         x=("lr", "learning rate"),
         log="xy",

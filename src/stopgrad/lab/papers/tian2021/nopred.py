@@ -39,7 +39,7 @@ NOPRED = Experiment(
     picture=partial(
         traces.lines,
         y={"norm_W": SIZE},
-        see="With both views noisy, with stop-gradient as well as without, and sooner without.",
+        see="If both views are noisy, W goes to 0. Without stop-gradient, this happens faster.",
         log="y",
     ),
     arms=(

@@ -97,8 +97,8 @@ OBS = Experiment(
     id="tian2021-obs",
     section="section 3.2, Observations 1-10, Eq. 17, Table 4",
     title="Signs of the effects of alpha_p, eta and beta",
-    claim="Each hyper-parameter acts on collapse and alignment with the sign that the observations give it; "
-    "Eq. 17 is k > 0.",
+    claim="Each hyper-parameter changes collapse and alignment in the direction that the observations state. "
+    "Eq. 17 is the same as k > 0.",
     function=observations,
     rule=HoldsIf(
         "Observation 6, a larger alpha_p helps alignment, holds off the parabola: on it alpha_p cancels",

@@ -12,8 +12,9 @@ def _partitions(reading: str) -> dict[str, object]:
 PARTITIONS = Trained(
     id="tian2021-partitions",
     section='section 4, "Feature-dependent W_p"',
-    title="A predictor that depends on where z lies: 6 random partitions",
-    claim="DirectPred with correlations of the parts of 6 random partitions beats DirectPred with one.",
+    title="A predictor that depends on z, with 6 random partitions",
+    claim="DirectPred is better with a correlation matrix for each part of 6 random partitions than with a "
+    "single matrix.",
     arms=(
         DIRECTPRED,
         Arm("partitions", _partitions("code")),

@@ -253,14 +253,14 @@ _picture = partial(
     draw,
     measure="rank",
     scale="effective rank of z after training",
-    see="Every cell is a small convolutional network trained on digits. The line is computed from "
-    "the moments<br>of its hidden features before training, not fitted.",
+    see="Each cell is a small convolutional network trained on digits. The line is not fitted.<br>It is "
+    "computed from the hidden features before training.",
     counts=False,
 )
 
 COLLAPSES_ENCODER = (
-    "A small encoder with a linear predictor collapses where the modes of its hidden features, measured "
-    "before training, say so for its last layer and predictor, over weight decay and {}."
+    "The theory predicts for which values of the weight decay and {} a small encoder with a linear predictor "
+    "collapses. It uses the modes of the hidden features before training."
 )
 ETAS_ENCODER = axis(0.005, 1.0)
 _encoder = partial(
@@ -281,7 +281,7 @@ ENCODER_ALPHA = _encoder(
     claim=COLLAPSES_ENCODER.format("alpha_p"),
     picture=partial(
         _picture,
-        title="A small encoder beside the theory of its last layer, η and α<sub>p</sub>",
+        title="Predicted and observed collapse of a small encoder, over η and α<sub>p</sub>",
     ),
     tried="20 values of alpha_p and 20 of the weight decay, with one seed. Above alpha_p 3.5 the prediction "
     "is right for at least 90 % of the points in each row. Below, the theory predicts a collapse at small "
@@ -293,5 +293,5 @@ ENCODER_BETA = _encoder(
     axis(0.02, 4),
     {"alpha_p": 5.0, "etas": ETAS_ENCODER},
     claim=COLLAPSES_ENCODER.format("the target's rate"),
-    picture=partial(_picture, title="A small encoder beside the theory of its last layer, η and β"),
+    picture=partial(_picture, title="Predicted and observed collapse of a small encoder, over η and β"),
 )

@@ -116,15 +116,15 @@ def train_stacked(
 _picture = partial(
     draw,
     measure="observed",
-    scale="modes alive after training",
-    see="Every cell is a linear network trained by SGD on pairs of noisy views. The lines are computed "
-    "from the<br>moments of these views, not fitted.",
+    scale="surviving modes after training",
+    see="Each cell is a linear network trained by SGD on pairs of noisy views. The lines are not "
+    "fitted.<br>They are computed from the moments of these views.",
     counts=True,
 )
 
 COLLAPSES_LINEAR = (
-    "A linear network trained by SGD on noisy views collapses where the modes of its data say so: beyond "
-    "eta = l_d^2 / (4 l_s), and before it where {} puts the start into the basin of 0."
+    "The modes of the data predict when a linear network collapses under SGD on noisy views. It always does "
+    "for eta > l_d^2 / (4 l_s). For a smaller eta, it does if {} puts the start into the basin of 0."
 )
 ETAS_LINEAR = axis(0.01, 0.4)
 _linear = partial(panel, "linear", low=0.95, function=linear_row, cost_minutes=0.5)
@@ -134,12 +134,14 @@ LINEAR_ALPHA = _linear(
     axis(0.02, 20),
     {"beta": 0.5, "etas": ETAS_LINEAR, "seed": 1},
     claim=COLLAPSES_LINEAR.format("a slow predictor"),
-    picture=partial(_picture, title="Linear networks and their modes, η and α<sub>p</sub>"),
+    picture=partial(
+        _picture, title="Predicted and observed collapse of linear networks, over η and α<sub>p</sub>"
+    ),
 )
 LINEAR_BETA = _linear(
     "beta",
     axis(0.01, 3),
     {"alpha_p": 0.1, "etas": ETAS_LINEAR, "seed": 1},
     claim=COLLAPSES_LINEAR.format("a slow target"),
-    picture=partial(_picture, title="Linear networks and their modes, η and β"),
+    picture=partial(_picture, title="Predicted and observed collapse of linear networks, over η and β"),
 )

@@ -133,7 +133,7 @@ def agreement(predicted: Sequence[bool], observed: Sequence[bool | None]) -> dic
 
 
 Grid = np.ndarray
-FEWER = "predicted: one mode fewer lives"
+FEWER = "predicted: one more mode collapses"
 MARKS: dict[str, dict[str, Any]] = {
     "training collapsed": {
         "symbol": "x",
@@ -197,8 +197,8 @@ def _table(results: list[Result]) -> str:
         sum(int(result.numbers.get(name, 0)) for result in results) for name in names
     )
     return (
-        f"Points where both collapse: {both}; neither: {neither}; predicted alone: {predicted}; "
-        f"training alone: {observed}."
+        f"Collapse predicted and observed: {both} cells; neither: {neither}; only predicted: {predicted}; "
+        f"only observed: {observed}."
     )
 
 

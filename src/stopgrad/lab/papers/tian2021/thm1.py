@@ -47,13 +47,13 @@ def _imbalance(path: FlowTrajectory) -> np.ndarray:
 THM1 = Experiment(
     id="tian2021-thm1",
     section="section 2, Theorem 1, Eq. 5",
-    title="Balance of predictor and encoder, alpha_p x eta",
+    title="Predictor and encoder stay balanced",
     claim="W W^T - W_p^T W_p / alpha_p decays as e^(-2 eta t) whatever the target does, for any alpha_p and "
     "eta.",
     function=theorem1,
     arms=(Arm("decay of the theory", {"decay": "theory"}), Arm("decay of a group", {"decay": "group"})),
     rule=HoldsIf(
-        "the predictor's weight decay is not multiplied by alpha_p, as a parameter group of its own has it",
+        "the predictor's weight decay is not multiplied by alpha_p, unlike in an ordinary parameter group",
         All(
             Always("decay of the theory", "drift", high=ROUNDING),
             Always("decay of a group", "drift", high=ROUNDING),

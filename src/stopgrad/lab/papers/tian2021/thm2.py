@@ -56,7 +56,7 @@ THM2 = Experiment(
     picture=partial(
         traces.lines,
         y={"norm_W": SIZE},
-        see="It stays only where views share a direction without noise and nothing decays.",
+        see="W goes to 0, unless the views share a direction without noise and there is no weight decay.",
         log="y",
     ),
     arms=(

@@ -63,11 +63,12 @@ THM3 = Experiment(
     function=theorem3,
     picture=partial(
         traces.lines,
-        y={"norm": "‖[F, W<sub>p</sub>]‖, over the start's", "lowest_K": "least eigenvalue of K"},
-        see="The norm may grow while K has an eigenvalue below 0, and falls after.",
+        y={"norm": "‖[F, W<sub>p</sub>]‖ / its initial value", "lowest_K": "smallest eigenvalue of K"},
+        see="The norm can grow while K has a negative eigenvalue. After that, it falls.",
     ),
     rule=HoldsIf(
-        "the bound is the infimum of lambda_min(K), as in the text; the appendix's maximum is not one",
+        "l0 is the infimum of lambda_min(K), as in the text; the maximum of the appendix does not give a "
+        "bound",
         All(
             Always("all", "bound", high=1 + 1e-6),
             Always("all", "maximum", low=0.1),

@@ -16,7 +16,7 @@ FIG3 = Trained(
     picture=partial(
         draw_training,
         followed=("knn", "z.std"),
-        see="The paper: with a learned inverse SimSiam still trains, slightly below SimSiam itself.",
+        see="In the paper, SimSiam still learns with a learned inverse, but is slightly less accurate.",
     ),
     rule=HoldsIf(
         "we only ask that it trains and is at most a little worse, not that it is worse",

@@ -64,9 +64,9 @@ def _component(name: str, Z: Tensor, noise: torch.Generator) -> Tensor:
 def draw(row: Row) -> style.Sketch:
     """Draw m_o and m_r at every step, with one column per kind of projector."""
     figure = style.sketch(
-        "Pushing the centre, pushing the residual",
-        "The paper: a push along the centre o raises m<sub>o</sub> and lowers m<sub>r</sub>, one along the "
-        f"residual r does the opposite, a random one little.<br>{traces.SEE}",
+        "Gradients along the centre and along the residual",
+        "In the paper, a gradient along the centre o raises m<sub>o</sub> and lowers m<sub>r</sub>. One "
+        f"along the residual r does the opposite. A random one has little effect.<br>{traces.SEE}",
         panels=[*ENDS.values(), "", ""],
         rows=2,
         height=240,
@@ -95,7 +95,7 @@ def _pushed(end: str) -> DecisionRule:
 FIG4 = Experiment(
     id="zhang2022-fig4",
     section="section 3.1, Conjecture 1, Fig. 4",
-    title="Pushing the centre, pushing the residual",
+    title="Gradients along the centre and along the residual",
     claim="A gradient along the centre o of Z raises m_o and so lowers m_r, one along the residual r does "
     "the opposite, and a random one less than either.",
     function=figure4,

@@ -55,9 +55,9 @@ def draw(row: Row) -> style.Sketch:
     """Subtract a share of the centre from o_e, and draw the cosine of the result and the centre."""
     figure = style.sketch(
         "How much of the centre is in o<sub>e</sub>",
-        "A curve is at 0 where the share η of the centre that o<sub>e</sub> holds is taken out of it. The "
-        "paper: η<sub>p</sub> = −0.5 for SimSiam, η<sub>z</sub> = 0.2 for its mirror image (dotted). "
-        f"<br>{traces.SEE} Filled squares: our mean shares.",
+        "Each curve crosses 0 at the share η of the centre that o<sub>e</sub> contains. The squares are our "
+        "mean shares. The paper has η<sub>p</sub> = −0.5 for SimSiam and η<sub>z</sub> = 0.2 for mirror "
+        f"SimSiam (dotted).<br>{traces.SEE}",
         panels=row.arms,
         height=320,
         share_y=True,

@@ -67,8 +67,9 @@ def draw(row: Row) -> style.Sketch:
     """Draw m_r at every step, with one panel per kind of projector, and mark where the phases begin."""
     figure = style.sketch(
         "De-correlation after a collapse",
-        "The paper: the collapsing loss takes m<sub>r</sub> down, de-correlation alone brings it back at "
-        f"once. That of l2-normalised vectors is satisfied by a collapse.<br>{traces.SEE}",
+        "In the paper, the collapsing loss lowers m<sub>r</sub>, and de-correlation alone raises it again at "
+        "once. For l2-normalised vectors, the de-correlation loss is also 0 after a "
+        f"collapse.<br>{traces.SEE}",
         panels=list(ENDS.values()),
         height=320,
         share_y=True,

@@ -76,8 +76,8 @@ def draw(row: Row) -> style.Sketch:
     """Draw the cosines of r_e and o_e with the de-correlating gradient over the temperature."""
     figure = style.sketch(
         "InfoNCE's residual gradient and de-correlation",
-        "The paper: r<sub>e</sub> points where de-correlation does over a wide range, most of all at τ "
-        f"around 0.1 or 0.2 (dotted).<br>{traces.SEE}",
+        "In the paper, r<sub>e</sub> has nearly the direction of the de-correlating gradient for many "
+        f"temperatures. The cosine is largest near τ = 0.1 or 0.2 (dotted).<br>{traces.SEE}",
         height=340,
     )
     for name, entry, colour in (
@@ -88,7 +88,7 @@ def draw(row: Row) -> style.Sketch:
         traces.draw(figure, trace, entry, colour)
     if figure.data:
         for peak in PEAK:
-            style.line(figure, [peak] * 2, [0, 1], "the paper's largest", style.GREY, dash="dot", width=1.5)
+            style.line(figure, [peak] * 2, [0, 1], "the paper's maximum", style.GREY, dash="dot", width=1.5)
     style.axes(figure, "τ, temperature", "cosine with the de-correlating gradient")
     figure.update_xaxes(type="log", tickvals=[0.01, 0.1, 1, 10])
     return figure

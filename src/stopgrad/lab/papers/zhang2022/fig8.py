@@ -13,8 +13,8 @@ def draw(row: Row) -> style.Sketch:
     """Draw the accuracy and the covariance over the temperature, and the covariance over the epochs."""
     figure = style.sketch(
         "Temperature of InfoNCE: accuracy and covariance",
-        "The paper: the higher the temperature, the more covariance is left in z and the lower the accuracy. "
-        f"Dots are seeds, squares means with their deviation.<br>{traces.SEE}",
+        "In the paper, a higher temperature leaves more covariance in z and lowers the accuracy. Dots are "
+        f"seeds, and squares are means with standard deviations.<br>{traces.SEE}",
         panels=["linear probe", "covariance at the end", "covariance over training"],
         height=320,
     )

@@ -12,7 +12,7 @@ _WITHOUT_BN = All(Survives(f"{AVERAGE}, no final BN"), Collapses(f"{MEAN_10}, no
 TBL1 = Trained(
     id="zhang2022-tbl1",
     section="section 2.2, Table 1; A.3",
-    title="The expectation over augmentations, taken explicitly",
+    title="The mean over augmentations as the target",
     claim="Without a predictor a moving average of each image's projections as the target prevents collapse, "
     "the mean over 9 or 24 further views does not.",
     arms=(

@@ -12,8 +12,8 @@ TBL2 = Trained(
     id="zhang2022-tbl2",
     section="section 2.3, Table 2; A.4, Algorithms 1-3, Fig. 7",
     title="SimSiam against mirror, naive and symmetric architectures",
-    claim="SimSiam does not collapse; it does with the gradient on the path without predictor (mirror), with "
-    "no predictor and no stop-gradient (naive), and with the predictor on both paths.",
+    claim="SimSiam does not collapse. Three variants do: with the gradient on the path without the predictor "
+    "(mirror), with no predictor and no stop-gradient (naive), and with the predictor on both paths.",
     arms=(
         SIMSIAM,
         Arm("mirror", {"method": "simsiam-mirror"}),
@@ -29,8 +29,8 @@ TBL2 = Trained(
     picture=partial(
         draw_training,
         followed=("z.std", "p.std"),
-        see="The paper: all but SimSiam collapse (spread to 0). With the predictor on both paths the loss "
-        "compares p, not z.",
+        see="In the paper, all except SimSiam collapse, so that their std goes to 0. With the predictor on "
+        "both paths, the loss compares p and not z.",
     ),
     rule=HoldsIf(
         "we look at the predictor's output p, not at z, when the predictor is on both paths",

@@ -9,7 +9,7 @@ SIMPLER = ("two FC", "one FC, tanh")
 TBL5 = Trained(
     id="zhang2022-tbl5",
     section="section 4, Table 5",
-    title="Simpler predictors: two FC layers, one within tanh, a bias",
+    title="Simpler predictors: two linear layers, one with tanh, or only a bias",
     claim="For l2-normalised z, a predictor of two linear layers, or of one with tanh on its weights, is "
     "nearly as good as the MLP. A predictor that is only a bias prevents collapse, but is worse.",
     arms=(
