@@ -135,14 +135,14 @@ def _figures_say(found: Collected) -> str:
         ranks = [(p.theory.numbers["rank"], p.run.numbers.get("z.effective_rank")) for p in pairs]
         first, second = np.array([row for row in ranks if row[1] is not None], dtype=float).reshape(-1, 2).T
         said += (
-            f"The predicted and the measured final spectrum of z have an overlap of {shared:.2f}, where 1 "
+            f" The predicted and the measured final spectrum of z have an overlap of {shared:.2f}, where 1 "
             f"means equal (median of {len(both)}). The median effective rank is {np.median(first):.3g} in "
             f"theory and {np.median(second):.3g} in the runs."
         )
     if known.size:
         ratio = np.median(known[:, 1] / known[:, 0])
         said += (
-            f"In {len(known)} trials, z stops changing before the last evaluation. This takes {ratio:.2g} "
+            f" In {len(known)} trials, z stops changing before the last evaluation. This takes {ratio:.2g} "
             "times as many epochs as predicted (median)."
         )
     return said
