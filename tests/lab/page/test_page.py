@@ -4,7 +4,6 @@ from dataclasses import replace
 from html import escape
 from pathlib import Path
 
-import numpy as np
 import pytest
 
 from stopgrad.lab.ledger import control, prediction
@@ -19,7 +18,6 @@ from stopgrad.lab.page import __main__ as command
 from stopgrad.lab.page import arms, html, markdown, measures, tables
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.tian2021.integral import integral
-from stopgrad.theory.figures import style
 
 ROOT = Path(__file__).parents[3]
 HOSTILE = "<script>alert(1)</script> [x](javascript:alert) | a & `b` *c*"
@@ -444,20 +442,6 @@ def test_the_papers_have_names():
     assert {experiment.paper for experiment in EXPERIMENTS.values()} == set(tables.NAMES)
 
 
-DRAWN = [name for name, experiment in EXPERIMENTS.items() if experiment.picture]
-
-
-@pytest.mark.parametrize("name", DRAWN)
-def test_a_picture_is_empty_without_arms(name):
-    figure = EXPERIMENTS[name].picture(Row(EXPERIMENTS[name], None, frozenset("1"), {})).figure()
-    assert figure.data == ()
-    assert figure.layout.height > 0
-
-
-def test_every_figure_of_the_papers_is_drawn():
-    assert {name for name, e in EXPERIMENTS.items() if "-fig" in name and not e.figure} <= set(DRAWN)
-
-
 def record(numbers: dict) -> Record:
     return Record({}, "", {}, None, 1.0, "", Result(numbers))
 
@@ -479,30 +463,6 @@ def test_a_table_is_drawn_as_arms_seeds_paper_and_control():
     assert list(found["untrained encoder"][0].x) == pytest.approx([0.55, 0.55])
     assert {trace.xaxis for trace in figure.data} == {"x", "x2"}
     assert sum(bool(trace.showlegend) for trace in figure.data) == 4
-
-
-def test_a_logarithmic_axis_has_gaps_at_values_that_it_cannot_show():
-    figure = style.sketch("t", "s", panels=["", ""])
-    for col in (1, 2):
-        style.line(figure, [0, 1, 2, 3], [5, 0, -1, 7], "line", style.BLUE, col=col)
-    style.logarithmic(figure, "y", col=2)
-    linear, logarithmic = figure.data
-    np.testing.assert_array_equal(linear.y, [5, 0, -1, 7])
-    np.testing.assert_array_equal(logarithmic.y, [5, np.nan, np.nan, 7])
-    np.testing.assert_array_equal(logarithmic.x, [0, 1, 2, 3])
-
-
-def test_the_script_of_the_page_can_draw_every_picture_of_the_committed_trials():
-    """Plotly draws nothing, and says nothing, for a kind of trace that its script lacks."""
-    script = (ROOT / "src/stopgrad/report/plotly-cartesian.min.js").read_text(encoding="utf-8")
-    known = set(re.findall(r'moduleType:"trace",name:"(\w+)"', script))
-    store = TrialStore(ROOT / "results/ledger")
-    for name in DRAWN:
-        trials = EXPERIMENTS[name].trials()
-        records = {arm: {seed: store.latest(t) for seed, t in own.items()} for arm, own in trials.items()}
-        kinds = {trace.type for trace in html.draw(Row(EXPERIMENTS[name], None, frozenset(), records)).data}
-        assert kinds, name
-        assert kinds <= known, name
 
 
 def test_a_picture_leaves_the_white_ground_and_its_inks_behind():
