@@ -64,9 +64,8 @@ PICTURES = {
     "eigenvalues": lambda: draw_eigenvalues(eigen_course(), "p"),
     "eigenvalues of F": lambda: draw_eigenvalues(eigen_course(relative=True), "s"),
     "accuracy": lambda: curves.accuracy(ALL),
-    "quality": lambda: curves.quality(ALL),
-    "learning_rate": lambda: curves.learning_rate(step_rows()),
-    "throughput": lambda: curves.throughput(step_rows()),
+    "quality": lambda: curves.single(ALL, "quality", "quality", "quality (bits)"),
+    "learning_rate": lambda: curves.single(step_rows(), "lr", "rate", "rate (per step)", markers=False),
     "embedding_map": lambda: embedding_map(POINTS, ["a", "b", "c"], ["x", "y", "x"]),
 }
 

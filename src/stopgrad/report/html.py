@@ -83,6 +83,9 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
         thinned = (
             f" Of every {2 * len(run.steps) / MOST_STEPS:.0f} steps the lowest and the highest are drawn."
         )
+    rate = curves.single(_steps(run, "lr"), "lr", "learning rate", "learning rate (per step)", markers=False)
+    timed = _steps(run, "images_per_second")
+    speed = curves.single(timed, "images_per_second", "speed", "speed (images / s)", width=1, markers=False)
     return [
         panel("Loss", curves.loss(_steps(run, "loss"), epochs), f"The training loss by epoch.{thinned}"),
         panel(
@@ -95,7 +98,7 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
         ),
         panel(
             "Quality without labels",
-            curves.quality(epochs),
+            curves.single(epochs, "quality", "quality", "quality (bits)"),
             "How many bits the vector of one view of a validation image tells about which image it is. "
             "Higher is better. To compare runs, use the command stopgrad compare, which shows the same views "
             "to all of them.",
@@ -123,12 +126,8 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
             "m_o: length of the mean of all vectors, each of length 1. m_r: how far they lie from it. If m_o "
             "is near 1 and m_r near 0, all images get the same vector.",
         ),
-        panel("Learning rate", curves.learning_rate(_steps(run, "lr")), f"At each step.{thinned}"),
-        panel(
-            "Speed",
-            curves.throughput(_steps(run, "images_per_second")),
-            f"Training images per second.{thinned}",
-        ),
+        panel("Learning rate", rate, f"At each step.{thinned}"),
+        panel("Speed", speed.update_yaxes(rangemode="tozero"), f"Training images per second.{thinned}"),
     ]
 
 

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 
@@ -131,29 +132,11 @@ def accuracy(epochs: Sequence[JsonObject]) -> Figure:
     return figure
 
 
-def quality(epochs: Sequence[JsonObject]) -> Figure:
-    """Draw the quality without labels."""
-    figure = empty_figure("epoch", "quality (bits)")
-    line(figure, epochs, ["quality"], "quality", ACCENT)
-    figure.update_layout(showlegend=False)
-    return figure
-
-
-def learning_rate(steps: Sequence[JsonObject]) -> Figure:
-    """The learning rate of the step rows."""
-    figure = empty_figure("epoch", "learning rate (per step)")
-    line(figure, steps, ["lr"], "learning rate", ACCENT, markers=False)
-    figure.update_layout(showlegend=False)
-    return figure
-
-
-def throughput(steps: Sequence[JsonObject]) -> Figure:
-    """Images per second of the step rows."""
-    figure = empty_figure("epoch", "speed (images / s)")
-    line(figure, steps, ["images_per_second"], "images / s", ACCENT, width=1, markers=False)
-    figure.update_yaxes(rangemode="tozero")
-    figure.update_layout(showlegend=False)
-    return figure
+def single(rows: Sequence[JsonObject], key: str, name: str, axis: str, **look: Any) -> Figure:
+    """Draw one value of the rows, without a legend. ``look`` are arguments of `line`."""
+    figure = empty_figure("epoch", axis)
+    line(figure, rows, [key], name, ACCENT, **look)
+    return figure.update_layout(showlegend=False)
 
 
 def comparison(runs: Mapping[str, Sequence[JsonObject]], name: str) -> Figure:
