@@ -9,14 +9,19 @@ import torch
 from stopgrad.errors import UsageError
 from stopgrad.theory.nonisotropic import (
     additive_scrambling,
-    decoupled_modes,
     fixed_point,
     growth_rates,
     learnable_modes,
     multiplicative_scrambling,
     residual,
 )
+from stopgrad.theory.predict.data import joint_modes
 from stopgrad.theory.triplet import slopes
+
+
+def decoupled_modes(sigma_d, sigma_s):
+    modes, vectors = joint_modes(sigma_d, sigma_s - sigma_d)
+    return modes.l_d, modes.l_s, vectors.T
 
 
 def random_spd(n, seed):
@@ -180,7 +185,7 @@ def test_decoupled_rows_follow_the_triplet(of_d, of_s):
         (lambda: fixed_point(np.eye(2), np.eye(2), (0, 0)), "modes"),
         (lambda: fixed_point(np.eye(2), np.eye(2), (0, 2)), "modes"),
         (lambda: fixed_point(np.eye(2), np.eye(2), (0, 1), [[1, 1], [1, 1]]), "mixing"),
-        (lambda: decoupled_modes([[2.0, 1], [1, 2]], np.diag([1.0, 2])), "sigma_d"),
+        (lambda: decoupled_modes([[2.0, 1], [1, 2]], np.diag([4.0, 5])), "X_prime: does not commute"),
         (lambda: growth_rates(np.eye(1), [[1.0, 2.0]], np.eye(2), 2 * np.eye(2)), "w_p"),
         (lambda: residual(np.eye(2), [[1.0, 2.0]], np.eye(2), np.eye(2)), "w:"),
     ],

@@ -15,7 +15,6 @@ import scipy.linalg
 
 from stopgrad.errors import UsageError
 from stopgrad.theory.domain import ROUNDING, matrix, number, of_shape
-from stopgrad.theory.linear_algebra import joint_eigenbasis
 
 
 def additive_scrambling(sigma_x: Any, sigma_n: Any) -> tuple[np.ndarray, np.ndarray]:
@@ -131,25 +130,6 @@ def growth_rates(w_p: Any, w: Any, sigma_d: Any, sigma_s: Any, alpha_p: float = 
     )
     rates = np.linalg.eigvals(operator)
     return rates[np.argsort(-rates.real)]
-
-
-def decoupled_modes(sigma_d: Any, sigma_s: Any) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-    """Return the eigenvalues and common eigenvectors of Sigma_d and Sigma_s that commute.
-
-    Raises UsageError if they do not commute.
-
-    Returns:
-        l_d and l_s (n1,), and the eigenvectors in rows (n1, n1), in descending order of rho = l_d / l_s. Each
-        row is the mode of a :class:`stopgrad.theory.triplet.WeightTriplet`.
-    """
-    sigma_d, sigma_s = _statistics(sigma_d, sigma_s)
-    gap = np.abs(sigma_d @ sigma_s - sigma_s @ sigma_d).max()
-    if gap > ROUNDING * np.abs(sigma_d).max() * np.abs(sigma_s).max() * len(sigma_d):
-        raise UsageError(f"sigma_d: must commute with sigma_s to decouple, the commutator is {gap:g}")
-    vectors = joint_eigenbasis(sigma_d, sigma_s)
-    l_d, l_s = (np.einsum("ij,ik,kj->j", vectors, sigma, vectors) for sigma in (sigma_d, sigma_s))
-    order = np.argsort(-l_d / l_s, kind="stable")
-    return l_d[order], l_s[order], vectors.T[order]
 
 
 def _correlation(name: str, value: Any) -> np.ndarray:
