@@ -13,9 +13,9 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
-from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
+from unittest.mock import patch
 
 from stopgrad.errors import UsageError, require, unknown
 from stopgrad.lab.ledger import control, prediction
@@ -32,15 +32,10 @@ PREDICTION_MINUTES = 0.02
 
 @dataclass
 class Job:
-    """A trial to run.
-
-    ``name`` is the experiment, arm and seed for which it was first needed, ``experiments`` are the ids of all
-    that need it, and ``minutes`` is its expected time.
-    """
+    """A trial to run, the experiment, arm and seed that first needed it, and its expected minutes."""
 
     trial: Trial
     name: str
-    experiments: set[str]
     minutes: float
 
 
@@ -84,8 +79,7 @@ def plan(experiments: Iterable[Experiment], seeds: int | None = None, quick: boo
     jobs: dict[str, Job] = {}
     for experiment in experiments:
         for name, trial, minutes in _needed(experiment, seeds, quick):
-            job = jobs.setdefault(trial.identity, Job(trial, name, set(), 0.0))
-            job.experiments.add(experiment.id)
+            job = jobs.setdefault(trial.identity, Job(trial, name, minutes))
             job.minutes = max(job.minutes, minutes)
     return dict(sorted(jobs.items(), key=lambda item: -item[1].minutes))
 
@@ -210,7 +204,7 @@ class Processes:
 
     def submit(self, trial: Trial) -> Future[Attempt]:
         """Start a trial, with new workers if one has died."""
-        with _threads():
+        with patch.dict(os.environ, _ENVIRONMENT):  # libraries read it when a new process loads them
             try:
                 return self._pool.submit(attempt, trial)
             except BrokenProcessPool:
@@ -266,18 +260,3 @@ def _begin() -> None:
         os._exit(1)
 
     threading.Thread(target=follow, daemon=True).start()
-
-
-@contextmanager
-def _threads() -> Iterator[None]:
-    """Set the number of threads in the environment of new processes: libraries read it when they load."""
-    before = {name: os.environ.get(name) for name in _ENVIRONMENT}
-    os.environ.update(_ENVIRONMENT)
-    try:
-        yield
-    finally:
-        for name, value in before.items():
-            if value is None:
-                del os.environ[name]
-            else:
-                os.environ[name] = value
