@@ -398,7 +398,7 @@ def draw(results: Results) -> None:
     """Accuracy over time as a picture: a panel for each data set, a kind of line for each machine."""
     from plotly.subplots import make_subplots
 
-    from stopgrad.theory.figures.export import write_figure
+    from stopgrad.lab.figures import write_figure
 
     places = {tuple(place.split(", ", 1)): rows for place, rows in by_place(results).items()}
     sets, machines = (list(dict.fromkeys(names)) for names in zip(*places, strict=True))

@@ -23,10 +23,10 @@ from torch import Tensor
 
 from stopgrad.data.sources import load_dataset
 from stopgrad.evaluation.measures import materialise
+from stopgrad.lab.figures import write_figure
 from stopgrad.run import RunFolder
 from stopgrad.theory.continuing import strength_with_held_target
 from stopgrad.theory.figures import style
-from stopgrad.theory.figures.export import write_figure
 from stopgrad.training.build import load_run
 
 PICTURE = Path(__file__).parents[1] / "docs/img/continuing.svg"

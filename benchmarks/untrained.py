@@ -25,6 +25,7 @@ from speedrun import markdown
 from stopgrad.diagnostics import uniformity
 from stopgrad.evaluation.measures import materialise
 from stopgrad.files import write_text
+from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.schema import SEEDS, Experiment
 from stopgrad.lab.ledger.statistics import estimate
@@ -32,7 +33,6 @@ from stopgrad.lab.papers.raft2021.common import TABLE1, UNIFORMITY
 from stopgrad.lab.papers.raft2021.fig4 import FIG4
 from stopgrad.networks.encoders import build_encoder
 from stopgrad.theory.figures import style
-from stopgrad.theory.figures.export import write_figure
 from stopgrad.training.distributed import launch
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session

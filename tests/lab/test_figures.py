@@ -6,6 +6,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from scipy.integrate import solve_ivp
 
 from stopgrad.errors import UsageError
 from stopgrad.explorer.pictures import drawn as drawn_by_explorer
@@ -105,14 +106,21 @@ def test_fig3_shades_what_collapses_and_draws_solutions(drawn, col):
     assert collapses(Modes(p0=p, s0=0.999 * s, eta=eta, fixed_tau=1.0)).all()
     assert collapses(Modes(p0=p, s0=1.001 * s, eta=eta, fixed_tau=1.0)).all() == (eta == 1)
 
-    path = line(figure, "solutions", col)
-    p, s = (np.reshape(v, (17, 43))[:, :-1] for v in (path.x, path.y))
+    paths = lines(figure, "solutions", col)
+    assert len(paths) == 17
     times = np.concatenate([[0], np.geomspace(1e-2, 400, 41)])
     early = times <= 20
-    for i in (2, 9, 16):
-        one = Modes(p0=p[i, 0], s0=s[i, 0], eta=eta, fixed_tau=1.0).trajectory(times[early])
-        np.testing.assert_allclose(p[i, early], one.p, rtol=1e-5, atol=1e-7)
-        np.testing.assert_allclose(s[i, early], one.s, rtol=1e-5, atol=1e-7)
+
+    def rates(_, y):  # Eqs. 11 and 12, with tau = alpha_p = 1 and sigma2 = 0.5
+        p, s = y
+        return s * (1 - 1.5 * p) - eta * p, 2 * p * s * (1 - 1.5 * p) - 2 * eta * s
+
+    for path in paths[2::7]:
+        solved = solve_ivp(
+            rates, (0, 20), (path.x[0], path.y[0]), "DOP853", times[early], rtol=1e-10, atol=1e-12
+        )
+        np.testing.assert_allclose([path.x[early], path.y[early]], solved.y, rtol=1e-5, atol=1e-7)
+        assert np.count_nonzero(path.marker.size) == 1
 
 
 def test_fig3_marks_the_fixed_points(drawn):
@@ -367,7 +375,7 @@ def test_every_place_shows_what_the_claims_file_draws(monkeypatch):
             r"^p_range: \[1.0, 0.0\] must be two numbers, the lower one first$",
         ),
         ("basin-map", {"beta": [1, 2]}, r"^beta: one number is needed, this has shape \(2,\)$"),
-        ("tian2021-fig3", {"etas": [1, 2, 3, 4, 5]}, r"^etas: 5 values, at most 4 fit into the picture$"),
+        ("tian2021-fig3", {"etas": [1] * 7}, r"^etas: 7 values, at most 6 fit into the picture$"),
         ("tian2021-fig3", {"etas": []}, r"^etas: empty"),
         ("tian2021-fig3", {"s_max": "much"}, r"^s_max: 'much' is not a number"),
         ("tian2021-fig4", {"tau": 0}, r"^tau: 0 is outside its domain \(0, inf\)$"),
@@ -386,3 +394,12 @@ def test_bad_input_is_named(name, parameters, message):
     with pytest.raises(UsageError, match=message) as error:
         make_figure(name, **parameters)
     assert "\n" not in str(error.value)
+
+
+@pytest.mark.parametrize("name", SMALL)
+@pytest.mark.parametrize("value", ["much", float("nan")])
+def test_no_number_of_a_figure_goes_unchecked(name, value):
+    for key, default in FIGURES[name].parameters.items():
+        if not isinstance(default, str | bool):
+            with pytest.raises(UsageError, match=f"^{key}: "):
+                make_figure(name, **{key: value})

@@ -9,8 +9,7 @@ import numpy as np
 import pytest
 
 from stopgrad.errors import MissingExtra, UsageError, install
-from stopgrad.lab.figures import make_figure
-from stopgrad.theory.figures.export import write_figure
+from stopgrad.lab.figures import make_figure, write_figure
 from stopgrad.theory.fixed_points import roots
 
 SMALL = {
@@ -36,7 +35,7 @@ def test_a_page_is_whole_and_asks_nothing_of_the_network(drawn, tmp_path):
     tags = re.findall(r"<(?:script|link|img|iframe)\b[^>]*>", page.partition("* plotly.js ")[0])
     assert not [tag for tag in tags if "src=" in tag or "href=" in tag]
     assert "<script src" not in page
-    assert "<title>Three fixed points or one: the flow on the parabola</title>" in page
+    assert "<title>Three fixed points or one: the flow on the parabola – stopgrad</title>" in page
     # the numbers are in it: p+ from 5 / 6 on
     far = roots(np.linspace(0, 1 / 4.8, 21), 0.2, 1.0)[1].numpy()
     assert far[0] == pytest.approx(5 / 6)
@@ -44,7 +43,10 @@ def test_a_page_is_whole_and_asks_nothing_of_the_network(drawn, tmp_path):
     write_figure(drawn["tian2021-fig4"], path)
     assert path.read_text() == page
     write_figure(drawn["tian2021-fig7"], path)
-    assert "<title>The target&#x27;s weights Wa stay almost proportional to W</title>" in path.read_text()
+    assert (
+        "<title>The target&#x27;s weights Wa stay almost proportional to W – stopgrad</title>"
+        in path.read_text()
+    )
 
 
 def test_a_failed_write_leaves_the_old_file(drawn, tmp_path, monkeypatch):

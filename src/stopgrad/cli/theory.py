@@ -247,8 +247,7 @@ def figure(
     as_json: Json = False,
 ) -> None:
     """Draw a figure of the theory, such as a phase diagram."""
-    from stopgrad.lab.figures import FIGURES, make_figure
-    from stopgrad.theory.figures.export import check_suffix, write_figure
+    from stopgrad.lab.figures import FIGURES, check_suffix, make_figure, write_figure
     from stopgrad.training.settings import assignment
 
     if name is None:

@@ -8,13 +8,35 @@ those of the function ``figure`` there. The ledger's page shows it too, with the
 """
 
 import inspect
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
+from html import escape
+from pathlib import Path
 from typing import Any
 
 from stopgrad.errors import UsageError, nearest, require, unknown
+from stopgrad.files import whole_file
 from stopgrad.lab.papers import EXPERIMENTS
+from stopgrad.report.page import frame, panel
+from stopgrad.theory.domain import DOMAINS, POSITIVE, number, several, span, whole
 from stopgrad.theory.figures import continuing, hyper_parameters, matrices, mode, pair, plane, sketch
+
+SUFFIXES = (".html", ".png", ".svg")
+WIDTH, PAGE_WIDTH = 1200, 900  # pixels of an image, and the fewest of a picture on a page
+DENSITY = 2  # dots per pixel of a PNG
+
+CHECKS: dict[str, Callable[[str, Any], Any]] = {
+    **dict.fromkeys(DOMAINS, number),
+    **dict.fromkeys(("s_max", "scale", "angle"), partial(number, domain=POSITIVE)),
+    **dict.fromkeys(("points", "n"), partial(whole, least=2)),
+    "seed": partial(whole, least=0),
+    "p_range": span,
+    "etas": partial(several, of="eta", most=6),
+    "taus": partial(several, of="tau", most=6),
+}
+"""How `make_sketch` validates the parameters that several figures have. Each figure validates its others."""
 
 
 @dataclass(frozen=True)
@@ -88,8 +110,55 @@ def make_sketch(name: str, **parameters: Any) -> sketch.Sketch:
     """
     if name not in FIGURES:
         raise unknown("figure", name, list(FIGURES))
-    known = list(FIGURES[name].parameters)
-    for key in parameters:
+    known = FIGURES[name].parameters
+    for key, value in parameters.items():
         if key not in known:
-            raise UsageError(f"{name}: unknown parameter '{key}'{nearest(key, known)}")
+            raise UsageError(f"{name}: unknown parameter '{key}'{nearest(key, list(known))}")
+        if key in CHECKS and not (value is None and (known[key] is None or key == "fixed_tau")):
+            parameters[key] = CHECKS[key](key, value)
     return FIGURES[name].draw(**parameters)
+
+
+def check_suffix(path: Path) -> None:
+    """Raise UsageError for a suffix that is not in `SUFFIXES`, before the picture is computed."""
+    if path.suffix.lower() not in SUFFIXES:
+        raise UsageError(f"out: {path.name} must end in {', '.join(SUFFIXES[:-1])} or {SUFFIXES[-1]}")
+
+
+def write_figure(figure: sketch.Figure, path: Path) -> None:
+    """Write a picture in the format given by the path's suffix. A failure leaves no incomplete file.
+
+    ``.html`` is a single page that works offline. ``.png`` and ``.svg`` are drawn by Chrome or Chromium. The
+    browser is searched for on the PATH and at the environment variable ``BROWSER_PATH``.
+
+    Raises:
+        UsageError: for another suffix, or if there is no working browser.
+        MissingExtra: if plotly, or for images kaleido, is not installed.
+    """
+    check_suffix(path)
+    suffix = path.suffix.lower()
+    content = _page(figure).encode() if suffix == ".html" else _image(figure, suffix[1:])
+    with whole_file(path) as temporary:
+        temporary.write_bytes(content)
+
+
+def _page(figure: sketch.Figure) -> str:
+    title = escape(re.sub("<[^>]*>", "", figure.layout.title.text))
+    return frame(title, "", [f"<section>{panel('', figure, '', width=PAGE_WIDTH)}</section>"])
+
+
+def _image(figure: sketch.Figure, kind: str) -> bytes:
+    """Return the picture as an image; ``kind`` is "png" or "svg"."""
+    kaleido = require("kaleido", "report")
+    errors: Any = require("kaleido.errors", "report")
+    size = {"width": WIDTH, "height": figure.layout.height, "scale": DENSITY if kind == "png" else 1}
+    try:
+        return kaleido.calc_fig_sync(figure, opts={"format": kind, **size}, kopts={"mathjax": False})
+    except errors.ChromeNotFoundError:
+        raise UsageError(
+            f"out: .{kind} needs Chrome or Chromium, and none was found: install one, or name it in "
+            "BROWSER_PATH, or write .html"
+        ) from None
+    except (errors.BrowserFailedError, errors.BrowserClosedError) as error:
+        reason = " ".join(str(next(iter(error.args), "no reason given")).split())
+        raise UsageError(f"out: .{kind} needs Chrome or Chromium, which failed: {reason}") from error

@@ -5,7 +5,7 @@ const figures = new Map(), drawn = new Set();
 
 function draw(element) {
   const { data, layout } = figures.get(element);
-  Plotly.react(element, data, themed(layout), config);
+  Plotly.react(element, recoloured(data), themed(recoloured(layout)), config);
 }
 
 function show(element) {

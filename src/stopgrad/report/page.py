@@ -51,17 +51,20 @@ def section(name: str, heading: str, body: str) -> str:
     return f'<section id="{name}"><h2>{escape(heading)}</h2>{body}</section>'
 
 
-def panel(heading: str, figure: Figure, reading: str, missing: str = NOTHING) -> str:
-    """Return a figure with its heading, if any, and how to read it, or a note if the figure is empty."""
+def panel(heading: str, figure: Figure, reading: str, missing: str = NOTHING, width: int = 0) -> str:
+    """Return a figure with its heading, if any, and how to read it, or a note if the figure is empty.
+
+    On screens that are narrower than ``width`` pixels, the figure scrolls.
+    """
     top = f"<h3>{escape(heading)}</h3>" if heading else ""
     if not figure.data:
         return f'<figure>{top}<p class="note">{escape(missing)}</p></figure>'
     data = figure.to_json(engine="json")  # plotly writes "<" as an escape, so no text ends the script early
-    return (
-        f'<figure>{top}<div class="plot" style="height:{figure.layout.height}px">'
-        f'<script type="application/json">{data}</script></div>'
-        f"<figcaption>{escape(reading)}</figcaption></figure>"
-    )
+    script = f'<script type="application/json">{data}</script>'
+    plot = f'<div class="plot" style="height:{figure.layout.height}px">{script}</div>'
+    if width:
+        plot = f'<div class="scroll"><div style="min-width:{width}px">{plot}</div></div>'
+    return f"<figure>{top}{plot}<figcaption>{escape(reading)}</figcaption></figure>"
 
 
 def lowest_and_highest(values: Sequence[float], most: int) -> list[int]:

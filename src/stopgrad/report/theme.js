@@ -13,8 +13,12 @@ function colour(name) {
 
 // Data or layout with the inks of a white page replaced by the page's own: lines that a dark page would swallow.
 function recoloured(content) {
-  const inks = { "#1c2128": colour("--text"), "#5b6572": colour("--quiet"), "#ffffff": colour("--card") };
-  return JSON.parse(JSON.stringify(content), (_, value) => inks[value] ?? value);
+  const inks = {
+    "#1c2128": colour("--text"), "#5b6572": colour("--quiet"), "#ffffff": colour("--card"),
+    "#f5c6cb": colour("--collapse"), "#d8e9f9": colour("--survive"),
+  };
+  return JSON.parse(JSON.stringify(content), (_, value) =>
+    typeof value === "string" && Object.hasOwn(inks, value) ? inks[value] : value);
 }
 
 function themed(layout) {

@@ -144,3 +144,8 @@ def nearly_aligned(
     vectors = expm(angle * (turn - turn.T))
     F = (vectors * p**2) @ vectors.T
     return np.diag(p), symmetric_part(F)
+
+
+def log_times(t_end: float, points: int, first: float = 0.01) -> np.ndarray:
+    """Return 0, then ``points`` times from ``first`` to a larger ``t_end``, on a logarithmic scale."""
+    return np.concatenate([[0.0], np.geomspace(first, number("t_end", t_end, (first, False)), points)])

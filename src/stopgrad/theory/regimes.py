@@ -74,5 +74,5 @@ def fate(mode: Modes) -> str:
 def _numbers(mode: Modes) -> tuple[float, float, float]:
     """Return eta, 1 + sigma2 and the final value of tau."""
     if mode.p0.numel() != 1:
-        raise UsageError(f"regime: of one mode at a time, these are {mode.p0.numel()}")
+        raise UsageError(f"regime: needs one mode, but got {mode.p0.numel()}")
     return mode.eta.item(), mode.kappa.item(), mode.fixed_tau.item() if mode.held else 1.0

@@ -43,7 +43,7 @@ def method_of(flow: Flow, lr: float) -> Method:
             which the moving average would overshoot.
     """
     if flow.predictor == "optimal":
-        raise UsageError("predictor: 'optimal' has no part that trains it; take 'linear', 'frozen' or 'none'")
+        raise UsageError("predictor: 'optimal' cannot be trained; use 'linear', 'frozen' or 'none'")
     if flow.target == "ema" and lr * flow.beta > 1:
         raise UsageError(f"lr: {lr:g} is above 1 / beta = {1 / flow.beta:g}; the target would overshoot")
     return Method(

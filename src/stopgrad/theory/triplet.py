@@ -90,7 +90,7 @@ class WeightTriplet:
         """
         times = increasing(t)
         if self.w0.numel() != 1:
-            raise UsageError(f"trajectory: of one triplet at a time, these are {self.w0.numel()}")
+            raise UsageError(f"trajectory: needs a single triplet, but got {self.w0.numel()}")
         numbers = {name: getattr(self, name).item() for name in ("l_d", "l_s", "alpha_p", "beta", "eta")}
         start = [value.item() for value in (self.w_p0, self.w0, self.w_a0) if value is not None]
 
@@ -199,5 +199,5 @@ def _domain(**values: Any) -> dict[str, Tensor]:
     domains = {"w_p0": REAL, "w0": REAL, "w_a0": REAL, "l_d": NONNEGATIVE, "l_s": POSITIVE}
     checked = together(**{name: reals(name, value, domains.get(name)) for name, value in values.items()})
     if bool((checked["l_d"] > checked["l_s"]).any()):
-        raise UsageError("l_d: must not exceed l_s, two views agree no better than one with itself")
+        raise UsageError("l_d: must not exceed l_s, because it is the part of l_s that two views share")
     return checked

@@ -3,7 +3,7 @@
 import numpy as np
 
 from stopgrad.theory.continuing import strength_after
-from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, number, whole
+from stopgrad.theory.domain import POSITIVE, number
 from stopgrad.theory.figures import style
 
 ABSENT = 0.1
@@ -23,9 +23,7 @@ def continuing(
     Args:
         strength: initial weight of the features that the pretrained weights have, > 0.
     """
-    strength, beta = number("strength", strength, POSITIVE), number("beta", beta, NONNEGATIVE)
-    alpha_p, eta, end = number("alpha_p", alpha_p), number("eta", eta), number("t_end", t_end)
-    shared = np.linspace(0.01, 1, whole("points", points, 2))
+    strength, shared = number("strength", strength, POSITIVE), np.linspace(0.01, 1, points)
     figure = style.sketch(
         "Training from pretrained weights: what is kept, and what is learned",
         "A fixed target keeps features that the views hardly share, but the network learns little that is "
@@ -42,8 +40,8 @@ def continuing(
     # all targets, starts and points are solved together
     starts, rates = np.array([[strength], [ABSENT]]), np.array([0.0, beta])[:, None, None]
     after = [
-        *strength_after(end, starts, shared, beta=rates, alpha_p=alpha_p, eta=eta),
-        strength_after(end, starts, shared, alpha_p=alpha_p, eta=eta),
+        *strength_after(t_end, starts, shared, beta=rates, alpha_p=alpha_p, eta=eta),
+        strength_after(t_end, starts, shared, alpha_p=alpha_p, eta=eta),
     ]
     for col, start in enumerate((strength, ABSENT), start=1):
         style.line(

@@ -7,7 +7,6 @@ import numpy as np
 
 from stopgrad.errors import UsageError, unknown
 from stopgrad.theory.basins import collapses
-from stopgrad.theory.domain import number
 from stopgrad.theory.figures import style
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.sweep import DEFAULTS, axis
@@ -45,7 +44,7 @@ def phase_diagram(
         "alpha_p": alpha_p, "beta": beta, "eta": eta, "sigma2": sigma2, "p0": p0, "s0": s0, "tau0": tau0,
         "t_end": t_end, **({} if fixed_tau is None else {"fixed_tau": fixed_tau}),
     }  # fmt: skip
-    fixed = {name: number(name, value) for name, value in fixed.items() if name not in (x_name, y_name)}
+    fixed = {name: value for name, value in fixed.items() if name not in (x_name, y_name)}
     settings = fixed | dict(zip((x_name, y_name), np.meshgrid(x_values, y_values), strict=True))
     values, lost = phases(settings, colour)
     figure = style.sketch(*_phase_texts(colour, fixed), height=480)

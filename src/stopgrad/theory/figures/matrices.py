@@ -1,15 +1,9 @@
 """Predictor and correlation as matrices, to test the theorem behind the modes (tian2021, Theorem 3)."""
 
-from collections.abc import Sequence
-
-import numpy as np
-
 from stopgrad.errors import UsageError
-from stopgrad.theory.domain import POSITIVE, number, span, whole
 from stopgrad.theory.figures import style
-from stopgrad.theory.reduced import Reduced, nearly_aligned
+from stopgrad.theory.reduced import Reduced, log_times, nearly_aligned
 
-FIRST = 1e-2  # time of the first point of a curve; the axis is logarithmic
 LARGEST = 16  # matrix size up to which the curves of all eigenvalues can be distinguished
 
 
@@ -19,7 +13,7 @@ def matrix_flow(
     sigma2: float = 0.5,
     tau: float = 1.0,
     n: int = 6,
-    p_range: Sequence[float] = (0.05, 0.5),
+    p_range: tuple[float, float] = (0.05, 0.5),
     angle: float = 0.2,
     seed: int = 0,
     t_end: float = 200.0,
@@ -30,11 +24,10 @@ def matrix_flow(
     ``n``, ``p_range``, ``angle`` and ``seed`` choose the start, see
     :func:`stopgrad.theory.reduced.nearly_aligned`. ``n`` is 2 to 16, and ``t_end`` is above 0.01.
     """
-    if whole("n", n, 2) > LARGEST:
+    if n > LARGEST:
         raise UsageError(f"n: {n} is outside its domain [2, {LARGEST}]")
-    size, end = number("angle", angle, POSITIVE), number("t_end", t_end, (FIRST, False))
-    W_p, F = nearly_aligned(n, span("p_range", p_range), size, whole("seed", seed, 0))
-    t = np.concatenate([[0.0], np.geomspace(FIRST, end, whole("points", points, 2))])
+    W_p, F = nearly_aligned(n, p_range, angle, seed)
+    t = log_times(t_end, points)
     path = Reduced(W_p, F, tau, alpha_p, eta, sigma2).trajectory(t, rtol=1e-8)
     figure = style.sketch(
         "The eigenvectors of predictor and correlation align",

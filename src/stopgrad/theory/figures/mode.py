@@ -6,22 +6,16 @@ collapses. That map is therefore coarse, and drawn only on request.
 """
 
 import functools
-from collections.abc import Sequence
+from dataclasses import replace
 
 import numpy as np
 
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.domain import POSITIVE, number
 from stopgrad.theory.figures import style
-from stopgrad.theory.figures.plane import (
-    Plane,
-    draw_basin,
-    draw_fixed,
-    draw_nullclines,
-    draw_parabola,
-    plane_of,
-)
+from stopgrad.theory.figures.plane import Plane, draw_basin, draw_fixed, draw_nullclines, draw_parabola
 from stopgrad.theory.modes import Modes, Trajectory, slopes
+from stopgrad.theory.reduced import log_times
 from stopgrad.theory.regimes import fate, regime
 
 # Arrows along each axis, points of a curve, and starts along each axis of the map for a moving tau
@@ -42,7 +36,7 @@ def mode_plane(
     tau0: float = 0.0,
     p0: float = 0.3,
     s0: float = 0.2,
-    p_range: Sequence[float] = (-1.0, 1.5),
+    p_range: tuple[float, float] = (-1.0, 1.5),
     s_max: float = 1.5,
     t_end: float = 80.0,
     basin: bool = True,
@@ -55,12 +49,9 @@ def mode_plane(
         basin: if tau moves, whether to shade the starts that collapse and to describe how this start ends,
             which takes longer.
     """
-    settings = _settings(
-        alpha_p=alpha_p, eta=eta, sigma2=sigma2, beta=beta, tau0=tau0, p0=p0, s0=s0, fixed_tau=fixed_tau
-    )
-    mode = Modes(**dict(settings))
-    rest = 1.0 if fixed_tau is None else mode.fixed_tau.item()
-    plane = plane_of(mode.alpha_p.item(), mode.eta.item(), mode.sigma2.item(), rest, p_range, s_max)
+    course = _course(t_end, p0, s0, tau0, alpha_p, beta, eta, sigma2, fixed_tau)
+    mode = course.modes
+    plane = Plane(alpha_p, eta, sigma2, 1.0 if fixed_tau is None else fixed_tau, p_range, s_max)
     end = fate(mode) if mode.held or basin else "The end of this start is not computed yet."
     figure = style.sketch("The plane of a mode", f"{regime(mode)[1]}<br>{end}", height=440)
     if mode.held:
@@ -70,10 +61,10 @@ def mode_plane(
         style.directions(figure, *plane.mesh(ARROWS), dp.numpy(), ds.numpy())
         draw_nullclines(figure, plane, POINTS)
     elif basin:
-        _shade_solved(figure, plane, mode)
+        p, s = plane.mesh(COARSE)
+        style.regions(figure, p[0], s[:, 0], collapses(replace(mode, p0=p, s0=s)).numpy())
     draw_parabola(figure, plane, POINTS)
     draw_fixed(figure, plane)
-    course = _course(settings, number("t_end", t_end, POSITIVE))
     style.line(figure, course.p, course.s, "solution", style.BLUE, width=3)
     marker = {
         "size": 12,
@@ -81,7 +72,7 @@ def mode_plane(
         "color": style.BLUE,
         "line": {"color": style.PAPER, "width": 1.5},
     }
-    style.dots(figure, [mode.p0.item()], [mode.s0.item()], "start", marker, cliponaxis=False)
+    style.dots(figure, [p0], [s0], "start", marker, cliponaxis=False)
     style.axes(figure, style.SYMBOLS["p"], style.SYMBOLS["s"], **plane.ranges)
     return figure
 
@@ -98,10 +89,7 @@ def mode_course(
     t_end: float = 80.0,
 ) -> style.Sketch:
     """Plot p, s, tau and k of one mode over time."""
-    settings = _settings(
-        alpha_p=alpha_p, eta=eta, sigma2=sigma2, beta=beta, tau0=tau0, p0=p0, s0=s0, fixed_tau=fixed_tau
-    )
-    course = _course(settings, number("t_end", t_end, POSITIVE))
+    course = _course(t_end, p0, s0, tau0, alpha_p, beta, eta, sigma2, fixed_tau)
     figure = style.sketch(
         "The mode over time",
         "While k is above 0, the eigenspaces of predictor and data align.",
@@ -139,20 +127,8 @@ def _span(values: np.ndarray) -> list[float]:
     return [-max(ends[0], room), max(ends[1], room)]
 
 
-def _settings(**given: float | None) -> tuple[tuple[str, float], ...]:
-    """Validate the arguments of one mode. Only ``fixed_tau`` may be None."""
-    held = given["fixed_tau"] is not None
-    return tuple((name, number(name, value)) for name, value in given.items() if held or name != "fixed_tau")
-
-
 @functools.lru_cache(maxsize=4)
-def _course(settings: tuple[tuple[str, float], ...], t_end: float) -> Trajectory:
-    """Solve one mode. Cached, because both pictures show the solution."""
-    times = np.concatenate([[0.0], np.geomspace(1e-3, 1, TIMES - 1)]) * t_end
-    return Modes(**dict(settings)).trajectory(times, rtol=ERROR)
-
-
-def _shade_solved(figure: style.Sketch, plane: Plane, mode: Modes) -> None:
-    p0, s0 = plane.mesh(COARSE)
-    rest = {name: getattr(mode, name) for name in ("tau0", "alpha_p", "beta", "eta", "sigma2")}
-    style.regions(figure, p0[0], s0[:, 0], collapses(Modes(p0=p0, s0=s0, **rest)).numpy())
+def _course(t_end: float, *fields: float | None) -> Trajectory:
+    """Solve the mode with these fields of `Modes`. Cached, because both pictures show the solution."""
+    times = log_times(1, TIMES - 1, 1e-3) * number("t_end", t_end, POSITIVE)
+    return Modes(*fields).trajectory(times, rtol=ERROR)

@@ -5,6 +5,7 @@ from scipy.integrate import solve_ivp
 
 from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, number
 from stopgrad.theory.figures import style
+from stopgrad.theory.reduced import log_times
 from stopgrad.theory.representation import Loss, Siamese, Variant, power
 
 ARROWS, TIMES = 15, 201
@@ -48,7 +49,7 @@ def two_eigenvalues(
     """
     network = Siamese(loss, variant, power(exponent, eps), *NOISE)
     start = np.array([number("first", first, NONNEGATIVE), number("second", second, NONNEGATIVE)])
-    most, end = number("most", most, POSITIVE), number("t_end", t_end, POSITIVE)
+    most = number("most", most, POSITIVE)
     figure = style.sketch(
         "Two eigenvalues of the representation",
         f"{READINGS[loss][variant]}<br>A clean view predicts one with noise of variance {NOISE[1]:g}.",
@@ -62,7 +63,7 @@ def two_eigenvalues(
     if loss == "euclidean" and variant in ("plain", "isoloss"):
         rest = (1 - eps) ** (1 / exponent) if eps < 1 else 0.0
         style.point(figure, rest, rest, True)
-    t, s = _solve(network, start, end)
+    t, s = _solve(network, start, number("t_end", t_end, POSITIVE))
     style.line(figure, s[0], s[1], "solution", style.BLUE, width=3)
     for values, name, colour in zip(s, ("λ₁", "λ₂"), style.SERIES, strict=False):
         style.line(figure, t, values, name, colour, col=2)
@@ -73,7 +74,7 @@ def two_eigenvalues(
 
 def _solve(network: Siamese, start: np.ndarray, end: float) -> tuple[np.ndarray, np.ndarray]:
     """Return times (T,) and both eigenvalues (2, T). An eigenvalue that reaches 0 stays there."""
-    t = np.concatenate([[0.0], np.geomspace(1e-3, 1, TIMES - 1)]) * end
+    t = log_times(1, TIMES - 1, 1e-3) * end
     course = solve_ivp(
         lambda _, s: network.spectrum_rates(s.clip(min=0)), (0, end), start, "LSODA", t, rtol=1e-7, atol=1e-10
     )

@@ -1,13 +1,11 @@
 """The plane of a mode's two eigenvalues, p and s: flow, fixed points and basins."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 
 from stopgrad.theory.basins import collapses, separatrix
-from stopgrad.theory.domain import POSITIVE, number, span, whole
 from stopgrad.theory.figures import style
 from stopgrad.theory.fixed_points import fixed_points, roots
 from stopgrad.theory.modes import Modes
@@ -51,7 +49,7 @@ class Plane:
         p, s = np.meshgrid(self.axis(points), np.linspace(0, self.s_max, points))
         return p, s
 
-    def start(self, p0: np.ndarray, s0: np.ndarray) -> Modes:
+    def start(self, p0: Any, s0: Any) -> Modes:
         """Return modes that start at p0 and s0."""
         return Modes(p0=p0, s0=s0, alpha_p=self.alpha_p, eta=self.eta, sigma2=self.sigma2, fixed_tau=self.tau)
 
@@ -101,27 +99,20 @@ def basin_map(
     fixed_tau: float | None = 1.0,
     beta: float = 0.4,
     tau0: float = 0.0,
-    p_range: Sequence[float] = (-1.0, 1.5),
+    p_range: tuple[float, float] = (-1.0, 1.5),
     s_max: float = 1.5,
     points: int = 161,
 ) -> style.Sketch:
     """Plot which starts (p0, s0) collapse."""
-    points = whole("points", points, 2)
     # a moving target ends equal to the online network, so the plane is that of tau = 1
-    plane = plane_of(alpha_p, eta, sigma2, 1.0 if fixed_tau is None else fixed_tau, p_range, s_max)
+    plane = Plane(alpha_p, eta, sigma2, 1.0 if fixed_tau is None else fixed_tau, p_range, s_max)
     p0, s0 = plane.mesh(points)
-    rate, share = number("beta", beta), number("tau0", tau0)
-    modes = Modes(
-        p0=p0, s0=s0, tau0=share, alpha_p=plane.alpha_p, beta=rate, eta=plane.eta, sigma2=plane.sigma2,
-        fixed_tau=None if fixed_tau is None else plane.tau,
-    )  # fmt: skip
+    modes = Modes(p0, s0, tau0, alpha_p, beta, eta, sigma2, fixed_tau)
     if modes.held:
         name, dash, setting = EDGE, "solid", held_text(plane)
     else:
         name, dash = f"{EDGE} if τ were 1 throughout", "dot"
-        setting = (
-            f"τ from {share:g} at β = {rate:g}, α<sub>p</sub> = {plane.alpha_p:g}, σ² = {plane.sigma2:g}."
-        )
+        setting = f"τ from {tau0:g} at β = {beta:g}, α<sub>p</sub> = {alpha_p:g}, σ² = {sigma2:g}."
     edge = plane.edge(points)
     figure = style.sketch(
         "Which starts collapse",
@@ -130,20 +121,11 @@ def basin_map(
     )
     style.regions(figure, p0[0], s0[:, 0], collapses(modes).numpy())
     draw_parabola(figure, plane, points)
-    if modes.held or rate > 0:
+    if modes.held or beta > 0:
         style.line(figure, *edge, name, style.RED, dash=dash)
         draw_fixed(figure, plane)
     style.axes(figure, style.SYMBOLS["p0"], style.SYMBOLS["s0"], **plane.ranges)
     return figure
-
-
-def plane_of(
-    alpha_p: float, eta: float, sigma2: float, tau: float, p_range: Sequence[float], s_max: float
-) -> Plane:
-    """Validate the numbers and create the plane."""
-    values = {"alpha_p": alpha_p, "eta": eta, "sigma2": sigma2, "tau": tau}
-    checked = {name: number(name, value) for name, value in values.items()}
-    return Plane(**checked, p_range=span("p_range", p_range), s_max=number("s_max", s_max, POSITIVE))
 
 
 def _reading(modes: Modes, plane: Plane, edge: np.ndarray) -> str:

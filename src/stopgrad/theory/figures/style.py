@@ -199,28 +199,6 @@ def band(figure: Sketch, x: Any, low: Any, high: Any, name: str, colour: str, **
     )
 
 
-def flow_lines(figure: Sketch, x: np.ndarray, y: np.ndarray, name: str, colour: str, **panel: int) -> None:
-    """Draw one solution for each row of x and y (lines, points), with an arrow half-way along each."""
-    gap = np.full((len(x), 1), np.nan)
-    sizes = np.zeros((len(x), x.shape[1] + 1))
-    for i, place in enumerate(_half_way(x, y)):
-        sizes[i, place] = 9
-    scatter(
-        figure,
-        name,
-        x=np.hstack([x, gap]).reshape(-1),
-        y=np.hstack([y, gap]).reshape(-1),
-        mode="lines+markers",
-        line={"color": colour, "width": 1.1, "simplify": False, "backoff": 0},
-        marker={
-            "symbol": "arrow", "angleref": "previous", "size": sizes.reshape(-1), "color": colour,
-            "opacity": 1, "line": {"width": 0},
-        },
-        hoverinfo="skip",
-        **panel,
-    )  # fmt: skip
-
-
 def field(
     figure: Sketch, x: Any, y: Any, dx: Any, dy: Any, span: tuple[float, float], name: str, **panel: int
 ) -> None:
@@ -338,13 +316,6 @@ def boundary(
         name=name,
         showlegend=True,
     )
-
-
-def _half_way(x: np.ndarray, y: np.ndarray) -> np.ndarray:
-    """Return the index in each row at half of the line's length. (lines,)"""
-    steps = np.hypot(np.diff(x, axis=1), np.diff(y, axis=1))
-    walked = np.cumsum(steps, axis=1)
-    return np.array([np.searchsorted(one, one[-1] / 2) + 1 for one in walked]).clip(max=x.shape[1] - 1)
 
 
 def _faint(colour: str) -> str:

@@ -99,7 +99,7 @@ def _random(name: str, value: Mapping[str, Any]) -> np.ndarray:
     shape, seed = given.get("shape"), whole(f"{name}.random.seed", given.get("seed", 0), 0)
     sizes = shape if isinstance(shape, list | tuple) else []
     if len(sizes) != 2 or not all(isinstance(n, int) and not isinstance(n, bool) and n > 0 for n in sizes):
-        raise UsageError(f"{name}.random.shape: {shape!r} is no pair of positive whole numbers")
+        raise UsageError(f"{name}.random.shape: {shape!r} must be two positive whole numbers")
     scale = number(f"{name}.random.scale", _real(given.get("scale", 0.1)), NONNEGATIVE)
     random = np.random.default_rng([seed, ("W", "W_p", "W_a").index(name)])
     return scale * random.standard_normal(tuple(sizes))

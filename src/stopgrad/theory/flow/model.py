@@ -96,7 +96,7 @@ class Flow:
             raise UsageError(f"stop_gradient: {self.stop_gradient!r} is neither true nor false")
         if not self.stop_gradient and self.target == "ema":
             raise UsageError(
-                "stop_gradient: false needs the target 'same': a gradient into a slow copy reaches no weight"
+                "stop_gradient: false needs the target 'same', because gradients do not change an EMA"
             )
         for name in ("alpha_p", "beta", "eta") if self.eta_p is None else ("alpha_p", "beta", "eta", "eta_p"):
             object.__setattr__(self, name, number(name, getattr(self, name)))

@@ -5,7 +5,6 @@ import numpy as np
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.halvagal2023.common import EIGENVALUE, TIME, apart
-from stopgrad.theory.domain import whole
 from stopgrad.theory.figures import style
 from stopgrad.theory.representation import Loss, Siamese, WeightTrajectory
 
@@ -55,7 +54,6 @@ def figure4(loss: Loss, t_end: float = 60.0) -> Result:
 
 def figure(points: int = 151, seed: int = 2) -> style.Sketch:
     """Plot the eigenvalues of two neurons for both losses, from three starts."""
-    points, seed = whole("points", points, 2), whole("seed", seed, 0)
     figure = style.sketch(
         "Two neurons: the Euclidean loss ends at 1, the cosine loss at equal eigenvalues",
         "Each colour is a start with two eigenvalues. With the Euclidean loss, all end at 1, and small ones "

@@ -77,7 +77,7 @@ def figure(steps: int = STEPS, batch: int = BATCH, seed: int = SEED) -> style.Sk
         steps: number of steps, at least 300, since fewer are too long for the descent to be stable.
         batch: pairs of views in a step.
     """
-    steps, batch, seed = whole("steps", steps, 300), whole("batch", batch), whole("seed", seed, 0)
+    steps = whole("steps", steps, 300)
     figure = style.sketch(
         "Ten ReLU neurons learn as linear ones do",
         "Each line is an eigenvalue of W W<sup>T</sup> during gradient descent on noisy Gaussian views. They "
@@ -104,7 +104,7 @@ def figure(steps: int = STEPS, batch: int = BATCH, seed: int = SEED) -> style.Sk
 
 
 OWN = tuple(f"{loss}, plain, W_p from the representation" for loss in ("Euclidean", "cosine"))
-STILL = tuple(name for name in PANELS if "no predictor" in name)
+STILL = tuple(name for name, (_, variant) in PANELS.items() if variant == "no-predictor")
 MOVING = tuple(name for name in PANELS if name not in STILL)
 
 

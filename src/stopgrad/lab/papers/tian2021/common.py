@@ -16,9 +16,6 @@ from stopgrad.theory.modes import Trajectory
 RTOL = 1e-8
 """Relative error allowed in a step of the solutions of Figs. 8 and 9."""
 
-FIRST = 0.01
-"""First time after 0 on a logarithmic axis."""
-
 ROUNDING = 1e-8
 """Allowed error of an identity, for solutions with a relative error of 1e-12 per step."""
 
@@ -39,11 +36,6 @@ def random_flow(random: np.random.Generator, **changes: Any) -> Flow:
     X_prime = symmetric_part(B @ B.T / (2 * N1) + 0.2 * np.eye(N1))
     W, W_p = 0.5 * random.standard_normal((N2, N1)), 0.5 * random.standard_normal((N2, N2))
     return Flow(**{"X": X, "X_prime": X_prime, "W": W, "W_p": W_p, "alpha_p": 1.7, "eta": 0.05, **changes})
-
-
-def log_times(t_end: float, points: int) -> np.ndarray:
-    """Return 0, then times from `FIRST` on that are evenly spaced in the logarithm. (points + 1,)"""
-    return np.concatenate([[0.0], np.geomspace(FIRST, t_end, points)])
 
 
 def arrival(path: Trajectory) -> float:

@@ -10,7 +10,7 @@ from scipy.integrate import solve_ivp
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.theory.domain import POSITIVE, number, whole
+from stopgrad.theory.domain import POSITIVE, number
 from stopgrad.theory.figures import style
 from stopgrad.theory.triplet import WeightTriplet, slopes
 
@@ -145,7 +145,7 @@ def figure(
     l_d: float = L_D, l_s: float = L_S, alpha_p: float = 1.0, beta: float = 1.0, points: int = 15
 ) -> style.Sketch:
     """Plot the flow of the weights w, w_p and w_a in three planes, see `panels`."""
-    drawn = panels(l_d, l_s, alpha_p, beta, whole("points", points, 2))
+    drawn = panels(l_d, l_s, alpha_p, beta, points)
     figure = style.sketch(
         "With a predictor, there is a solution that does not collapse",
         "Left: the online weight w and the predictor w<sub>p</sub> leave 0 and end on the hyperbola. Middle: "

@@ -3,13 +3,10 @@
 from collections.abc import Sequence
 
 import numpy as np
-import torch
-from scipy.integrate import solve_ivp
 
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.theory.basins import collapses
-from stopgrad.theory.domain import several, whole
 from stopgrad.theory.figures import style
 from stopgrad.theory.figures.plane import (
     Plane,
@@ -18,10 +15,10 @@ from stopgrad.theory.figures.plane import (
     draw_nullclines,
     draw_parabola,
     held_text,
-    plane_of,
 )
 from stopgrad.theory.fixed_points import collapse_unavoidable, fixed_points
-from stopgrad.theory.modes import Modes, slopes
+from stopgrad.theory.modes import Modes
+from stopgrad.theory.reduced import log_times
 
 ETAS = (0.0, 0.01, 1.0)
 SIGMA2 = 0.5
@@ -70,27 +67,25 @@ def figure(
     tau: float = 1.0,
     alpha_p: float = 1.0,
     sigma2: float = SIGMA2,
-    p_range: Sequence[float] = (-1.0, 1.5),
+    p_range: tuple[float, float] = (-1.0, 1.5),
     s_max: float = 1.5,
     points: int = 161,
 ) -> style.Sketch:
-    """Plot the flow of p and s for up to 4 weight decays."""
-    decays = several("etas", etas, "eta", 4)
-    points = whole("points", points, 10)
-    planes = [plane_of(alpha_p, eta, sigma2, tau, p_range, s_max) for eta in decays]
+    """Plot the flow of p and s for several weight decays."""
+    planes = [Plane(alpha_p, eta, sigma2, tau, p_range, s_max) for eta in etas]
     figure = style.sketch(
         "Flow of p and s for a fixed τ",
         "A mode learns a feature (it ends near p = τ / (1 + σ²)) or collapses (s = 0, red). Without weight "
         "decay, its end depends on its start.<br>With weight decay, it ends at one of two points on the "
         f"parabola, and with too much, always at 0. {held_text(planes[0])}",
-        panels=[f"η = {eta:g}" for eta in decays],
+        panels=[f"η = {eta:g}" for eta in etas],
         height=390,
         share_y=True,
         gap=0.03,
     )
     for col, plane in enumerate(planes, start=1):
         draw_basin(figure, plane, points, col)
-        style.flow_lines(figure, *solutions(plane, 2 * points), "solutions", style.BLUE, col=col)
+        _draw_solutions(figure, plane, 2 * points, col)
         draw_parabola(figure, plane, points, col)
         draw_nullclines(figure, plane, points, col)
         draw_fixed(figure, plane, col)
@@ -99,24 +94,18 @@ def figure(
     return figure
 
 
-def solutions(plane: Plane, points: int) -> tuple[np.ndarray, np.ndarray]:
-    """Return solutions from 17 starts along the top and both sides of a plane. p and s, (17, points) each
-
-    The times are dense at first, and long enough to reach the parabola at eta = 0.01.
-    """
-    t = np.concatenate([[0.0], np.geomspace(1e-2, 400, points - 1)])
+def _draw_solutions(figure: style.Sketch, plane: Plane, points: int, col: int) -> None:
+    """Draw solutions from 17 starts along the top and both sides, with an arrow half-way along each."""
+    t = log_times(400, points - 1)  # long enough to reach the parabola at eta = 0.01
     top = [(p, plane.s_max) for p in np.linspace(*plane.p_range, 9)]
     sides = [(p, share * plane.s_max) for p in plane.p_range for share in (0.1, 0.25, 0.45, 0.7)]
-    start = np.array([*top, *sides]).T
-    modes = plane.start(*start)
-
-    def rates(_: float, y: np.ndarray) -> np.ndarray:
-        p, s = torch.from_numpy(y.reshape(2, -1))
-        return torch.cat(slopes(p, s, modes.fixed_tau, modes)[:2]).numpy()
-
-    solved = solve_ivp(rates, (0, t[-1]), start.ravel(), "DOP853", t, rtol=1e-8, atol=1e-12)
-    p, s = solved.y.reshape(2, -1, points)
-    return p, s
+    for start in (*top, *sides):
+        path = plane.start(*start).trajectory(t, rtol=1e-8)
+        walked = path.p.diff().hypot(path.s.diff()).cumsum(0)
+        sizes = 9.0 * (np.arange(points) == 1 + int((walked < walked[-1] / 2).sum()))
+        arrow = {"symbol": "arrow", "angleref": "previous", "size": sizes, "opacity": 1, "line": {"width": 0}}
+        look = {"mode": "lines+markers", "line": {"color": style.BLUE, "width": 1.1, "backoff": 0}}
+        style.scatter(figure, "solutions", x=path.p.numpy(), y=path.s.numpy(), marker=arrow, col=col, **look)
 
 
 FIG3 = Experiment(

@@ -6,7 +6,7 @@ import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Experiment, Result
-from stopgrad.theory.domain import POSITIVE, number, several, span, whole
+from stopgrad.theory.domain import POSITIVE, number
 from stopgrad.theory.figures import style
 from stopgrad.theory.fixed_points import fixed_points, roots
 from stopgrad.theory.modes import Modes, slopes
@@ -56,31 +56,29 @@ def figure(
     p_range: Sequence[float] = (-0.2, 0.9),
     points: int = 401,
 ) -> style.Sketch:
-    """Plot p' against p on the parabola for up to 3 ``etas``, and its zeros against eta; ``tau`` is > 0."""
-    decays, (low, high) = several("etas", etas, "eta", 3), span("p_range", p_range)
-    points = whole("points", points, 10)
-    share, variance = number("tau", tau, POSITIVE), number("sigma2", sigma2)
+    """Plot p' against p on the parabola for several ``etas``, and its zeros against eta; ``tau`` is > 0."""
+    (low, high), tau = p_range, number("tau", tau, POSITIVE)
     figure = style.sketch(
         "Three fixed points or one: the flow on the parabola",
         "On the parabola α<sub>p</sub> s = p², p alone describes a mode. It grows where p' > 0 (arrows). "
         "Starts below the unstable p₋ go to 0.<br>With more weight decay, p₋ and p₊ come closer (right). "
-        f"After they meet, every start collapses. τ = {share:g}, σ² = {variance:g}; α<sub>p</sub> has no "
+        f"After they meet, every start collapses. τ = {tau:g}, σ² = {sigma2:g}; α<sub>p</sub> has no "
         "effect.",
-        panels=(*(f"η = {eta:g}" for eta in decays), "all η"),
+        panels=(*(f"η = {eta:g}" for eta in etas), "all η"),
         height=320,
         gap=0.055,
     )
     p, few = np.linspace(low, high, points), np.linspace(low, high, 12)
-    for col, eta in enumerate(decays, start=1):
+    for col, eta in enumerate(etas, start=1):
         style.line(figure, [low, high], [0, 0], "p' = 0", style.GREY, width=1, col=col)
-        rate = rate_on_parabola(p, eta, variance, share)
+        rate = rate_on_parabola(p, eta, sigma2, tau)
         style.line(figure, p, rate, "p' on the parabola", style.BLUE, col=col)
-        way = np.sign(rate_on_parabola(few, eta, variance, share)) * (high - low) / 25
+        way = np.sign(rate_on_parabola(few, eta, sigma2, tau)) * (high - low) / 25
         style.field(figure, few, 0.0, way, 0.0, (high - low, np.ptp(rate)), "direction", col=col)
-        for fixed in fixed_points(1.0, eta, variance, share):
+        for fixed in fixed_points(1.0, eta, sigma2, tau):
             style.point(figure, fixed.p, 0.0, fixed.stable, col=col)
         style.axes(figure, "p", "p', its rate of change" if col == 1 else "", col=col, x_range=(low, high))
-    _draw_roots(figure, decays, variance, share, points, len(decays) + 1)
+    _draw_roots(figure, etas, sigma2, tau, points, len(etas) + 1)
     return figure
 
 
@@ -91,7 +89,7 @@ def rate_on_parabola(p: np.ndarray, eta: float, sigma2: float, tau: float) -> np
 
 
 def _draw_roots(
-    figure: style.Sketch, decays: list[float], sigma2: float, tau: float, points: int, col: int
+    figure: style.Sketch, decays: Sequence[float], sigma2: float, tau: float, points: int, col: int
 ) -> None:
     """Draw the fixed points against eta, beyond the threshold."""
     threshold = tau**2 / (4 * (1 + sigma2))

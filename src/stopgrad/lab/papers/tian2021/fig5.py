@@ -8,7 +8,7 @@ import numpy as np
 from stopgrad.lab.ledger.rules import All, Always, Greater
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.tian2021.common import SIGMA2, arrival
-from stopgrad.theory.domain import POSITIVE, number, several, whole
+from stopgrad.theory.domain import POSITIVE, number, several
 from stopgrad.theory.figures import style
 from stopgrad.theory.modes import Modes, Trajectory
 
@@ -55,16 +55,13 @@ def figure(
         betas: up to 6 rates for the bottom row. There the weight decay is ``eta``, and tau starts at 0.
         s0: initial s; None starts on the parabola, at p0^2 / alpha_p.
     """
-    decays, rates = several("etas", etas, "eta", 6), several("betas", betas, "beta", 6)
-    t_end, points = number("t_end", t_end, POSITIVE), whole("points", points, 2)
-    alpha_p, p0 = number("alpha_p", alpha_p), number("p0", p0)
-    sigma2, eta, beta = number("sigma2", sigma2), number("eta", eta), number("beta", beta)
+    t_end = number("t_end", t_end, POSITIVE)
     same: dict[str, Any] = {
         "p0": p0, "s0": p0**2 / alpha_p if s0 is None else s0, "sigma2": sigma2, "alpha_p": alpha_p,
     }  # fmt: skip
     rows = (
-        {f"η = {one:g}": Modes(**same, eta=one, beta=beta, fixed_tau=fixed_tau) for one in decays},
-        {f"β = {one:g}": Modes(**same, eta=eta, beta=one) for one in rates},
+        {f"η = {one:g}": Modes(**same, eta=one, beta=beta, fixed_tau=fixed_tau) for one in etas},
+        {f"β = {one:g}": Modes(**same, eta=eta, beta=one) for one in several("betas", betas, "beta", 6)},
     )
     target = f"β = {beta:g}" if fixed_tau is None else f"τ held at {fixed_tau:g}"
     figure = style.sketch(

@@ -10,10 +10,11 @@ import numpy as np
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.papers.tian2021.common import FIRST, SIGMA2, log_times
+from stopgrad.lab.papers.tian2021.common import SIGMA2
 from stopgrad.theory.domain import POSITIVE, number, several, whole
 from stopgrad.theory.figures import style
 from stopgrad.theory.flow import Flow
+from stopgrad.theory.reduced import log_times
 
 GAMMAS, ETAS = (0.9, 0.99, 0.996), (0.0, 0.01, 0.1)
 N, SCALE, RUNS, T_END, POINTS = 4, 0.3, 10, 20.0, 30
@@ -72,33 +73,28 @@ def figure(
 
     Args:
         gammas: up to 6 shares of the target kept in a step, in [0, 1); beta = (1 - gamma) / learning_rate.
-        etas: up to 4 weight decays.
         scale: W and W_p start with normal entries of standard deviation scale / sqrt(n), W_a starts at 0.
         runs: number of random starts.
         t_end: end of the time axis, > 0.01.
     """
-    decays = several("etas", etas, "eta", 4)
     kept = several("gammas", gammas, "beta", 6)
     if max(kept) >= 1:
         raise UsageError(f"gammas: {max(kept):g} is outside its domain [0, 1)")
-    rate, variance = number("learning_rate", learning_rate, POSITIVE), number("sigma2", sigma2)
-    starts = (
-        whole("n", n, 2), number("scale", scale, POSITIVE), whole("runs", runs), whole("seed", seed, 0),
-    )  # fmt: skip
-    t = log_times(number("t_end", t_end, (FIRST, False)), whole("points", points, 2))
+    rate, runs = number("learning_rate", learning_rate, POSITIVE), whole("runs", runs)
+    t = log_times(t_end, points)
     figure = style.sketch(
         "The target's weights W<sub>a</sub> stay almost proportional to W",
         "Cosine between the target's weights W<sub>a</sub> and the network's weights W. It is 1 if one is a "
         f"multiple of the other.<br>A line is the mean of {runs} random starts, and its band covers all of "
-        f"them. n = {n}, σ² = {variance:g}, W<sub>a</sub>(0) = 0.",
-        panels=[f"η = {eta:g}" for eta in decays],
+        f"them. n = {n}, σ² = {sigma2:g}, W<sub>a</sub>(0) = 0.",
+        panels=[f"η = {eta:g}" for eta in etas],
         share_y=True,
         gap=0.045,
     )
     low = 0.98
-    for col, eta in enumerate(decays, start=1):
+    for col, eta in enumerate(etas, start=1):
         for colour, gamma in zip(style.SERIES, kept, strict=False):
-            found = target_cosines(t, eta, (1 - gamma) / rate, variance, *starts)
+            found = target_cosines(t, eta, (1 - gamma) / rate, sigma2, n, scale, runs, seed)
             low = min(low, found.min())
             name = f"γ<sub>a</sub> = {gamma:g} (β = {(1 - gamma) / rate:g})"
             style.band(figure, t[1:], found.min(axis=0), found.max(axis=0), name, colour, col=col)

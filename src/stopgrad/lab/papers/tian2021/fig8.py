@@ -9,10 +9,9 @@ import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.papers.tian2021.common import FIRST, RTOL, SIGMA2, log_times
-from stopgrad.theory.domain import POSITIVE, number, several, whole
+from stopgrad.lab.papers.tian2021.common import RTOL, SIGMA2
 from stopgrad.theory.figures import style
-from stopgrad.theory.reduced import Reduced
+from stopgrad.theory.reduced import Reduced, log_times
 
 ETAS, TAUS = (0.001, 0.01, 0.05), (0.2, 0.6, 1.0)
 N, T_END, POINTS = 8, 1000.0, 60
@@ -63,25 +62,21 @@ def figure(
 ) -> style.Sketch:
     """Plot the symmetric and antisymmetric part of a predictor whose gradient is not symmetrised.
 
-    W_p starts with normal entries of standard deviation ``scale`` / sqrt(n), F at W_p^T W_p. There are up to
-    4 ``etas`` and 6 ``taus``. ``t_end`` is above 0.01.
+    W_p starts with normal entries of standard deviation ``scale`` / sqrt(n), F at W_p^T W_p.
     """
-    decays, shares = several("etas", etas, "eta", 4), several("taus", taus, "tau", 6)
-    variance = number("sigma2", sigma2)
-    W_p = start(whole("n", n, 2), whole("seed", seed, 0), number("scale", scale, POSITIVE))
-    t = log_times(number("t_end", t_end, (FIRST, False)), whole("points", points, 2))
+    W_p, t = start(n, seed, scale), log_times(t_end, points)
     figure = style.sketch(
         "The predictor becomes symmetric by itself",
         "W<sub>p</sub> = A + B, where A is symmetric and B antisymmetric. B (dashed) goes to 0 for every η "
         "and τ, although the gradient is not changed.<br>A (solid) only goes to 0 with a large η and a small "
-        f"τ. n = {n}, σ² = {variance:g}, F(0) = W<sub>p</sub><sup>T</sup> W<sub>p</sub>.",
-        panels=[f"η = {eta:g}" for eta in decays],
+        f"τ. n = {n}, σ² = {sigma2:g}, F(0) = W<sub>p</sub><sup>T</sup> W<sub>p</sub>.",
+        panels=[f"η = {eta:g}" for eta in etas],
         share_y=True,
         gap=0.045,
     )
-    for col, eta in enumerate(decays, start=1):
-        for colour, tau in zip(style.SERIES, shares, strict=False):
-            parts = predictor_parts(W_p, t, eta, tau, variance)
+    for col, eta in enumerate(etas, start=1):
+        for colour, tau in zip(style.SERIES, taus, strict=False):
+            parts = predictor_parts(W_p, t, eta, tau, sigma2)
             for values, name, dash in zip(parts, "AB", ("solid", "dash"), strict=True):
                 style.line(figure, t[1:], values[1:], f"‖{name}‖ for τ = {tau:g}", colour, dash=dash, col=col)
         style.axes(figure, style.SYMBOLS["t"], "Frobenius norm" if col == 1 else "", col=col)

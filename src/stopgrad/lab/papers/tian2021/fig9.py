@@ -9,10 +9,9 @@ import numpy as np
 
 from stopgrad.lab.ledger.rules import All, Always, Greater
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
-from stopgrad.lab.papers.tian2021.common import FIRST, ROUNDING, RTOL, SIGMA2, log_times
-from stopgrad.theory.domain import POSITIVE, number, several, span, whole
+from stopgrad.lab.papers.tian2021.common import ROUNDING, RTOL, SIGMA2
 from stopgrad.theory.figures import style
-from stopgrad.theory.reduced import Reduced, ReducedTrajectory, nearly_aligned
+from stopgrad.theory.reduced import Reduced, ReducedTrajectory, log_times, nearly_aligned
 
 ETAS, TAUS = (0.0, 0.01, 0.05), (0.2, 1.0)
 N, P_RANGE, ANGLE, T_END, POINTS = 8, (0.02, 0.1), 0.01, 300.0, 200
@@ -42,7 +41,7 @@ def figure(
     taus: Sequence[float] = TAUS,
     sigma2: float = SIGMA2,
     n: int = N,
-    p_range: Sequence[float] = P_RANGE,
+    p_range: tuple[float, float] = P_RANGE,
     angle: float = ANGLE,
     seed: int = 0,
     t_end: float = T_END,
@@ -51,27 +50,24 @@ def figure(
     """Plot the norm of the commutator of F and W_p relative to its initial value.
 
     Args:
-        etas, taus: up to 4 weight decays and 6 values of tau.
         p_range: range of the initial eigenvalues of W_p, drawn uniformly; those of F are their squares.
         angle: size of the rotation between the eigenvectors of W_p and F at the start.
         t_end: end of the time axis, > 0.01.
     """
-    decays, shares = several("etas", etas, "eta", 4), several("taus", taus, "tau", 6)
-    variance, size = number("sigma2", sigma2), number("angle", angle, POSITIVE)
-    W_p, F = nearly_aligned(whole("n", n, 2), span("p_range", p_range), size, whole("seed", seed, 0))
-    t = log_times(number("t_end", t_end, (FIRST, False)), whole("points", points, 2))
+    W_p, F = nearly_aligned(n, p_range, angle, seed)
+    t = log_times(t_end, points)
     figure = style.sketch(
         "Eigenspaces that nearly agree can drift apart before they align",
         "Norm of the commutator F W<sub>p</sub> − W<sub>p</sub> F, divided by its initial value. With a "
         "small η and a large τ, K has negative eigenvalues,<br>and the norm can grow (above the dotted "
-        f"line). It falls after the features are learned or have collapsed. n = {n}, σ² = {variance:g}.",
-        panels=[f"η = {eta:g}" for eta in decays],
+        f"line). It falls after the features are learned or have collapsed. n = {n}, σ² = {sigma2:g}.",
+        panels=[f"η = {eta:g}" for eta in etas],
         share_y=True,
         gap=0.045,
     )
-    for col, eta in enumerate(decays, start=1):
-        for colour, tau in zip(style.SERIES, shares, strict=False):
-            path = Reduced(W_p, F, tau=tau, eta=eta, sigma2=variance).trajectory(t, rtol=RTOL)
+    for col, eta in enumerate(etas, start=1):
+        for colour, tau in zip(style.SERIES, taus, strict=False):
+            path = Reduced(W_p, F, tau=tau, eta=eta, sigma2=sigma2).trajectory(t, rtol=RTOL)
             style.line(figure, t[1:], growth(path)[1:], f"τ = {tau:g}", colour, col=col)
         style.line(figure, t[[1, -1]], [1, 1], "as at the start", style.INK, dash="dot", width=1, col=col)
         title = "‖[F, W<sub>p</sub>]‖ / its start" if col == 1 else ""
