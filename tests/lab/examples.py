@@ -4,6 +4,7 @@ import random
 
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.schema import DIGITS, Arm, Experiment
+from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.training.settings import merge, resolve
 
 
@@ -33,3 +34,7 @@ def seeded(rows, seeds, exact=lambda measure: False):
         arm: {seed: {m: value(m, v, seed) for m, v in row.items()} for seed in seeds}
         for arm, row in rows.items()
     }
+
+
+def of_paper(name: str) -> list[Experiment]:
+    return [claim for claim in EXPERIMENTS.values() if claim.paper == name]

@@ -7,14 +7,15 @@ import pytest
 
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, All, HoldsIf
 from stopgrad.lab.ledger.trials import run_trial
-from stopgrad.lab.papers.halvagal2023 import EXPERIMENTS, common
+from stopgrad.lab.papers.halvagal2023 import common
 from stopgrad.lab.papers.halvagal2023.fig5 import OWN
 from stopgrad.lab.papers.halvagal2023.thm1 import theorem1
 from stopgrad.lab.papers.halvagal2023.thm2 import theorem2
-from stopgrad.lab.papers.tian2021 import EXPERIMENTS as OF_TIAN
 from stopgrad.theory.representation import rates
 
-BY_ID = {e.id: e for e in EXPERIMENTS}
+from .examples import of_paper
+
+BY_ID = {e.id: e for e in of_paper("halvagal2023")}
 TRAINED = BY_ID["halvagal2023-isoloss"]
 
 OUTCOMES = {
@@ -69,8 +70,8 @@ def test_numbers_as_the_paper_has_them_would_hold_without_a_condition(name):
 
 
 def test_every_claim_has_its_expectation():
-    assert [*OUTCOMES, TRAINED.id] == list(BY_ID)
-    assert [e.kind for e in EXPERIMENTS].count("training") == 1
+    assert sorted([*OUTCOMES, TRAINED.id]) == list(BY_ID)
+    assert [e.kind for e in of_paper("halvagal2023")].count("training") == 1
 
 
 def test_relu_is_unlike_linear_where_the_condition_of_figure_5_says_so():
@@ -151,5 +152,5 @@ def test_the_settings_of_every_arm_exist_and_differ_by_gradient_and_target_alone
 
 
 def test_directpred_is_the_trial_of_tian_et_al():
-    table6 = next(e for e in OF_TIAN if e.id == "tian2021-tbl6")
+    table6 = next(e for e in of_paper("tian2021") if e.id == "tian2021-tbl6")
     assert TRAINED.trials()["DirectPred"][1].identity == table6.trials()["eps 0, rho 0.3"][1].identity

@@ -12,7 +12,6 @@ from stopgrad.lab.ledger.rules import FAILS, HOLDS
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.ledger.trials import run_trial
-from stopgrad.lab.papers.tian2021 import EXPERIMENTS
 from stopgrad.lab.papers.tian2021 import phase_encoder as phase
 from stopgrad.lab.papers.tian2021.phase_linear import (
     LINEAR_ALPHA,
@@ -34,7 +33,9 @@ from stopgrad.theory.flow import Flow
 from stopgrad.theory.predict import DataStatistics, predict
 from stopgrad.theory.statistics import ViewMoments, gaussian_views
 
-PANELS = [experiment for experiment in EXPERIMENTS if "-phase-" in experiment.id]
+from .examples import of_paper
+
+PANELS = [experiment for experiment in of_paper("tian2021") if "-phase-" in experiment.id]
 FAR = (0.02, 0.4)
 """Weight decays far below and far above every boundary of the linear network."""
 

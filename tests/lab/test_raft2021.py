@@ -10,16 +10,17 @@ from stopgrad.lab.ledger.control import STILL, untrained
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, All, Greater, HoldsIf, Indistinguishable
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import run_trial
-from stopgrad.lab.papers.raft2021 import EXPERIMENTS, fig3, lpi
-from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, START, TABLE1
+from stopgrad.lab.papers.raft2021 import fig3, lpi
+from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, START
+from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.lab.papers.raft2021.thm5_1 import correspondence
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.settings import merge, resolve
 
-from .examples import seeded
+from .examples import of_paper, seeded
 
-BY_ID = {e.id.removeprefix("raft2021-"): e for e in EXPERIMENTS}
+BY_ID = {e.id.removeprefix("raft2021-"): e for e in of_paper("raft2021")}
 TRAINED = ("tbl1", "tan", "tbl3", "fig4", "fig5")
 TRAINING_INSIDE = ("lpi", "fig3")
 THEOREMS = {"thm4.1": HOLDS, "thm5.1": HOLDS, "remark": CONDITIONAL, "appi": CONDITIONAL}

@@ -1,12 +1,14 @@
 """What a trial is: which settings are one, and what quick and seeds change."""
 
 from dataclasses import replace
+from importlib import import_module, invalidate_caches
 
 import pytest
 
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rules import Always, Greater
 from stopgrad.lab.ledger.schema import DIGITS, QUICK_SEEDS, Arm, Trial
+from stopgrad.lab.papers import collect
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.lab.papers.tian2021.lemma1 import lemma1
 from stopgrad.lab.papers.tian2021.thm3 import theorem3
@@ -111,3 +113,22 @@ def test_where_the_data_lie_is_no_part_of_a_trial(tmp_path):
 def test_parts_that_do_not_go_together_are_refused(experiment, changes, message):
     with pytest.raises(ValueError, match=message):
         experiment(**changes)
+
+
+def test_a_new_file_is_a_new_claim_and_needs_an_id_of_its_own(tmp_path, monkeypatch):
+    paper = tmp_path / "more_papers" / "paper"
+    paper.mkdir(parents=True)
+    (paper / "__init__.py").touch()
+    claim = (
+        "from dataclasses import replace\nfrom stopgrad.lab.papers.tian2021 import tbl8\n"
+        "CLAIM = replace(tbl8.TBL8, id='paper-{}')"
+    )
+    for name in ("fig10", "fig2"):
+        (paper / f"{name}.py").write_text(claim.format(name))
+    (paper / "reader.py").write_text("from .fig2 import CLAIM")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert list(collect(import_module("more_papers"))) == ["paper-fig2", "paper-fig10"]
+    (paper / "fig3.py").write_text(claim.format("fig2"))
+    invalidate_caches()
+    with pytest.raises(ValueError, match="fig3: another experiment already has the id 'paper-fig2'"):
+        collect(import_module("more_papers"))

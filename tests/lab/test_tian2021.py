@@ -8,17 +8,19 @@ import torch
 
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNREACHABLE, All, Greater, HoldsIf
 from stopgrad.lab.ledger.trials import run_trial
-from stopgrad.lab.papers.tian2021 import EXPERIMENTS, fig2
+from stopgrad.lab.papers.tian2021 import fig2
 from stopgrad.lab.papers.tian2021.fig5 import figure5
 from stopgrad.lab.papers.tian2021.fig10 import ends
 
-from .examples import seeded
+from .examples import of_paper, seeded
 
 # the one exact function that trains
-FIGURE_2 = next(e for e in EXPERIMENTS if e.id == "tian2021-fig2")
+FIGURE_2 = next(e for e in of_paper("tian2021") if e.id == "tian2021-fig2")
 PROBE = "linear_probe"
-EXACT = {e.id: e for e in EXPERIMENTS if e.kind == "exact" and e is not FIGURE_2 and "-phase-" not in e.id}
-TRAINED = {e.id: e for e in EXPERIMENTS if e.kind == "training"}
+EXACT = {
+    e.id: e for e in of_paper("tian2021") if e.kind == "exact" and e is not FIGURE_2 and "-phase-" not in e.id
+}
+TRAINED = {e.id: e for e in of_paper("tian2021") if e.kind == "training"}
 
 OUTCOMES = {
     "tian2021-lemma1": HOLDS,

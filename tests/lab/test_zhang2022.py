@@ -7,7 +7,6 @@ from torch.nn.functional import normalize
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.papers.zhang2022 import (
-    EXPERIMENTS,
     covariance,
     decentring,
     fig4,
@@ -22,9 +21,9 @@ from stopgrad.run import RunFolder
 from stopgrad.training import pretrain, session
 from stopgrad.training.checkpoint import load_checkpoint
 
-from .examples import seeded
+from .examples import of_paper, seeded
 
-BY_ID = {e.id.removeprefix("zhang2022-"): e for e in EXPERIMENTS if e.trains}
+BY_ID = {e.id.removeprefix("zhang2022-"): e for e in of_paper("zhang2022") if e.trains}
 PROBE = "linear_probe"
 FINE, LOST = {"healthy": 1.0, "collapsed": 0.0}, {"healthy": 0.0, "collapsed": 1.0}
 NO_BN = ", no final BN"

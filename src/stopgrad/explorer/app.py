@@ -157,12 +157,12 @@ def _pictures(view: View) -> Any:
         values: BaseModel = query
         if values.model_dump() == first:
             return FileResponse(FIRST, media_type="application/json")
-        return JSONResponse(await _drawn(request, view, values.model_dump()))
+        return JSONResponse(await run_until_disconnect(request, view, values.model_dump()))
 
     return pictures
 
 
-async def _drawn(request: Request, view: View, values: dict[str, Any]) -> dict[str, Any] | None:
+async def run_until_disconnect(request: Request, view: View, values: dict[str, Any]) -> dict[str, Any] | None:
     """Draw the pictures of a view in a thread, until the client disconnects or `LONGEST` has passed.
 
     The page cancels requests that are out of date. If they went on, they would slow down the next one.

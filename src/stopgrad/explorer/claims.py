@@ -54,7 +54,7 @@ class Claims:
 
     def picture(self, name: str) -> dict[str, Any] | None:
         """Return the data of a claim's picture, or None if there are no results to draw."""
-        if not self.store.is_dir() or not any(self.rows[name].records.values()):
+        if not self.store.is_dir() or not self.rows[name].finished:
             return None
         from stopgrad.explorer.pictures import framed
         from stopgrad.lab.page import html

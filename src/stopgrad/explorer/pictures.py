@@ -4,6 +4,7 @@ Reports and the command line use the same drawing functions. Only the title and 
 """
 
 import json
+import shlex
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -60,7 +61,7 @@ def copies(name: str, values: Mapping[str, Any]) -> dict[str, str]:
     """Return the command and the Python code that draw a picture. Default values are left out."""
     known = figures.FIGURES[name].parameters
     changed = {key: value for key, value in values.items() if value != known[key]}
-    sets = "".join(f" --set {_shell(f'{key}={json.dumps(value)}')}" for key, value in changed.items())
+    sets = "".join(f" --set {shlex.quote(f'{key}={json.dumps(value)}')}" for key, value in changed.items())
     arguments = "".join(f", {key}={value!r}" for key, value in changed.items())
     return {
         "command": f"stopgrad theory figure {name}{sets} --out {name}.html",
@@ -73,7 +74,3 @@ def copies(name: str, values: Mapping[str, Any]) -> dict[str, str]:
 
 def _line(text: str | None) -> str:
     return " ".join((text or "").replace("<br>", " ").split())
-
-
-def _shell(text: str) -> str:
-    return text if text.replace("=", "").replace(".", "").replace("_", "").isalnum() else f"'{text}'"

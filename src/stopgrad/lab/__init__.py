@@ -1,4 +1,4 @@
-"""The laboratory: experiments that test the papers' claims. Who only trains does not need it.
+"""The laboratory: experiments that test the papers' claims. You do not need it to train an encoder.
 
 - ``ledger``: how claims are run and judged.
 - ``papers``: the claims.

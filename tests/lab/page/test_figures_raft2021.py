@@ -7,13 +7,14 @@ import numpy as np
 import pytest
 
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.lab.papers.raft2021 import EXPERIMENTS
-from stopgrad.lab.papers.raft2021.common import START, TABLE1
+from stopgrad.lab.papers.raft2021.common import START
 from stopgrad.lab.papers.raft2021.fig3 import ARCS
+from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 
+from ..examples import of_paper
 from .drawn import draw, line, of
 
-BY_ID = {e.id: e for e in EXPERIMENTS}
+BY_ID = {e.id: e for e in of_paper("raft2021")}
 EPOCHS = [0, 4, 8]
 TRACES = ("loss", "h.uniformity", "p.alignment", "online_probe")
 

@@ -7,12 +7,12 @@ import numpy as np
 import pytest
 
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.lab.papers.zhang2022 import EXPERIMENTS
 from stopgrad.lab.papers.zhang2022.fig5b import PHASES, figure5b
 
+from ..examples import of_paper
 from .drawn import draw, line, of
 
-BY_ID = {e.id: e for e in EXPERIMENTS}
+BY_ID = {e.id: e for e in of_paper("zhang2022")}
 SEEDS = (1, 2, 3)
 
 

@@ -150,10 +150,11 @@ def test_what_theory_says_stands_in_the_row(store, fill):
     experiment = trained(arms=arms, base={"data": {"name": "digits"}})
     fill(experiment)
     (row,) = read(store, experiment)
-    assert "theory" not in markdown.render([row])
+    assert "| theory: " not in markdown.render([row])
     for seed, trial in prediction.trials(experiment)["learned"].items():
         said = {"reached": 1.0, "collapsed": float(seed == 2), "rank": 10.0 * seed, "epochs": 12.0}
-        store.put(trial, Result(said), 1.0)
+        modes = {"survives": [], "l_s": [], "s": []}
+        store.put(trial, Result(said | {"arrived": 1.0, "dropped": 0.0}, modes), 1.0)
     (row,) = read(TrialStore(store.folder), experiment)
     assert row.to_dict()["predicted"]["learned"]["rank"]["mean"] == 15.0
     page = markdown.render([row])
@@ -390,7 +391,7 @@ def test_check_fails_where_the_html_cannot_be_built(pages, monkeypatch, capsys):
     def broken(name, extra):
         raise command.UsageError("plotly is not installed")
 
-    monkeypatch.setattr("stopgrad.lab.page.html.require", broken)
+    monkeypatch.setattr("stopgrad.theory.figures.sketch.require", broken)
     assert command.main(["--store", "store", "--check"]) == 1
     assert "plotly is not installed" in capsys.readouterr().err
 
@@ -465,12 +466,9 @@ def test_a_table_is_drawn_as_arms_seeds_paper_and_control():
     assert sum(bool(trace.showlegend) for trace in figure.data) == 4
 
 
-def test_a_picture_leaves_the_white_ground_and_its_inks_behind():
-    figure = html.draw(empty(EXPERIMENTS["tian2021-fig4"]))
-    assert html.style.INK in str(figure.data)
-    page = html.picture(figure)
-    assert '"paper_bgcolor":"rgba(0,0,0,0)"' in page
-    assert html.style.INK not in page
+def test_the_title_of_a_picture_becomes_text_of_the_page():
+    page = html.picture(html.draw(empty(EXPERIMENTS["tian2021-fig4"])))
+    assert page.count("Three fixed points") == 1
     assert "<h3>Three fixed points or one: the flow on the parabola</h3>" in page
     assert "p alone describes a mode" in page
 

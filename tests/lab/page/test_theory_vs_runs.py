@@ -9,7 +9,7 @@ from stopgrad.lab.ledger.prediction import trials
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.store import Record
-from stopgrad.lab.page import theory_vs_runs
+from stopgrad.lab.page import html, markdown
 from stopgrad.lab.page.theory_vs_runs import pairs, section
 from stopgrad.parts.target import Same
 from stopgrad.postmortem.counterpart import counterpart
@@ -78,7 +78,7 @@ def test_the_page_says_what_was_counted():
     results = {(arm, 1): outcome(arm == "byol-lp") for arm in ("byol-np", "byol-lp", "raft")}
     results["byol-lp", 2] = outcome(False)
     rows = rows_of(one, results=results, predictions=predictions)
-    text = theory_vs_runs.markdown(rows)
+    text = markdown.render(rows)
     assert "| predicted: collapsed | 0 | 1 |" in text
     assert "| predicted: not collapsed | 1 | 0 |" in text
     assert "| linear predictor, EMA | 1 | 0 | 1 | 0 |" in text
@@ -86,17 +86,16 @@ def test_the_page_says_what_was_counted():
     assert "The theory does not cover 1 arms" in text
     assert "The predictions of 1 trials are not computed yet" in text
     assert "| pairing: the theory only covers" in text
-    (page,) = theory_vs_runs.sections(rows)
-    assert page.startswith('<section id="beside">')
+    _, page = html.render(rows).split('<section id="beside">')
     assert page.count("<figure>") == 2
 
 
 def test_missing_trials_are_no_error(store):
     one = experiment(NONE, RAFT)
     for rows in ([], [read_row(one, store)], rows_of(one, results={("byol-np", 1): outcome(True)})):
-        text = theory_vs_runs.markdown(rows)
+        text = markdown.render(rows)
         assert "No trial has both" in text
-        assert theory_vs_runs.sections(rows)
+        assert "No trial has both" in html.render(rows)
         assert section.spectrum_figure(pairs.collect(rows)).data == []
         assert section.time_figure(pairs.collect(rows)).data == []
 

@@ -63,9 +63,14 @@ class Row:
         return [record.result.series for record in self.records.get(arm, {}).values()]
 
     @property
+    def finished(self) -> list[Record]:
+        """The finished trials of all arms."""
+        return [record for of_seed in self.records.values() for record in of_seed.values()]
+
+    @property
     def seconds(self) -> float:
         """Total duration of its finished trials, including those shared with other experiments."""
-        return sum(record.seconds for of_seed in self.records.values() for record in of_seed.values())
+        return sum(record.seconds for record in self.finished)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the row for JSON."""

@@ -36,6 +36,8 @@ EPOCHS = 24
 """Epochs of a trial that does not set them. A quick trial that sets them is shortened in proportion."""
 MINUTES = 0.7
 """Duration of such a trial on one core, measured with both cores busy."""
+MEMORY_GIB = 1.1
+"""The largest peak memory of a process that we measured for trials on digits."""
 
 DIGITS: dict[str, Any] = {
     "data": {"name": "digits"},
@@ -175,7 +177,6 @@ class Experiment:
         paper_numbers: arm -> measure -> the paper's value, accuracies in [0, 1].
         cost_minutes: expected time of all trials on one core, on digits. At another scale it only says which
             trials are the longer ones.
-        memory_gib: expected peak memory of one trial, on digits.
         rule_at: name of a scale -> the rule there, if it cannot be ``rule``.
         corrected: what was wrong with arms or rule when results were first seen, and is right now; empty if
             they are as before the first run.
@@ -203,7 +204,6 @@ class Experiment:
     seeds: tuple[int, ...] = ()
     paper_numbers: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     cost_minutes: float = 0.1
-    memory_gib: float = 0.5
     rule_at: Mapping[str, DecisionRule] = field(default_factory=dict)
     corrected: str = ""
     tried: str = ""
@@ -242,7 +242,7 @@ class Experiment:
     @property
     def cost(self) -> dict[str, float] | None:
         """Expected ``minutes`` and ``memory_gib``; None at a scale, where they have not been measured."""
-        known = {"minutes": self.cost_minutes, "memory_gib": self.memory_gib}
+        known = {"minutes": self.cost_minutes, "memory_gib": MEMORY_GIB}
         return known if self.scale == "digits" else None
 
     def at(self, scale: "Scale") -> "Experiment":
@@ -346,7 +346,6 @@ class Trained(Experiment):
     base: Mapping[str, Any] = field(default_factory=lambda: DIGITS)
     seeds: tuple[int, ...] = SEEDS
     cost_minutes: float = 0.0
-    memory_gib: float = 1.0
 
     def __post_init__(self) -> None:
         super().__post_init__()

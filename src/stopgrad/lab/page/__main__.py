@@ -19,7 +19,7 @@ from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES, Scale
 from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
-from stopgrad.lab.page import html, markdown, tables, theory_vs_runs
+from stopgrad.lab.page import html, markdown, tables
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
 
@@ -46,11 +46,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if chosen.check:
             return _check(rows, chosen.store)
         if chosen.write:
-            write_page(HTML, html.render(rows, theory_vs_runs.sections(rows)))
+            write_page(HTML, html.render(rows))
             for path, page in pages(rows).items():
                 write_text(path, page)
         else:
-            print(markdown.render(rows, theory_vs_runs.markdown(rows)), end="")
+            print(markdown.render(rows), end="")
     except UsageError as error:
         print(error, file=sys.stderr)
         return 2
@@ -75,7 +75,7 @@ def pages(rows: Sequence[Row]) -> dict[Path, str]:
     Raises:
         UsageError: if a paper's page has no heading for its claims.
     """
-    found = {PAGE: markdown.render(rows, theory_vs_runs.markdown(rows))}
+    found = {PAGE: markdown.render(rows)}
     for name, own in tables.by_paper(rows).items():
         path = PAPERS / f"{name}.md"
         if path.is_file():
@@ -89,9 +89,8 @@ def pages(rows: Sequence[Row]) -> dict[Path, str]:
 def _row(experiment: Experiment, store: TrialStore) -> Row:
     try:
         row = read_row(experiment, store, any_source=True)
-        for of_seed in row.records.values():
-            for record in of_seed.values():
-                sum(record.result.numbers.values())  # raises an error if a value is not a number
+        for record in row.finished:
+            sum(record.result.numbers.values())  # raises an error if a value is not a number
     except UsageError:
         raise
     except (LookupError, TypeError, ValueError) as error:
@@ -103,7 +102,7 @@ def _row(experiment: Experiment, store: TrialStore) -> Row:
 def _beside_photographs(row: Row, store: TrialStore, scale: Scale) -> Row:
     """Return the row with that of the same experiment on photographs, if any of its trials are there."""
     there = _row(row.experiment.at(scale), store)
-    return replace(row, photographs=there) if any(there.records.values()) else row
+    return replace(row, photographs=there) if there.finished else row
 
 
 def _check(rows: Sequence[Row], store: Path) -> int:
@@ -118,7 +117,7 @@ def _check(rows: Sequence[Row], store: Path) -> int:
             print(what, *first, mend, sep="\n", file=sys.stderr)
             return 1
     try:
-        html.render(rows, theory_vs_runs.sections(rows))
+        html.render(rows)
     except UsageError as error:
         print(f"{HTML}: cannot be built: {error}", file=sys.stderr)
         return 1

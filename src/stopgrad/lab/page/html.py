@@ -1,17 +1,15 @@
 """The ledger as one HTML page that works offline, with the papers' figures redrawn from our data."""
 
-import json
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from html import escape
 
-from stopgrad.errors import require
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNREACHABLE
 from stopgrad.lab.page import arms, tables
+from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
 from stopgrad.report import sections
 from stopgrad.report.page import frame, panel, section
-from stopgrad.theory.figures import style
 from stopgrad.theory.figures.sketch import Figure, Sketch
 
 SHORT: dict[str, str] = {HOLDS: "holds", CONDITIONAL: "condition", FAILS: "fails", UNREACHABLE: "not"}
@@ -25,8 +23,8 @@ BELOW = 110
 the maximum below."""
 
 
-def render(rows: Sequence[Row], beside: Sequence[str] = ()) -> str:
-    """Return the whole page; the same rows give the same text. ``beside`` are HTML sections for the end.
+def render(rows: Sequence[Row]) -> str:
+    """Return the whole page; the same rows give the same text.
 
     Raises:
         MissingExtra: if plotly is not installed.
@@ -43,8 +41,14 @@ def render(rows: Sequence[Row], beside: Sequence[str] = ()) -> str:
     for paper, own in papers.items():
         parts.append(_of(section(paper, tables.NAMES[paper], _claims(own)), f"paper of-{paper}"))
         parts += [experiment(row) for row in own]
+    body = sections.note(escape(theory_vs_runs.ABOUT))
+    for heading, text, numbers, pictures in theory_vs_runs.content(rows):
+        body += f"<h3>{escape(heading)}</h3><p>{escape(text)}</p>"
+        body += "".join([*map(table, numbers), *map(picture, pictures)])
     made = f"<p>Made by <code>{escape(tables.COMMAND)}</code> from the store of finished trials.</p>"
-    return frame("The ledger of claims", header, [*parts, *beside], made)
+    return frame(
+        "The ledger of claims", header, [*parts, section("beside", theory_vs_runs.HEADING, body)], made
+    )
 
 
 def draw(row: Row) -> Sketch | None:
@@ -65,32 +69,28 @@ def _sketch(figure: Callable[..., Sketch]) -> Sketch:
 
 def picture(sketch: Sketch, known: str = "") -> str:
     """Return a picture as HTML, with its title above, unless that is ``known``, and its subtitle below."""
-    drawn = panel("", _on_page(sketch), "", "The trials of this picture have not been run.")
-    if not sketch.data:
-        return drawn
+    width = WIDE * sketch.columns if sketch.columns > 1 else NARROW
+    drawn = panel("", _on_page(sketch), "", "The trials of this picture have not been run.", width)
     title = sketch.layout["title"]
     top = "" if title["text"] == escape(known) else f"<h3>{title['text']}</h3>"
-    wide = WIDE * sketch.columns if sketch.columns > 1 else NARROW
     reading = sections.note(title["subtitle"]["text"].replace("<br>", " "))
-    return f'{top}<div class="scroll"><div style="min-width:{wide}px">{drawn}</div></div>{reading}'
+    return top + drawn + reading if sketch.data else drawn
 
 
-def table(content: tables.Table, numbers: bool = True) -> str:
-    """Return a table as HTML. ``numbers``: whether all columns except the first hold numbers."""
+def table(content: tables.Table) -> str:
+    """Return a table as HTML."""
     lines = [list(map(escape, row)) for row in content.rows]
-    columns = range(1, len(content.head)) if numbers else ()
+    columns = range(1, len(content.head)) if content.numbers else ()
     return sections.table(list(map(escape, content.head)), lines, columns)
 
 
 def _on_page(sketch: Sketch) -> Figure:
-    """Return a picture without its title and its white background, in colours that a dark page shows too."""
-    content = json.loads(json.dumps(sketch.content()).replace(style.INK, style.GREY))
-    shown = require("plotly.graph_objects", "report").Figure(content).update_layout(template="none")
+    """Return a picture without its title, and without the room for it."""
+    shown = sketch.figure()
     top, bottom = shown.layout.margin.t, shown.layout.margin.b
     margin = {"t": TITLED if shown.layout.annotations else BARE, "b": min(bottom, BELOW)}
-    height, clear = shown.layout.height - top - bottom + sum(margin.values()), "rgba(0,0,0,0)"
-    shown.update_layout(title=None, paper_bgcolor=clear, plot_bgcolor=clear, margin=margin, height=height)
-    return shown.update_annotations(font_color=None)
+    height = shown.layout.height - top - bottom + sum(margin.values())
+    return shown.update_layout(title=None, margin=margin, height=height)
 
 
 def experiment(row: Row) -> str:
@@ -198,7 +198,7 @@ def _style(papers: Iterable[str]) -> str:
         "<style>fieldset { border: 0; padding: 0; margin: .4rem 0 0; } legend { color: var(--quiet); "
         "font-size: .8rem; padding: 0; } label { margin-right: .8rem; white-space: nowrap; } "
         ".badge, td > a { white-space: nowrap; } .scroll { margin-bottom: 0; } "
-        ".scroll + .note { margin-top: 0; } "
+        "figure + .note { margin-top: 0; } "
         ".facts + .scroll { margin-top: .8rem; } .paper td:nth-child(2) { min-width: 9rem; } "
         ".paper td:nth-child(5) { min-width: 16rem; } .scroll table { margin-bottom: 1rem; } "
         f"{', '.join(hidden)} {{ display: none; }}</style>"

@@ -1,11 +1,12 @@
 """The ledger as Markdown: `docs/results/ledger.md`."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.page import tables
+from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
 
 HEAD = f"""# The ledger of claims
 
@@ -15,8 +16,7 @@ Written by `{tables.COMMAND}` from the finished trials in `results/ledger`, whic
 {tables.ABOUT}
 
 The pictures are on the HTML page that the same command writes. [On photographs](photographs.md) shows how to
-test a claim on your own images.
-"""
+test a claim on your own images."""
 
 LEDGER = "../results/ledger.md"
 """Link from a paper's own page to the ledger."""
@@ -24,16 +24,17 @@ CLAIMS = "\n## Its ledger\n"
 """Heading in a paper's own page. The command writes everything below it."""
 
 
-def render(rows: Sequence[Row], beside: str = "") -> str:
-    """Return the whole page; the same rows give the same text. ``beside`` is Markdown for the end."""
-    lines = [HEAD]
-    lines += [f"- {plain(name)}: {plain(value)}" for name, value in tables.facts(rows)]
-    lines += ["", *table(tables.counts(rows)), ""]
+def render(rows: Sequence[Row]) -> str:
+    """Return the whole page; the same rows give the same text."""
+    facts = "\n".join(f"- {plain(name)}: {plain(value)}" for name, value in tables.facts(rows))
+    blocks = [HEAD, facts, _table(tables.counts(rows))]
     for paper, own in tables.by_paper(rows).items():
-        lines += [f"## {plain(tables.NAMES[paper])}", "", *_claims(own), ""]
-        for row in own:
-            lines += [_experiment(row), ""]
-    return "\n".join([*lines, *([beside] if beside else [])]).rstrip() + "\n"
+        blocks += [f"## {plain(tables.NAMES[paper])}", _table(tables.claims(own), link="")]
+        blocks += [block for row in own for block in _experiment(row)]
+    blocks += [f"## {theory_vs_runs.HEADING}", plain(theory_vs_runs.ABOUT)]
+    for heading, text, numbers, _ in theory_vs_runs.content(rows):
+        blocks += [f"### {heading}", plain(text), *map(_table, numbers)]
+    return "\n\n".join(blocks) + "\n"
 
 
 def paper(page: str, rows: Sequence[Row]) -> str:
@@ -46,10 +47,9 @@ def paper(page: str, rows: Sequence[Row]) -> str:
     if not heading:
         raise UsageError(f"no heading '{CLAIMS.strip()}', under which the paper's claims are written")
     head = ("claim", "", "verdict", "on photographs")
-    lines = [(r.experiment.id, r.experiment.title, tables.outcome(r), tables.on_photographs(r)) for r in rows]
-    linked = [(f"[{plain(line[0])}]({LEDGER}#{_anchor(line[0])})", *map(plain, line[1:])) for line in lines]
+    claims = tables.Table(head, tuple(line[: len(head)] for line in tables.claims(rows).rows))
     said = f"Written by `{tables.COMMAND}`; the numbers are in [the ledger]({LEDGER})."
-    return "\n".join([words + heading, said, "", *_top(head), *map(_line, linked)]) + "\n"
+    return f"{words}{heading}\n{said}\n\n{_table(claims, link=LEDGER)}\n"
 
 
 def plain(text: str) -> str:
@@ -60,64 +60,43 @@ def plain(text: str) -> str:
     return re.sub(r"(?<![^\W_])_|_(?![^\W_])", r"\\_", text)
 
 
-def table(content: tables.Table) -> list[str]:
-    """Return the lines of a table."""
-    return [*_top(content.head), *(_line(tuple(map(plain, row))) for row in content.rows)]
+def _table(content: tables.Table, link: str | None = None) -> str:
+    """Return a table. With ``link``, the first cell of each row links to its heading on that page."""
+    cells = [list(map(plain, row)) for row in (content.head, *content.rows)]
+    if link is not None:
+        for row in cells[1:]:
+            row[0] = f"[{row[0]}]({link}#{row[0].replace('.', '')})"  # anchors have no dots
+    head, *lines = (f"| {' | '.join(row)} |" for row in cells)
+    return "\n".join([head, "|" + "---|" * len(content.head), *lines])
 
 
-def _claims(rows: Sequence[Row]) -> list[str]:
-    claims = tables.claims(rows)
-    linked = [(f"[{plain(row[0])}](#{_anchor(row[0])})", *map(plain, row[1:])) for row in claims.rows]
-    return [*_top(claims.head), *map(_line, linked)]
-
-
-def _experiment(row: Row) -> str:
-    experiment = row.experiment
-    arms = tables.arms(row)
-    lines = [
-        f"### {plain(experiment.id)}",
-        "",
-        f"**{plain(experiment.title)}** ({plain(experiment.section)})",
-        "",
-        f"Claim: {plain(experiment.claim)}",
-        "",
-        _verdict("Verdict", row),
-        "",
-        *((f"What was tried: {plain(tried)}", "") if (tried := tables.tried(row)) else ()),
-        *(() if row.photographs is None else (_verdict("On photographs", row.photographs), "")),
-        *(table(arms) if len(arms.head) > 1 else []),
-        "",
-        f"{plain(tables.origin(row))}:",
-        "",
-        *_judged(row),
-    ]
+def _experiment(row: Row) -> Iterator[str]:
+    """Yield the paragraphs about one experiment."""
+    yield f"### {plain(row.experiment.id)}"
+    yield f"**{plain(row.experiment.title)}** ({plain(row.experiment.section)})"
+    yield f"Claim: {plain(row.experiment.claim)}"
+    yield _verdict("Verdict", row)
+    if tried := tables.tried(row):
+        yield f"What was tried: {plain(tried)}"
     if row.photographs is not None:
-        lines += ["", "Rule on photographs:", "", *_judged(row.photographs)]
-    return "\n".join(lines)
+        yield _verdict("On photographs", row.photographs)
+    if len((arms := tables.arms(row)).head) > 1:
+        yield _table(arms)
+    yield _judged(tables.origin(row), row)
+    if row.photographs is not None:
+        yield _judged("Rule on photographs", row.photographs)
 
 
 def _verdict(name: str, row: Row) -> str:
     return f"{name}: **{plain(tables.outcome(row))}**: {plain(tables.why(row))}"
 
 
-def _judged(row: Row) -> list[str]:
-    """Return the lines with the parts of the rule, and with the cost of the trials."""
-    return [*map(_part, tables.parts(row.experiment.rule, row.verdict)), "", f"{plain(tables.cost(row))}."]
+def _judged(name: str, row: Row) -> str:
+    """Return the parts of the rule, and the cost of the trials."""
+    rule = "\n".join(map(_part, tables.parts(row.experiment.rule, row.verdict)))
+    return f"{plain(name)}:\n\n{rule}\n\n{plain(tables.cost(row))}."
 
 
 def _part(part: tables.Part) -> str:
     became = "" if part.outcome is None else f": **{plain(part.outcome)}**"
     return f"{'  ' * part.depth}- {plain(part.says)}{became}"
-
-
-def _top(head: Sequence[str]) -> list[str]:
-    return [_line(tuple(map(plain, head))), "|" + "---|" * len(head)]
-
-
-def _line(cells: Sequence[str]) -> str:
-    return f"| {' | '.join(cells)} |"
-
-
-def _anchor(heading: str) -> str:
-    """Return the anchor that Markdown renderers give to a heading of one word."""
-    return heading.lower().replace(".", "")

@@ -44,10 +44,11 @@ MOST_COLUMNS = 5
 
 @dataclass(frozen=True)
 class Table:
-    """Cells of plain text. The first cell of each row is its name."""
+    """Cells of plain text. The first cell of each row is its name. The others may be ``numbers``."""
 
     head: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]
+    numbers: bool = True
 
 
 @dataclass(frozen=True)
@@ -76,7 +77,7 @@ def records(rows: Iterable[Row]) -> list[Record]:
     found: dict[str, Record] = {}
     for row in rows:
         for one in (row, row.photographs):
-            for record in [] if one is None else [*_own(one), *one.control.values()]:
+            for record in [] if one is None else [*one.finished, *one.control.values()]:
                 found.setdefault(canonical(record.spec), record)
     return list(found.values())
 
@@ -123,7 +124,7 @@ def why(row: Row) -> str:
     """Return the reason for the verdict, or the number of finished trials and the preliminary verdict."""
     if row.verdict is not None:
         return row.verdict.why
-    there = len(_own(row))
+    there = len(row.finished)
     said = f"{there} of {there + len(row.missing)} trials are there"
     if row.so_far is None:
         return said
@@ -188,19 +189,18 @@ def arms(row: Row) -> Table:
     shown = _shown(row)
     theirs, there = row.experiment.paper_numbers, row.photographs
     names = dict.fromkeys(arm.name for one in (row, there) if one for arm in one.experiment.arms)
-    controls = bool(row.control)
-    columns: list[tuple[str, ...]] = [("arm", *names, *([CONTROL] if controls else []))]
+    names |= {CONTROL: None} if row.control else {}
+    columns: list[tuple[str, ...]] = [("arm", *names)]
     for name in shown:
-        columns.append((measures.label(name), *_cells(row, name, names, controls)))
+        columns.append((measures.label(name), *_cells(row, name, names)))
         if there is not None:
-            columns.append((f"photographs: {measures.label(name)}", *_cells(there, name, names, controls)))
+            columns.append((f"photographs: {measures.label(name)}", *_cells(there, name, names)))
         if any(name in numbers for numbers in theirs.values()):
-            given = [theirs.get(arm, {}).get(name) for arm in names]
-            said = [NONE if value is None else _given(name, value) for value in given]
-            columns.append((f"paper: {measures.label(name)}", *said, *([NONE] if controls else [])))
-    columns += _predicted(row, names, controls, "theory")
+            said = [_given(name, theirs[arm][name]) if name in theirs.get(arm, {}) else NONE for arm in names]
+            columns.append((f"paper: {measures.label(name)}", *said))
+    columns += _predicted(row, names, "theory")
     if there is not None:
-        columns += _predicted(there, names, controls, "theory, photographs")
+        columns += _predicted(there, names, "theory, photographs")
     if len(shown) > MOST_COLUMNS and len(columns[0]) - 1 < len(columns) - 1:
         columns[0] = ("measure", *columns[0][1:])
         return Table(columns[0], tuple(columns[1:]))
@@ -208,33 +208,27 @@ def arms(row: Row) -> Table:
     return Table(lines[0], tuple(lines[1:]))
 
 
-def _cells(row: Row, name: str, arms: Iterable[str], control: bool) -> list[str]:
-    """Return a measure of every arm, and of the untrained encoder if ``control`` is set."""
-    found = [_cell(name, list(row.numbers.get(arm, {}).values())) for arm in arms]
-    untrained = [record.result.numbers for record in row.control.values()]
-    return [*found, _cell(name, untrained)] if control else found
+def _cells(row: Row, name: str, arms: Iterable[str]) -> list[str]:
+    """Return a measure of every arm; the arm `CONTROL` is the untrained encoder."""
+    found: dict[str, Mapping[Any, Record]] = {**row.records, CONTROL: row.control}
+    return [_cell(name, [record.result.numbers for record in found.get(arm, {}).values()]) for arm in arms]
 
 
-def _predicted(row: Row, arms: Iterable[str], control: bool, heading: str) -> list[tuple[str, ...]]:
-    """Return columns with the theory's predictions for the arms; an empty list if there are none."""
+def _predicted(row: Row, arms: Iterable[str], heading: str) -> Iterator[tuple[str, ...]]:
+    """Yield columns with the theory's predictions for the arms, if there are any."""
     said = {
         arm: [record.result.numbers for record in of_seed.values() if record.result.numbers.get("reached")]
         for arm, of_seed in row.predicted.items()
     }
-    if not any(said.values()):
-        return []
-    columns = []
-    for name, measure in PREDICTED.items():
-        renamed = {arm: [{measure: n[name]} for n in own if name in n] for arm, own in said.items()}
-        cells = [_cell(measure, renamed.get(arm, [])) for arm in arms]
-        columns.append((f"{heading}: {measures.label(measure)}", *cells, *([NONE] if control else [])))
-    return columns
+    for name, measure in PREDICTED.items() if any(said.values()) else ():
+        cells = [_cell(measure, [{measure: n[name]} for n in said.get(arm, []) if name in n]) for arm in arms]
+        yield f"{heading}: {measures.label(measure)}", *cells
 
 
 def cost(row: Row) -> str:
     """Return the time and memory that the trials took."""
-    there = len(_own(row))
-    peaks = [record.peak_gib for record in _own(row) if record.peak_gib is not None]
+    there = len(row.finished)
+    peaks = [record.peak_gib for record in row.finished if record.peak_gib is not None]
     peak = f", at most {max(peaks):.2g} GiB a process" if peaks else ""
     trials = f"{there} trial{'' if there == 1 else 's'}"
     return f"{trials}, {_minutes(row.seconds)} of a core{peak}"
@@ -294,16 +288,10 @@ def _shown(row: Row) -> list[str]:
     """Return the measures of the table. Those without any record are left out, unless the paper has them."""
     theirs = [name for numbers in row.experiment.paper_numbers.values() for name in numbers]
     read = measures.read_by(row.experiment.rule)
-    there = {name for arm in row.numbers.values() for numbers in arm.values() for name in numbers}
+    found = [pair for record in row.finished for pair in record.result.numbers.items()]
+    there = {name for name, value in found if value or name != "diverged"}
     names = dict.fromkeys([*measures.ALWAYS_SHOWN, *read, *theirs, "diverged"])
-    return [name for name in names if name in theirs or (name in there and not _tame(row, name))]
-
-
-def _tame(row: Row, name: str) -> bool:
-    """Whether ``name`` is "diverged" and no trial diverged: then no column is needed."""
-    return name == "diverged" and not any(
-        numbers.get(name) for arm in row.numbers.values() for numbers in arm.values()
-    )
+    return [name for name in names if name in theirs or name in there]
 
 
 def _cell(name: str, found: Sequence[Mapping[str, float]]) -> str:
@@ -319,10 +307,6 @@ def _given(name: str, value: float) -> str:
     if measures.is_event(name) and value in (0, 1):
         return "yes" if value else "no"
     return measures.spread(name, MeanAndStd(1, value, 0.0)) if not measures.is_event(name) else f"{value:.3g}"
-
-
-def _own(row: Row) -> list[Record]:
-    return [record for of_seed in row.records.values() for record in of_seed.values()]
 
 
 def _short(commit: str) -> str:

@@ -1,10 +1,24 @@
-"""The experiments of the ledger: a package for each paper, and `methods` for our own claim."""
+"""The experiments of the ledger: a folder for each paper, and `methods` for our own claim.
+
+Every `Experiment` in these files is in the ledger. To add a claim, add a file.
+"""
+
+import re
+from importlib import import_module
+from pkgutil import walk_packages
+from types import ModuleType
 
 from stopgrad.lab.ledger.schema import Experiment
-from stopgrad.lab.papers import halvagal2023, methods, raft2021, tian2021, zhang2022
 
-EXPERIMENTS: dict[str, Experiment] = {
-    experiment.id: experiment
-    for paper in (halvagal2023, raft2021, tian2021, zhang2022, methods)
-    for experiment in paper.EXPERIMENTS
-}
+
+def collect(package: ModuleType) -> dict[str, Experiment]:
+    """Return the experiments in all files of a package by id, fig2 before fig10."""
+    found: dict[str, Experiment] = {}
+    for module in walk_packages(package.__path__, f"{package.__name__}."):
+        for value in vars(import_module(module.name)).values():
+            if isinstance(value, Experiment) and found.setdefault(value.id, value) is not value:
+                raise ValueError(f"{module.name}: another experiment already has the id '{value.id}'")
+    return dict(sorted(found.items(), key=lambda item: re.sub(r"\d+", lambda n: n[0].zfill(4), item[0])))
+
+
+EXPERIMENTS = collect(import_module(__name__))

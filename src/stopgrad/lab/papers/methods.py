@@ -36,5 +36,3 @@ METHODS = Trained(
     ),
     corrected="at first, the gaps to the untrained encoder were judged by their means, without intervals",
 )
-
-EXPERIMENTS = (METHODS,)

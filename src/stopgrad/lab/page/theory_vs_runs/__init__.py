@@ -3,7 +3,3 @@
 Predictions are the exact trials of :mod:`stopgrad.lab.ledger.prediction`. The outcome is the verdict of
 `stopgrad.diagnostics.judge` on z for test images. A trial that several experiments share counts once.
 """
-
-from stopgrad.lab.page.theory_vs_runs.section import markdown, sections
-
-__all__ = ["markdown", "sections"]

@@ -1,13 +1,11 @@
 """The section "Theory beside practice" of both pages, with text, tables and pictures."""
 
-from collections.abc import Sequence
-from html import escape
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.page import html, tables
-from stopgrad.lab.page.markdown import plain, table
+from stopgrad.lab.page import tables
 from stopgrad.lab.page.theory_vs_runs.pairs import (
     FATES,
     SETTLED,
@@ -22,13 +20,11 @@ from stopgrad.lab.page.theory_vs_runs.pairs import (
     suspects,
 )
 from stopgrad.postmortem.counterpart import Grade
-from stopgrad.report import sections as blocks
-from stopgrad.report.page import section
 from stopgrad.theory.figures import style
 
 GRADES: dict[Grade, str] = {
-    "near": "near: only the distance, the learning rates or the normalisation are replaced",
-    "far": "far: an MLP predictor is also replaced by a linear one",
+    "near": "Near: only the distance, the learning rates or the normalisation are replaced",
+    "far": "Far: an MLP predictor is also replaced by a linear one",
 }
 HEADING = "Theory beside practice"
 LEAST = 1e-5
@@ -47,40 +43,15 @@ ABOUT = (
 )
 
 
-def markdown(rows: Sequence[Row]) -> str:
-    """Return the section for `docs/results/ledger.md`."""
+def content(rows: Sequence[Row]) -> Iterator[tuple[str, str, list[tables.Table], list[style.Sketch]]]:
+    """Yield the parts of the section, each with its heading, text, tables and pictures."""
     found = collect(rows)
-    lines = [f"## {HEADING}", "", plain(ABOUT), ""]
     for grade, name in GRADES.items():
-        lines += [f"### {name[0].upper()}{name[1:]}", "", plain(_says(found.of(grade))), ""]
-        if found.of(grade):
-            lines += [*table(_matrix(found.of(grade))), "", *table(_families(found.of(grade))), ""]
-    lines += ["### Where they disagree", "", *table(_disagreements(found.pairs)), ""]
-    lines += ["### Spectra and times", "", plain(_figures_say(found)), ""]
-    lines += [
-        "### Arms without a prediction",
-        "",
-        plain(_waiting(found)),
-        "",
-        *table(_reasons(found)),
-        "",
-    ]
-    return "\n".join(lines)
-
-
-def sections(rows: Sequence[Row]) -> list[str]:
-    """Return the section for the HTML page."""
-    found = collect(rows)
-    body = blocks.note(escape(ABOUT))
-    for grade, name in GRADES.items():
-        body += f"<h3>{escape(name[0].upper() + name[1:])}</h3><p>{escape(_says(found.of(grade)))}</p>"
-        if found.of(grade):
-            body += html.table(_matrix(found.of(grade))) + html.table(_families(found.of(grade)))
-    body += f"<h3>Where they disagree</h3>{html.table(_disagreements(found.pairs), numbers=False)}"
-    body += f"<p>{escape(_figures_say(found))}</p>"
-    body += html.picture(spectrum_figure(found)) + html.picture(time_figure(found))
-    body += f"<h3>Arms without a prediction</h3><p>{escape(_waiting(found))}</p>{html.table(_reasons(found))}"
-    return [section("beside", HEADING, body)]
+        pairs = found.of(grade)
+        yield name, _says(pairs), [_matrix(pairs), _families(pairs)] if pairs else [], []
+    yield "Where they disagree", "The reasons were not tested.", [_disagreements(found.pairs)], []
+    yield "Spectra and times", _figures_say(found), [], [spectrum_figure(found), time_figure(found)]
+    yield "Arms without a prediction", _waiting(found), [_reasons(found)], []
 
 
 def _says(pairs: Sequence[PredictedRun]) -> str:
@@ -120,7 +91,7 @@ def _disagreements(pairs: Sequence[PredictedRun]) -> tables.Table:
             seeds = ", ".join(str(pair.settings.seed) for pair in sorted(same, key=lambda p: p.settings.seed))
             rows.append((name, seeds, what, "; ".join(suspects(same))))
     head = ("arm", "seeds", "predicted / observed", "possible reasons")
-    return tables.Table(head, tuple(rows) or ((tables.NONE,) * len(head),))
+    return tables.Table(head, tuple(rows) or ((tables.NONE,) * len(head),), numbers=False)
 
 
 def _figures_say(found: Collected) -> str:

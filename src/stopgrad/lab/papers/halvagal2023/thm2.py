@@ -62,14 +62,8 @@ def theorem2(modes: int = 8, spread: float = 0.05, seed: int = 0) -> Result:
 
 
 def _equation10(z1: np.ndarray, z2: np.ndarray, lam: np.ndarray) -> np.ndarray:
-    """Eq. 10, mode by mode. (B, M)"""
-    found = np.zeros_like(z1)
-    for m in range(len(lam)):
-        for k in range(len(lam)):
-            if k != m:
-                found[:, m] += lam[k] * (
-                    lam[k] * z1[:, k] ** 2 * z2[:, m] - lam[m] * z1[:, m] * z1[:, k] * z2[:, k]
-                )
+    """Return Eq. 10. Its sum over k leaves out m, but that term is 0. (B, M)"""
+    found = z2 * (z1**2 @ lam**2)[:, None] - lam * z1 * ((z1 * z2) @ lam)[:, None]
     length = np.linalg.norm(lam * z1, axis=1) ** 3 * np.linalg.norm(z2, axis=1)
     return lam * found / length[:, None]
 

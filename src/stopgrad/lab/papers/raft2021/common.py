@@ -78,65 +78,6 @@ def paper_row(alignment: float, uniformity: float, probe: float) -> dict[str, fl
     }
 
 
-RANDOM = paper_row(78.09e-4, -0.51, 42.74)
-"""Table 1 for untrained weights."""
-
-TABLE1 = {
-    "untrained": RANDOM,
-    "BYOL, MLP": paper_row(25.03e-4, -2.22, 64.32),
-    "BYOL', MLP": paper_row(22.09e-4, -2.07, 69.21),
-    "RAFT, MLP": paper_row(18.90e-4, -2.04, 71.31),
-    "BYOL, linear": paper_row(7.71e-4, -2.16, 67.64),
-    "BYOL', linear": paper_row(7.32e-4, -2.19, 68.61),
-    "RAFT, linear": paper_row(7.42e-4, -2.23, 67.55),
-    "BYOL, none": paper_row(1.94e-10, -0.14, 20.92),
-    "BYOL', none": paper_row(1.35e-10, -0.10, 16.92),
-    "RAFT, none": paper_row(16.07e-4, -0.006, 11.72),
-}
-
-WEAK_TO_STRONG = (0.1, 1.0, 10.0)
-"""Values of beta in Table 3 with a predictor."""
-WITHOUT = (1.0, 10.0, 100.0)
-"""Values of beta in Table 3 without a predictor."""
-
-
-def _weighted(method: str, predictor: str, beta: float) -> Arm:
-    """Return an arm with the weight ``beta`` of the cross-model loss.
-
-    The loss is L_align + beta L_cross for BYOL', and L_align - beta L_cross for RAFT.
-    """
-    weight = beta / 2 if method == "BYOL'" else -beta / 2
-    pairing = [
-        {"query": "p1", "key": "p2", "weight": 1.0},
-        {"query": "p1", "key": "t1", "weight": weight},
-        {"query": "p2", "key": "t2", "weight": weight},
-    ]
-    return Arm(f"{method}, {predictor}, beta {beta:g}", settings(method, predictor, pairing=pairing))
-
-
-WEIGHTED = {
-    **{("RAFT", predictor, beta): _weighted("RAFT", predictor, beta) for predictor in TAUGHT
-       for beta in WEAK_TO_STRONG},
-    **{(method, "none", beta): _weighted(method, "none", beta) for method in ("RAFT", "BYOL'")
-       for beta in WITHOUT},
-}  # fmt: skip
-"""Method, predictor and beta -> arm of Table 3."""
-
-TABLE3 = {
-    "RAFT, MLP, beta 0.1": paper_row(8.37e-5, -2.00, 65.53),
-    "RAFT, MLP, beta 1": paper_row(1.89e-3, -2.04, 71.31),
-    "RAFT, MLP, beta 10": paper_row(1.00e-2, -0.29, 25.88),
-    "RAFT, linear, beta 0.1": paper_row(8.22e-6, -1.61, 52.57),
-    "RAFT, linear, beta 1": paper_row(7.42e-4, -2.25, 67.55),
-    "RAFT, linear, beta 10": paper_row(3.70e-4, -2.15, 66.10),
-    "RAFT, none, beta 1": paper_row(1.61e-3, -0.01, 11.72),
-    "RAFT, none, beta 10": paper_row(1.54e-2, -0.99, 32.13),
-    "RAFT, none, beta 100": paper_row(1.56e-2, -1.29, 29.36),
-    "BYOL', none, beta 1": paper_row(1.35e-10, -0.12, 16.92),
-    "BYOL', none, beta 10": paper_row(2.38e-10, -0.88, 24.42),
-    "BYOL', none, beta 100": paper_row(4.55e-8, -1.14, 37.48),
-}
-
 AXES = {
     "loss": "L<sub>BYOL</sub>, loss",
     ALIGNMENT: "L<sub>align</sub> of p (0: views agree)",

@@ -152,5 +152,4 @@ FIG3 = Experiment(
         All(*(Greater(method, "BYOL without predictor", "entropy_origin", by=0.05) for method in METHODS)),
     ),
     cost_minutes=12.5 * MINUTES,
-    memory_gib=1.0,
 )

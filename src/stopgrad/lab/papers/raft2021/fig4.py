@@ -13,13 +13,13 @@ from stopgrad.lab.papers.raft2021.common import (
     PREDICTORS,
     PROBE,
     START,
-    TABLE1,
     UNIFORMITY,
     UNTRAINED,
     draw_references,
     last_epoch,
     settings,
 )
+from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.theory.figures import style
 
 

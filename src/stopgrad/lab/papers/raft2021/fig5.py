@@ -10,16 +10,13 @@ from stopgrad.lab.papers.raft2021.common import (
     ALREADY_UNIFORM,
     AXES,
     CORRECTED_TWICE,
-    RANDOM,
     START,
-    TABLE3,
     UNIFORMITY,
     UNTRAINED,
-    WEAK_TO_STRONG,
-    WEIGHTED,
-    WITHOUT,
     draw_references,
 )
+from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
+from stopgrad.lab.papers.raft2021.tbl3 import TABLE3, WEAK_TO_STRONG, WEIGHTED, WITHOUT
 from stopgrad.theory.figures import style
 
 
@@ -82,7 +79,7 @@ FIG5 = Trained(
     base=ADAM,
     arms=(UNTRAINED, START, *SHOWN.values()),
     paper_numbers={
-        "untrained": RANDOM,
+        "untrained": TABLE1["untrained"],
         **{arm.name: TABLE3[arm.name] for arm in SHOWN.values()},
     },
     picture=draw,

@@ -95,7 +95,6 @@ LPI = Experiment(
     ),
     corrected=CORRECTED_TWICE,
     cost_minutes=5 * MINUTES,
-    memory_gib=1.0,
     tried="The uniformity after every epoch, first of the projections and then of the encoder's vectors, "
     "which the rule reads. The vectors crowd together at first and then spread a little, but not as far as "
     "at the start, where our small encoder is already very uniform (docs/findings/uniformity.md). The loss "

@@ -9,12 +9,12 @@ from stopgrad.lab.papers.raft2021.common import (
     METHODS,
     PROBE,
     TABLE,
-    TABLE1,
     UNIFORMITY,
     UNTRAINED,
     paper_row,
     settings,
 )
+from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 
 MARGINS = {PROBE: MARGIN, UNIFORMITY: 0.25}
 """Measures count as equal up to these differences. In the paper, the uniformity differs by up to 0.24."""

@@ -10,12 +10,25 @@ from stopgrad.lab.papers.raft2021.common import (
     METHODS,
     PROBE,
     TABLE,
-    TABLE1,
     TAUGHT,
     UNIFORMITY,
     UNTRAINED,
+    paper_row,
     settings,
 )
+
+TABLE1 = {
+    "untrained": paper_row(78.09e-4, -0.51, 42.74),
+    "BYOL, MLP": paper_row(25.03e-4, -2.22, 64.32),
+    "BYOL', MLP": paper_row(22.09e-4, -2.07, 69.21),
+    "RAFT, MLP": paper_row(18.90e-4, -2.04, 71.31),
+    "BYOL, linear": paper_row(7.71e-4, -2.16, 67.64),
+    "BYOL', linear": paper_row(7.32e-4, -2.19, 68.61),
+    "RAFT, linear": paper_row(7.42e-4, -2.23, 67.55),
+    "BYOL, none": paper_row(1.94e-10, -0.14, 20.92),
+    "BYOL', none": paper_row(1.35e-10, -0.10, 16.92),
+    "RAFT, none": paper_row(16.07e-4, -0.006, 11.72),
+}
 
 SPREAD: tuple[DecisionRule, ...] = (
     *(Greater(f"{method}, {predictor}", "untrained", PROBE) for method in METHODS for predictor in TAUGHT),

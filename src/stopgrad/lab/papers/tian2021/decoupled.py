@@ -31,14 +31,14 @@ def decoupled(target: str, t_end: float = 8.0, seed: int = 0) -> Result:
     W_p, F = (symmetric_part((turn * values) @ turn.T) for values in (p, s))
     if target == "held":
         path = Reduced(W_p, F, 0.8, alpha_p, eta, sigma2).trajectory(times)
-        found = {"p": _within(turn, path.W_p), "s": _within(turn, path.F)}
+        found = {"p": _within(turn, path.W_p, turn), "s": _within(turn, path.F, turn)}
     else:
         side = np.linalg.qr(random.standard_normal((N1, N2)))[0]
         W, W_a = (turn * np.sqrt(s)) @ side.T, (turn * (tau * np.sqrt(s))) @ side.T
         whole = Flow(np.eye(N1), sigma2 * np.eye(N1), W, W_p, W_a, alpha_p, beta, eta, predictor="symmetric")
         course = whole.trajectory(times)
-        weight, of_target = (_diagonal(turn.T @ w @ side) for w in (course.W, course.W_a))
-        found = {"p": _within(turn, course.W_p), "s": weight**2, "tau": of_target / weight}
+        weight, of_target = (_within(turn, w, side) for w in (course.W, course.W_a))
+        found = {"p": _within(turn, course.W_p, turn), "s": weight**2, "tau": of_target / weight}
     gaps = []
     for j in range(N2):
         held = 0.8 if target == "held" else None
@@ -47,13 +47,9 @@ def decoupled(target: str, t_end: float = 8.0, seed: int = 0) -> Result:
     return Result({"error": float(max(gaps))}, {"t": times.tolist(), "p": found["p"].T.tolist()})
 
 
-def _within(turn: np.ndarray, matrices: np.ndarray) -> np.ndarray:
-    """Return the diagonals of matrices in the basis of the columns of ``turn``. (N, n2)"""
-    return _diagonal(turn.T @ matrices @ turn)
-
-
-def _diagonal(matrices: np.ndarray) -> np.ndarray:
-    return np.diagonal(matrices, axis1=1, axis2=2)
+def _within(left: np.ndarray, matrices: np.ndarray, right: np.ndarray) -> np.ndarray:
+    """Return the diagonals of left^T M right for N matrices M. (N, n2)"""
+    return np.diagonal(left.T @ matrices @ right, axis1=1, axis2=2)
 
 
 DECOUPLED = Experiment(

@@ -168,7 +168,6 @@ FIG2 = Experiment(
         )
     },
     cost_minutes=10 * MINUTES,
-    memory_gib=1.0,
     tried="A weight decay of 4e-4 as in the paper, and 3e-3 to make up for our fewer steps. With the larger "
     "one the predictor does become symmetric and positive semi-definite. The alignment is too low with "
     "both, because the rule averages over all 64 eigenvectors. The 8 leading ones are well aligned. The "

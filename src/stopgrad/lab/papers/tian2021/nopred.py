@@ -29,6 +29,13 @@ def without_predictor(stop_gradient: bool, eta: float, t_end: float = 30.0, seed
     return Result(numbers, {"t": path.t.tolist(), "norm_W": size.tolist()})
 
 
+ARMS = tuple(
+    Arm(name + end, {"stop_gradient": stops, "eta": eta})
+    for name, stops in (("stop-gradient", True), ("no stop-gradient", False))
+    for end, eta in (("", 0.0), (", decay", 0.05))
+)
+LIMITS = {"closed_form_error": ROUNDING, "left": 1e-3}
+
 NOPRED = Experiment(
     id="tian2021-nopred",
     section="section 2, after Theorem 2; appendix A, Eq. 57",
@@ -42,20 +49,6 @@ NOPRED = Experiment(
         see="If both views are noisy, W goes to 0. Without stop-gradient, this happens faster.",
         log="y",
     ),
-    arms=(
-        Arm("stop-gradient", {"stop_gradient": True, "eta": 0.0}),
-        Arm("stop-gradient, decay", {"stop_gradient": True, "eta": 0.05}),
-        Arm("no stop-gradient", {"stop_gradient": False, "eta": 0.0}),
-        Arm("no stop-gradient, decay", {"stop_gradient": False, "eta": 0.05}),
-    ),
-    rule=All(
-        Always("stop-gradient", "closed_form_error", high=ROUNDING),
-        Always("stop-gradient", "left", high=1e-3),
-        Always("stop-gradient, decay", "closed_form_error", high=ROUNDING),
-        Always("stop-gradient, decay", "left", high=1e-3),
-        Always("no stop-gradient", "closed_form_error", high=ROUNDING),
-        Always("no stop-gradient", "left", high=1e-3),
-        Always("no stop-gradient, decay", "closed_form_error", high=ROUNDING),
-        Always("no stop-gradient, decay", "left", high=1e-3),
-    ),
+    arms=ARMS,
+    rule=All(*(Always(arm.name, name, high=most) for arm in ARMS for name, most in LIMITS.items())),
 )

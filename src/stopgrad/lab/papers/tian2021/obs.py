@@ -3,6 +3,7 @@
 from typing import Any
 
 import numpy as np
+from scipy.optimize import brentq
 
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Experiment, Result
@@ -57,7 +58,8 @@ def observations(sigma2: float = 0.0009) -> Result:
     (k_fast, early), (k_slow, late) = course(0.04, beta=0.4), course(0.04, beta=0.1)
     q = np.linspace(0.01, 1, 100)
     delta = p * (1 - kappa * p) - 0.04
-    window = _window(sigma2)
+    on = np.linspace(0, 1, 20_001)  # p on the parabola
+    window = brentq(lambda r: of_mode.alignment(on, on**2, 1.0, 1.0, r / kappa, sigma2).min(), 0.0, 1.0)
     numbers = {
         "obs1": lost(0.25, 0.0) - lost(4.0, 0.0),
         "obs2": end[0] - end[1],
@@ -75,20 +77,6 @@ def observations(sigma2: float = 0.0009) -> Result:
         "window_error": abs(window - 1 / 9),
     }
     return Result(numbers)
-
-
-def _window(sigma2: float) -> float:
-    """Return the smallest eta kappa / tau^2 with k > 0 at every p of the parabola (tau = 1).
-
-    It is found by bisection.
-    """
-    p = np.linspace(0, 1, 20_001)
-    low, high = 0.0, 1.0
-    while high - low > 1e-9:
-        middle = (low + high) / 2
-        positive = (of_mode.alignment(p, p**2, 1.0, 1.0, middle / (1 + sigma2), sigma2) > 0).all()
-        low, high = (low, middle) if positive else (middle, high)
-    return high
 
 
 SIGNS = tuple(f"obs{number}" for number in (1, 2, 3, 4, 5, 7, 8, 9, 10))

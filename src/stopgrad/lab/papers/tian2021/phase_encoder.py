@@ -271,7 +271,6 @@ _encoder = partial(
     seeds=(1,),
     quick={"etas": (0.005, 1.0), "steps": 32},
     cost_minutes=15.0,
-    memory_gib=1.0,
 )
 
 ENCODER_ALPHA = _encoder(

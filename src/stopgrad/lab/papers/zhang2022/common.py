@@ -13,8 +13,6 @@ NO_BN: dict[str, Any] = {"projector": {"final_bn": "none"}}
 """Settings of a projector without final batch normalisation."""
 SQRT_WIDTH = 2048**0.5
 """Square root of the paper's width. Its standard deviations times this factor are comparable with ours."""
-RUN_GIB = 1.0
-"""Peak memory of one training."""
 SHORT = 0.12
 """Minutes that one short training (:mod:`stopgrad.lab.ledger.training`) takes."""
 ROUNDING = 1e-6

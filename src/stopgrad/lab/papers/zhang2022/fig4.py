@@ -16,7 +16,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import traces
-from stopgrad.lab.papers.zhang2022.common import ENDS, RUN_GIB, SHORT, ending_colours
+from stopgrad.lab.papers.zhang2022.common import ENDS, SHORT, ending_colours
 from stopgrad.method import Nodes
 from stopgrad.theory.figures import style
 
@@ -113,5 +113,4 @@ FIG4 = Experiment(
         _pushed(", no final BN"),
     ),
     cost_minutes=30 * SHORT,
-    memory_gib=RUN_GIB,
 )

@@ -14,7 +14,7 @@ from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
-from stopgrad.lab.papers.zhang2022.common import ROUNDING, RUN_GIB, SHORT
+from stopgrad.lab.papers.zhang2022.common import ROUNDING, SHORT
 from stopgrad.theory.decomposition import zhang2022_fig5a
 from stopgrad.theory.figures import style
 
@@ -109,5 +109,4 @@ FIG5A = Experiment(
         All(Within("SimSiam", "eta_p", high=0.0), *IDENTITIES),
     ),
     cost_minutes=10 * SHORT,
-    memory_gib=RUN_GIB,
 )

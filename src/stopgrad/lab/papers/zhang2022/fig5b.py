@@ -13,7 +13,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import traces
-from stopgrad.lab.papers.zhang2022.common import ENDS, RUN_GIB, SHORT, ending_colours
+from stopgrad.lab.papers.zhang2022.common import ENDS, SHORT, ending_colours
 from stopgrad.parts.distances import Cosine, Decorrelation
 from stopgrad.theory.figures import style
 
@@ -115,5 +115,4 @@ FIG5B = Experiment(
         All(*(Within(name, "gain", low=0.1) for name, of, _ in READINGS if of == "batch")),
     ),
     cost_minutes=20 * 1.5 * SHORT,
-    memory_gib=RUN_GIB,
 )

@@ -14,7 +14,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Experiment, Result
 from stopgrad.lab.page import traces
-from stopgrad.lab.papers.zhang2022.common import ROUNDING, RUN_GIB, SHORT
+from stopgrad.lab.papers.zhang2022.common import ROUNDING, SHORT
 from stopgrad.theory.decomposition import infonce
 from stopgrad.theory.figures import style
 
@@ -119,5 +119,4 @@ FIG5C = Experiment(
         ),
     ),
     cost_minutes=5 * SHORT,
-    memory_gib=RUN_GIB,
 )

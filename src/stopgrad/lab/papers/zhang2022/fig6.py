@@ -5,7 +5,7 @@ from functools import partial
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
 from stopgrad.lab.page import traces
-from stopgrad.lab.papers.zhang2022.common import RUN_GIB, SHORT, SIMSIAM
+from stopgrad.lab.papers.zhang2022.common import SHORT, SIMSIAM
 from stopgrad.lab.papers.zhang2022.covariance import correlation
 
 HIGHER = Greater("InfoNCE without r_e", "InfoNCE", "covariance")
@@ -37,5 +37,4 @@ FIG6 = Experiment(
         HIGHER,
     ),
     cost_minutes=15 * SHORT,
-    memory_gib=RUN_GIB,
 )

@@ -4,7 +4,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
 from stopgrad.lab.page import traces
-from stopgrad.lab.papers.zhang2022.common import PROBE, RUN_GIB, SHORT
+from stopgrad.lab.papers.zhang2022.common import PROBE, SHORT
 from stopgrad.lab.papers.zhang2022.covariance import correlation
 from stopgrad.theory.figures import style
 
@@ -57,5 +57,4 @@ FIG8 = Experiment(
         All(*MORE_CORRELATED),
     ),
     cost_minutes=25 * 1.5 * SHORT,
-    memory_gib=RUN_GIB,
 )

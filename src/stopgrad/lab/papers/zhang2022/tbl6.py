@@ -14,7 +14,7 @@ from stopgrad.diagnostics import decompose, unit
 from stopgrad.lab.ledger.rules import All, DecisionRule, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import arms
-from stopgrad.lab.papers.zhang2022.common import RUN_GIB, SHORT
+from stopgrad.lab.papers.zhang2022.common import SHORT
 
 
 def bias_to_center(method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None) -> Result:
@@ -71,5 +71,4 @@ TBL6 = Experiment(
     ),
     corrected="it also asked for the bias's length, by a closed form of our own",
     cost_minutes=20 * SHORT,
-    memory_gib=RUN_GIB,
 )
