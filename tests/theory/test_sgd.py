@@ -171,7 +171,7 @@ def test_the_flow_it_was_made_from_is_left_alone():
 @pytest.mark.parametrize(
     ("changes", "options", "message"),
     [
-        ({"predictor": "optimal"}, {}, "predictor: 'optimal' has no part"),
+        ({"predictor": "optimal"}, {}, "predictor: 'optimal' cannot be trained"),
         ({"beta": 300.0}, {"lr": 0.01}, "lr: 0.01 is above 1 / beta"),
         ({}, {"lr": 0}, "lr: 0 is outside"),
         ({}, {"t_end": -1}, "t_end: -1 is outside"),
