@@ -29,8 +29,9 @@ from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.schema import SEEDS, Experiment
 from stopgrad.lab.ledger.statistics import estimate
-from stopgrad.lab.papers.raft2021.common import TABLE1, UNIFORMITY
+from stopgrad.lab.papers.raft2021.common import UNIFORMITY
 from stopgrad.lab.papers.raft2021.fig4 import FIG4
+from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.networks.encoders import build_encoder
 from stopgrad.theory.figures import style
 from stopgrad.training.distributed import launch

@@ -305,3 +305,11 @@ def test_a_chart_waits_for_what_another_thread_imports(tmp_path):
         "print(client.get('/api/runs/run').status_code)"
     )
     assert status == "200"
+
+
+def test_the_benchmarks_import_only_names_that_exist():
+    """No other test runs most of them."""
+    for path in (Path(__file__).parents[2] / "benchmarks").glob("*.py"):
+        for node in ast.parse(path.read_text()).body:
+            if isinstance(node, ast.ImportFrom) and node.module.startswith("stopgrad"):
+                exec(compile(ast.Module([node], []), path, "exec"), {})
