@@ -39,12 +39,14 @@ def outcome(rule, given):
 
 def test_greater_needs_an_interval_above_zero():
     rule = Greater("a", "b", "m")
-    up = rule.judge(numbers(a=[0.5, 0.6, 0.7], b=[0.4, 0.45, 0.66]))
+    up = rule.judge(numbers(a=[0.5, 0.6, 0.7], b=[0.4, 0.49, 0.62]))
     assert up.outcome == HOLDS
     assert up.statistics["n"] == 3
     assert up.statistics["mean"] == pytest.approx(0.29 / 3)
     assert outcome(rule, numbers(a=[0.4, 0.45, 0.66], b=[0.5, 0.6, 0.7])) == FAILS
     assert outcome(rule, numbers(a=[0.5, 0.6, 0.7], b=[0.6, 0.5, 0.69])) == FAILS
+    # three gains are not enough if they differ much: one in eight sets of seeds has them by chance
+    assert outcome(rule, numbers(a=[0.5, 0.6, 0.7], b=[0.4, 0.45, 0.66])) == FAILS
     # no difference is not a greater one
     assert outcome(rule, numbers(a=0.5, b=0.5)) == FAILS
 
@@ -216,3 +218,28 @@ def test_rules_say_what_they_ask_for():
     assert "<= 2" in str(rule)
     assert "in [1, 2]" in str(rule)
     assert "it rains" in str(CONDITION)
+
+
+@pytest.mark.parametrize(
+    ("rule", "passes", "borders", "misses"),
+    [
+        (Greater("a", "b", "m", by=0.2), 0.3, 0.2, 0.1),
+        (Indistinguishable("a", "b", "m", margin=0.2), 0.1, 0.2, 0.3),
+        (Indistinguishable("a", "b", "m", margin=0.2), -0.1, -0.2, -0.3),
+        (Within("a", "m", 0.2, 0.4), 0.3, 0.2, 0.1),
+        (Within("a", "m", 0.2, 0.4), 0.3, 0.4, 0.5),
+        (Collapses("a"), [1, 1, 1], [1, 0, 1], [0, 0, 0]),
+    ],
+)
+def test_a_check_is_uncertain_if_its_seeds_lie_on_both_sides_of_the_limit(rule, passes, borders, misses):
+    found = [rule.judge(numbers(rule.reads()[0][1], a=a, b=[0] * 5)) for a in (passes, borders, misses)]
+    assert [(v.outcome, v.uncertain) for v in found] == [(HOLDS, False), (FAILS, True), (FAILS, False)]
+    assert ["More seeds" in v.explained for v in found] == [False, True, False]
+
+
+@given(st.lists(st.sampled_from([-1.0, 0.0, 1.0]), min_size=5, max_size=5))
+def test_a_verdict_is_uncertain_if_it_would_change_when_the_uncertain_checks_pass(means):
+    a, b, c, d, e = (Within(arm, "m", low=0) for arm in "abcde")
+    rule, arms = HoldsIf("x", All(a, b), HoldsIf("y", c, All(d, e))), dict(zip("abcde", means, strict=True))
+    now, at_best = (rule.judge(numbers(**{arm: m or border for arm, m in arms.items()})) for border in (0, 1))
+    assert now.uncertain == (now.outcome != at_best.outcome)

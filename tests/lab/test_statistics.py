@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from scipy.stats import norm, t
+from scipy.stats import norm, t, ttest_1samp
 
-from stopgrad.lab.ledger.statistics import bootstrap_interval, estimate, summarise
+from stopgrad.lab.ledger.statistics import estimate, interval_of_mean, summarise
 
 values = st.lists(st.floats(-100, 100), min_size=1, max_size=8)
 
@@ -18,7 +18,7 @@ def test_the_interval_is_the_quantiles_of_resampled_means_as_wide_as_students_t(
     x = np.random.default_rng(3).exponential(size=7)
     slow = np.random.default_rng(4)
     means = [np.mean([x[slow.integers(7)] for _ in range(7)]) for _ in range(20_000)]
-    low, high = bootstrap_interval(x.tolist())
+    low, high = interval_of_mean(x.tolist())
     spread = np.std(means)
     tail = norm.sf(t.ppf(0.975, 6) * np.sqrt(7 / 6))  # 0.4 % instead of 2.5 %
     np.testing.assert_allclose([low, high], np.quantile(means, [tail, 1 - tail]), atol=0.13 * spread)
@@ -27,15 +27,20 @@ def test_the_interval_is_the_quantiles_of_resampled_means_as_wide_as_students_t(
 def test_the_interval_holds_the_mean_of_normal_draws_about_as_often_as_it_says(monkeypatch):
     monkeypatch.setattr("stopgrad.lab.ledger.statistics.RESAMPLES", 3000)
     random = np.random.default_rng(0)
-    for n, share in ((5, 0.92), (12, 0.95), (30, 0.95)):
-        intervals = np.array([bootstrap_interval(random.standard_normal(n).tolist()) for _ in range(400)])
+    for n, share in ((2, 0.95), (3, 0.95), (4, 0.95), (5, 0.92), (12, 0.95), (30, 0.95)):
+        intervals = np.array([interval_of_mean(random.standard_normal(n).tolist()) for _ in range(400)])
         covered = ((intervals[:, 0] <= 0) & (intervals[:, 1] >= 0)).mean()
         assert covered == pytest.approx(share, abs=0.025), n
 
 
+def test_three_values_give_the_interval_of_the_t_test():
+    x = [0.1, 0.4, 0.2]
+    assert interval_of_mean(x) == pytest.approx(ttest_1samp(x, 0).confidence_interval())
+
+
 def test_the_same_values_give_the_same_interval():
     x = [0.1, 0.4, 0.2, 0.9, 0.3]
-    assert bootstrap_interval(x) == bootstrap_interval(x)
+    assert interval_of_mean(x) == interval_of_mean(x)
 
 
 @given(values)
@@ -47,15 +52,15 @@ def test_a_summary_is_pythons_own(x):
 
 
 @given(values)
-def test_the_mean_lies_in_its_interval_and_this_within_the_values(x):
+def test_the_mean_lies_in_its_interval_and_a_resampled_one_within_the_values(x):
     found = estimate(x)
-    assert min(x) - 1e-9 <= found.low <= found.high <= max(x) + 1e-9
+    assert len(x) < 5 or min(x) - 1e-9 <= found.low <= found.high <= max(x) + 1e-9
     assert found.low - 1e-9 <= found.mean <= found.high + 1e-9
 
 
 @given(st.floats(-10, 10), st.integers(1, 6))
 def test_equal_values_have_no_width(value, n):
-    assert bootstrap_interval([value] * n) == (value, value)
+    assert interval_of_mean([value] * n) == (value, value)
 
 
 @pytest.mark.parametrize("bad", [[], [1.0, float("nan")], [float("inf")]])

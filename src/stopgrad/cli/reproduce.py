@@ -26,7 +26,9 @@ def reproduce(
     ],
     seeds: Annotated[
         int | None,
-        typer.Option(min=1, help="Number of random seeds for each training. Default: 5, or 2 with --quick."),
+        typer.Option(
+            min=1, help="Number of seeds for each training. Default: 5, 3 on photographs, 2 with --quick."
+        ),
     ] = None,
     jobs: Annotated[
         int, typer.Option(min=1, help="Number of trials to run at the same time, each on one core.")
@@ -134,7 +136,10 @@ def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) ->
     for row in rows:
         missing = f"{len(row.missing)} trials missing"
         lines.append(
-            (row.experiment.id, *((row.verdict.outcome, row.verdict.why) if row.verdict else ("-", missing)))
+            (
+                row.experiment.id,
+                *((row.verdict.outcome, row.verdict.explained) if row.verdict else ("-", missing)),
+            )
         )
     console().print(table(("experiment", "verdict", "why"), lines))
     for name, error in failed.items():

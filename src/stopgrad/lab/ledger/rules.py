@@ -1,7 +1,7 @@
 """Rules that decide claims. They are written into an experiment before it is run.
 
 A rule reads the numbers of an experiment's arms and gives one of four outcomes. Every rule can decide
-against its claim. Trials of several seeds are compared seed by seed. A mean is judged by its bootstrap
+against its claim. Trials of several seeds are compared seed by seed. A mean is judged by its confidence
 interval (:mod:`stopgrad.lab.ledger.statistics`).
 
 Legend: arm -> seed -> measure -> value; the seed is None for a trial without randomness.
@@ -33,11 +33,19 @@ class Verdict:
         outcome: one of the four outcomes.
         why: the reason, with the numbers that decided.
         statistics: these numbers by name. Those of a combined rule's parts are under ``parts``.
+        uncertain: whether more seeds could well give a better outcome. This is so if a check failed although
+            a part of its interval, or some of its seeds, would pass.
     """
 
     outcome: Outcome
     why: str
     statistics: dict[str, Any] = field(default_factory=dict)
+    uncertain: bool = False
+
+    @property
+    def explained(self) -> str:
+        """The reason, and a warning if the verdict is uncertain."""
+        return self.why + (". More seeds could change this verdict" if self.uncertain else "")
 
 
 class Undecided(Exception):
@@ -119,7 +127,9 @@ class Greater(_Compared):
         what = _said(self._subject, gap, f"> {self.by:g}")
         if gap.high < min(self.by, 0):
             what += " (the effect goes the other way round)"
-        return Verdict(HOLDS if gap.low > self.by else FAILS, what, asdict(gap))
+        return Verdict(
+            HOLDS if gap.low > self.by else FAILS, what, asdict(gap), gap.low <= self.by < gap.high
+        )
 
 
 @dataclass(frozen=True)
@@ -143,7 +153,8 @@ class Indistinguishable(_Compared):
         gap = _difference(numbers, self.a, self.b, self.measure)
         within = -self.margin < gap.low and gap.high < self.margin
         what = _said(self._subject, gap, f"within ±{self.margin:g}")
-        return Verdict(HOLDS if within else FAILS, what, asdict(gap))
+        overlaps = -self.margin < gap.high and gap.low < self.margin
+        return Verdict(HOLDS if within else FAILS, what, asdict(gap), overlaps and not within)
 
 
 @dataclass(frozen=True)
@@ -178,7 +189,8 @@ class Within(_Bounded):
         found = estimate(list(of_seed.values()))
         inside = self.low <= found.low and found.high <= self.high
         what = _said(self._subject, found, _range(self.low, self.high))
-        return Verdict(HOLDS if inside else FAILS, what, asdict(found))
+        overlaps = self.low <= found.high and found.low <= self.high
+        return Verdict(HOLDS if inside else FAILS, what, asdict(found), overlaps and not inside)
 
 
 @dataclass(frozen=True)
@@ -254,7 +266,7 @@ class _Ends(DecisionRule):
         found = f"{self.VERB} on {yes} of {len(values)} seeds"
         what = f'{self.node} of "{self.arm}" {found}, {self.fraction:.0%} are needed'
         holds = yes >= self.fraction * len(values) - 1e-9
-        return Verdict(HOLDS if holds else FAILS, what, {"n": len(values), "yes": yes})
+        return Verdict(HOLDS if holds else FAILS, what, {"n": len(values), "yes": yes}, yes > 0 and not holds)
 
 
 class Collapses(_Ends):
@@ -304,7 +316,8 @@ class All(DecisionRule):
         parts = [
             {"rule": str(rule), **asdict(verdict)} for rule, verdict in zip(self.rules, verdicts, strict=True)
         ]
-        return Verdict(outcome, why, {"parts": parts})
+        uncertain = all(verdict.uncertain for verdict in verdicts if verdict.outcome == outcome)
+        return Verdict(outcome, why, {"parts": parts}, uncertain)
 
 
 @dataclass(frozen=True)
@@ -336,9 +349,10 @@ class HoldsIf(DecisionRule):
         if general.outcome == HOLDS:
             return Verdict(HOLDS, general.why, statistics)
         if conditional.outcome in (HOLDS, CONDITIONAL):
-            return Verdict(CONDITIONAL, f"{self.condition}. With this, {conditional.why}", statistics)
+            why = f"{self.condition}. With this, {conditional.why}"
+            return Verdict(CONDITIONAL, why, statistics, general.uncertain)
         why = f"{general.why}. Under the condition '{self.condition}': {conditional.outcome}"
-        return Verdict(general.outcome, why, statistics)
+        return Verdict(general.outcome, why, statistics, general.uncertain or conditional.uncertain)
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""The statistics of the ledger, fixed once: mean, deviation, paired difference, bootstrap interval.
+"""The statistics of the ledger: mean, standard deviation, and the confidence interval of the mean.
 
 Legend: n seeds; one value per seed.
 """
@@ -12,6 +12,8 @@ CONFIDENCE = 0.95
 RESAMPLES = 10_000
 GENERATOR = 0
 """Seed of the resampling: the same values give the same interval."""
+FEWEST_RESAMPLED = 5
+"""Smallest number of values for the bootstrap."""
 
 
 @dataclass(frozen=True)
@@ -25,7 +27,7 @@ class MeanAndStd:
 
 @dataclass(frozen=True)
 class Estimate(MeanAndStd):
-    """A summary with ``low`` and ``high``, the bootstrap interval of the mean."""
+    """A summary with ``low`` and ``high``, the interval of the mean."""
 
     low: float
     high: float
@@ -50,19 +52,23 @@ def summarise(values: Sequence[float]) -> MeanAndStd:
 def estimate(values: Sequence[float]) -> Estimate:
     """Return the result of `summarise` with the interval of the mean."""
     summary = summarise(values)
-    low, high = bootstrap_interval(values)
+    low, high = interval_of_mean(values)
     return Estimate(summary.n, summary.mean, summary.std, low, high)
 
 
-def bootstrap_interval(values: Sequence[float]) -> tuple[float, float]:
-    """Return the expanded percentile bootstrap interval of the mean, two-sided at level `CONFIDENCE`.
+def interval_of_mean(values: Sequence[float]) -> tuple[float, float]:
+    """Return the confidence interval of the mean, two-sided at level `CONFIDENCE`.
 
+    For 2 to 4 values it is Student's t interval. A bootstrap interval of 3 values would only reach from the
+    smallest to the largest, and contain the true mean in 75 % of the cases.
+
+    For more values it is the expanded percentile bootstrap interval.
     The plain percentile interval (Efron 1979) is too narrow for few values: with n = 5 normal draws it
     contains the true mean in only 84 % of the cases. So its level is raised until its ends match those of
     Student's t (Hesterberg 2015, "What teachers should know about the bootstrap", section 5.3). This gives
     92 % for n = 5, because no resampled mean lies outside the range of the values, and 95 % from n = 12 on.
 
-    One value, or several equal values, give an interval of width 0, as resampling does.
+    One value, or several equal values, give an interval of width 0.
     """
     import numpy as np
     from scipy.stats import bootstrap, norm, t
@@ -71,7 +77,11 @@ def bootstrap_interval(values: Sequence[float]) -> tuple[float, float]:
     n = len(x)
     if n == 1 or (x == x[0]).all():
         return float(x[0]), float(x[0])
-    wide = math.sqrt(n / (n - 1)) * t.ppf((1 + CONFIDENCE) / 2, n - 1)
+    quantile = t.ppf((1 + CONFIDENCE) / 2, n - 1)
+    if n < FEWEST_RESAMPLED:
+        half = quantile * x.std(ddof=1) / math.sqrt(n)
+        return float(x.mean() - half), float(x.mean() + half)
+    wide = math.sqrt(n / (n - 1)) * quantile
     level = min(1 - 2 * norm.sf(wide), 1 - 1e-12)
     interval = bootstrap(
         (x,), np.mean, confidence_level=level, n_resamples=RESAMPLES, method="percentile",

@@ -19,8 +19,9 @@ Every theorem, table and figure of the papers is an experiment. Its rule was fix
 the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong. Networks
 are trained on digits; runs on photographs have a column of their own. The papers' numbers stand beside ours,
 but they are from other data. Accuracies are from linear probes on test images. ± is the standard deviation
-over seeds. Intervals are 95 % bootstrap intervals, of paired differences where two arms are compared. A low
-accuracy never counts as collapse."""
+over seeds. Intervals are 95 % confidence intervals, of paired differences where two arms are compared. They
+come from the bootstrap, or from Student's t for fewer than 5 seeds. A low accuracy never counts as
+collapse."""
 NAMES = {
     "tian2021": "Tian et al. 2021 (DirectPred)",
     "halvagal2023": "Halvagal et al. 2023 (IsoLoss)",
@@ -123,7 +124,7 @@ def outcome(row: Row) -> str:
 def why(row: Row) -> str:
     """Return the reason for the verdict, or the number of finished trials and the preliminary verdict."""
     if row.verdict is not None:
-        return row.verdict.why
+        return row.verdict.explained
     there = len(row.finished)
     said = f"{there} of {there + len(row.missing)} trials are there"
     if row.so_far is None:
