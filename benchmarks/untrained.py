@@ -14,6 +14,7 @@ at least `SHARE` of it. This must be so for the statistics of unchanged images a
 import argparse
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 import torch
 from rich.progress import track
@@ -27,7 +28,7 @@ from stopgrad.evaluation.measures import materialise
 from stopgrad.files import write_text
 from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger.scale import named
-from stopgrad.lab.ledger.schema import SEEDS, Experiment
+from stopgrad.lab.ledger.schema import SEEDS
 from stopgrad.lab.ledger.statistics import estimate
 from stopgrad.lab.papers.raft2021.common import UNIFORMITY
 from stopgrad.lab.papers.raft2021.fig4 import FIG4
@@ -51,9 +52,9 @@ Values = Mapping[str, Sequence[float]]
 """For each kind of statistics, the uniformity with each seed."""
 
 
-def measure(name: str, experiment: Experiment) -> Values:
-    """Measure untrained encoders with the images and views of an experiment of the ledger."""
-    settings = complete(resolve({**experiment.base, "method": "byol", "device": "cpu", "precision": "fp32"}))
+def measure(name: str, base: Mapping[str, Any]) -> Values:
+    """Measure untrained encoders with the images and views of the ledger's settings ``base``."""
+    settings = complete(resolve({**base, "method": "byol", "device": "cpu", "precision": "fp32"}))
     session = Session.open(settings, launch(settings))
     embedder, data, size = session.embedder, session.dataset, settings.view_size
     train, val = (materialise(part, IMAGES, size) for part in (data.train, data.val))
@@ -124,12 +125,14 @@ def main() -> None:
     parser.add_argument("--data", type=Path, required=True, help="CIFAR-10, as a folder of classes")
     parser.add_argument("--write", action="store_true", help="write the page and the picture")
     given = parser.parse_args()
-    experiments = {
-        "digits, convnet-s": FIG4,
-        "CIFAR-10, convnet-s": FIG4.at(named("photographs", given.data).found()),
-        RESNET: FIG4.at(named("cifar10", given.data).found()),
+    photographs = named("photographs", given.data).found()
+    bases = {
+        "digits, convnet-s": FIG4.base,
+        "CIFAR-10, convnet-s": photographs.base("tian2021"),
+        "CIFAR-10, resnet-s": photographs.base(FIG4.paper),
+        RESNET: named("cifar10", given.data).found().base(FIG4.paper),
     }
-    cases = {name: measure(name, experiment) for name, experiment in experiments.items()}
+    cases = {name: measure(name, base) for name, base in bases.items()}
     print(page := report(cases))
     if given.write:
         write_text(ROOT / "benchmarks/results/untrained.md", page)

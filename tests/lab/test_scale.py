@@ -184,10 +184,8 @@ def test_exact_trials_are_the_same_and_the_untrained_encoder_is_that_of_the_scal
     assert [trial.arguments["settings"]["encoder"]["name"] for trial in controls] == ["resnet18"] * 2
     assert len(jobs) == 6 + 2
     assert all(job.minutes > 0 for job in jobs.values())
-    # all papers have the same one on photographs
-    several = [
-        EXPERIMENTS[name].at(PHOTOGRAPHS) for name in ("tian2021-tbl9", "zhang2022-tbl2", "raft2021-tbl3")
-    ]
+    # papers with the same encoder have the same one on photographs
+    several = [EXPERIMENTS[name].at(PHOTOGRAPHS) for name in ("tian2021-tbl9", "zhang2022-tbl2")]
     assert sum(job.trial.function is untrained for job in runner.plan(several).values()) == 3
 
 

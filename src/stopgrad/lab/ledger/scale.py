@@ -151,6 +151,9 @@ PHOTOGRAPHS = _bases(
     "simclr-32",
     32,
     halvagal2023={"optimizer": {"lr": 0.1 / 4}, "schedule": {"warmup_epochs": 1}},
+    # The paper's claims are about uniformity. An untrained convnet-s is already very uniform
+    # (docs/findings/uniformity.md), and resnet-s is not. It is slower, so it gets a third of the images.
+    raft2021={"encoder": {"name": "resnet-s"}, "data": {"image_size": 32, "limit": 15_000}},
     # a projector of a quarter of the width; at 2048 it would take most of the time
     zhang2022={
         "epochs": 6,
