@@ -103,6 +103,7 @@ nav:
       - The batch solver: benchmarks/theory.md
       - Decoding: benchmarks/decode.md
   - Findings:
+      - A symmetric predictor can collapse suddenly: findings/symmetric.md
       - An untrained encoder can look uniform: findings/uniformity.md
       - Uniformity of untrained encoders, all values: benchmarks/untrained.md
   - Reference:

@@ -134,15 +134,26 @@ def test_what_was_tried_is_shown_only_while_a_claim_does_not_hold(store, fill, b
     experiment = trained(rule=Greater(better, worse, "linear_probe"), tried="a <b>larger</b> rate")
     fill(experiment)
     (row,) = read(store, experiment)
-    assert ("\nWhat was tried: a \\<b>larger\\</b> rate\n" in markdown.render([row])) == shown
-    assert ("<b>What was tried.</b> a &lt;b&gt;larger&lt;/b&gt; rate" in html.experiment(row)) == shown
+    assert ("\nWhat was tried on digits: a \\<b>larger\\</b> rate\n" in markdown.render([row])) == shown
+    assert (
+        "<b>What was tried on digits.</b> a &lt;b&gt;larger&lt;/b&gt; rate" in html.experiment(row)
+    ) == shown
 
 
 def test_every_claim_that_does_not_hold_on_the_committed_page_says_what_was_tried():
     sections = (ROOT / command.PAGE).read_text(encoding="utf-8").split("\n### ")
     failed = [section for section in sections if "\nVerdict: **does not hold here**" in section]
     assert failed
-    assert [section.split()[0] for section in failed if "\nWhat was tried: " not in section] == []
+    assert [section.split()[0] for section in failed if "\nWhat was tried on digits: " not in section] == []
+
+
+def test_every_verdict_on_photographs_on_the_committed_page_is_compared_with_digits():
+    sections = (ROOT / command.PAGE).read_text(encoding="utf-8").split("\n### ")
+    begun = [section for section in sections if "\nOn photographs: " in section]
+    assert begun
+    for section in begun:
+        decided = f"\nOn photographs: **{tables.NOT_RUN}**" not in section
+        assert ("\nDigits and photographs: " in section) == decided, section.split()[0]
 
 
 def test_what_theory_says_stands_in_the_row(store, fill):

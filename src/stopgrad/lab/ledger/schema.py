@@ -182,6 +182,8 @@ class Experiment:
             they are as before the first run.
         tried: if the claim does not hold on digits: what was tried, what came out, and what was not tried.
             It is written after the run, and decides nothing.
+        compared: how our runs on photographs differ from those on digits, and why. It is written after the
+            run too.
         arms_at: name of a scale -> further arms there.
         scale: name of the scale, see `at`.
         images: see `Trial`.
@@ -207,6 +209,7 @@ class Experiment:
     rule_at: Mapping[str, DecisionRule] = field(default_factory=dict)
     corrected: str = ""
     tried: str = ""
+    compared: str = ""
     arms_at: Mapping[str, tuple[Arm, ...]] = field(default_factory=dict)
     scale: str = "digits"
     images: str | None = None
@@ -327,6 +330,7 @@ class Experiment:
             "rule": str(self.rule),
             "corrected": self.corrected,
             "tried": self.tried,
+            "compared": self.compared,
             "kind": self.kind,
             "base": dict(self.base),
             "arms": {arm.name: dict(arm.changes) for arm in self.arms},

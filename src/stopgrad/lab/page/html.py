@@ -103,7 +103,7 @@ def experiment(row: Row) -> str:
         + ("" if there is None else _verdict(there, "On photographs: "))
         + f"<p><b>Claim.</b> {escape(own.claim)} "
         f'<span class="note">{escape(own.section)}</span></p>'
-        + (f"<p><b>What was tried.</b> {escape(tried)}</p>" if (tried := tables.tried(row)) else "")
+        + "".join(f"<p><b>{name}.</b> {escape(text)}</p>" for name, text in tables.notes(row).items())
         + _drawing(row)
         + ("" if there is None else f"<h3>On photographs</h3>{_drawing(there)}")
         + (table(numbers) if len(numbers.head) > 1 else "")

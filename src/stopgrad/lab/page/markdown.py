@@ -11,7 +11,8 @@ from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
 HEAD = f"""# The ledger of claims
 
 Written by `{tables.COMMAND}` from the finished trials in `results/ledger`, which
-`stopgrad reproduce all` makes. Only the notes "What was tried" are written by hand, after the run.
+`stopgrad reproduce all` makes. Only the notes "What was tried on digits" and "Digits and photographs" are
+written by hand, after the run.
 
 {tables.ABOUT}
 
@@ -76,10 +77,10 @@ def _experiment(row: Row) -> Iterator[str]:
     yield f"**{plain(row.experiment.title)}** ({plain(row.experiment.section)})"
     yield f"Claim: {plain(row.experiment.claim)}"
     yield _verdict("Verdict", row)
-    if tried := tables.tried(row):
-        yield f"What was tried: {plain(tried)}"
     if row.photographs is not None:
         yield _verdict("On photographs", row.photographs)
+    for heading, text in tables.notes(row).items():
+        yield f"{heading}: {plain(text)}"
     if len((arms := tables.arms(row)).head) > 1:
         yield _table(arms)
     yield _judged(tables.origin(row), row)

@@ -108,6 +108,8 @@ def _photographs(rows: Sequence[Row]) -> Iterator[tuple[str, str]]:
         return
     yield "photographs", str(both[0][1].experiment.images)
     decided = [(here, there) for here, there in both if here.verdict and there.verdict]
+    if not decided:
+        return
     apart = [here.experiment.id for here, there in decided if outcome(here) != outcome(there)]
     yield (
         "digits and photographs",
@@ -132,9 +134,14 @@ def why(row: Row) -> str:
     return f"{said}; on the seeds that all arms have: {row.so_far.outcome} ({row.so_far.why})"
 
 
-def tried(row: Row) -> str:
-    """Return what was tried for a claim that does not hold here; empty for any other outcome."""
-    return row.experiment.tried if outcome(row) == FAILS else ""
+def notes(row: Row) -> dict[str, str]:
+    """Return heading -> text of the notes that are written by hand, if they apply to the verdicts."""
+    there = row.photographs
+    found = {
+        "What was tried on digits": row.experiment.tried if outcome(row) == FAILS else "",
+        "Digits and photographs": row.experiment.compared if there and there.verdict else "",
+    }
+    return {heading: text for heading, text in found.items() if text}
 
 
 def on_photographs(row: Row) -> str:

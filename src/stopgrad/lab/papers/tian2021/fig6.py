@@ -81,4 +81,8 @@ FIG6 = Trained(
     "works at alpha_p 1, so there is nothing to rescue. No faster predictor is clearly better. Most are "
     "much worse, and some differ widely between seeds. Not tried: a lower learning rate, which would show "
     "whether the predictor's steps are simply too large.",
+    compared="The verdict is the same, but the reason is not. On digits, alpha_p 1 never collapses, and "
+    "alpha_p 5 is much worse. On CIFAR-10, with the authors' constant learning rate, alpha_p 1 collapses on "
+    "2 of 3 seeds, and each faster predictor on 1 of 3. Three seeds cannot tell these shares apart "
+    "(docs/findings/symmetric.md).",
 )

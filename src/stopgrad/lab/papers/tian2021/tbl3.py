@@ -56,7 +56,8 @@ TBL3 = Trained(
     tried="A free and a symmetric predictor, each with and without EMA and with and without bias. The "
     "symmetric one is better in all four cases, and it does not crash. It does not crash without weight "
     "decay either (tian2021-tbl5). The linear theory, with the statistics of digits, predicts no collapse "
-    "for these settings. Not tried: the authors' constant learning rate and loss, and longer runs.",
+    "for these settings. Not tried on digits: the authors' constant learning rate and loss, and longer runs. "
+    "With their settings, it does crash on CIFAR-10 (docs/findings/symmetric.md).",
 )
 
 TBL3_MLP = Trained(
