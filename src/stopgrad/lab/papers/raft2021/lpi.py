@@ -100,4 +100,8 @@ LPI = Experiment(
     "at the start, where our small encoder is already very uniform (docs/findings/uniformity.md). The loss "
     "does what the paper describes: it falls for a few epochs and then rises again. Not tried: a ResNet, and "
     "the paper's 300 epochs (ours are 24).",
+    compared="The verdict is the same, but the reason is not. On CIFAR-10 we use resnet-s, which is less "
+    "uniform at the start. There the vectors are more spread after every epoch than at the start, so they "
+    "have nothing to recover from. This does not contradict the paper: our runs have 936 steps, and its loss "
+    "recovers after about 4,000 to 8,000.",
 )

@@ -173,4 +173,7 @@ FIG2 = Experiment(
     "both, because the rule averages over all 64 eigenvectors. The 8 leading ones are well aligned. The "
     "last 48 have less than 1 % of the sum of the eigenvalues and are not aligned. We saw this after the "
     "run, and left the rule as it was. Not tried: longer runs, and a mean weighted by the eigenvalues.",
+    compared="CIFAR-10 gives the same result. With the larger weight decay, the predictor becomes nearly "
+    "symmetric and positive semi-definite. Only the leading eigenvectors align, so the mean over all of them "
+    "stays low (docs/findings/alignment.md).",
 )
