@@ -6,7 +6,7 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-slow test-browser screenshots settings docs test-search check format ledger ledger-photographs bench clean
+.PHONY: demo test test-slow test-browser screenshots settings docs test-search check format ledger ledger-photographs ledger-time bench clean
 
 demo: $(READY)
 	$(BIN)/python -m stopgrad.lab.demo
@@ -65,6 +65,11 @@ ledger-photographs: $(READY)
 	$(if $(DATA),,$(error name the folder of photographs: make ledger-photographs DATA=FOLDER))
 	$(BIN)/stopgrad reproduce $(CLAIMS) --scale photographs --data-dir "$(DATA)" --jobs 2
 	$(BIN)/python -m stopgrad.lab.page --write
+
+# how long that takes on this machine, from measured training steps
+ledger-time: $(READY)
+	$(if $(DATA),,$(error name the folder of photographs: make ledger-time DATA=FOLDER))
+	$(BIN)/python benchmarks/ledger_time.py $(CLAIMS) --data "$(DATA)" --write
 
 # side by side with lightly, torchvision and kornia, installed here for the purpose
 bench: $(READY)

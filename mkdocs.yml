@@ -102,7 +102,9 @@ nav:
       - Rescues: benchmarks/rescue.md
       - The batch solver: benchmarks/theory.md
       - Decoding: benchmarks/decode.md
+      - The time of the claims on photographs: benchmarks/ledger_time_cpu.md
   - Findings:
+      - The predictor aligns with the directions in use: findings/alignment.md
       - A symmetric predictor can collapse suddenly: findings/symmetric.md
       - An untrained encoder can look uniform: findings/uniformity.md
       - Uniformity of untrained encoders, all values: benchmarks/untrained.md

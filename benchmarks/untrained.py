@@ -129,7 +129,6 @@ def main() -> None:
     bases = {
         "digits, convnet-s": FIG4.base,
         "CIFAR-10, convnet-s": photographs.base("tian2021"),
-        "CIFAR-10, resnet-s": photographs.base(FIG4.paper),
         RESNET: named("cifar10", given.data).found().base(FIG4.paper),
     }
     cases = {name: measure(name, base) for name, base in bases.items()}

@@ -146,7 +146,7 @@ for _base in IMAGENET.values():
 # probe of DirectPred was 47.8 % (untrained 33.1 %), with resnet-s 41.9 % (untrained 36.7 %), one run each. A
 # batch is 128 images for every paper. Learning rates are divided as the batches are, and the warm-up lasts
 # one epoch. BYOL took one core 1.2 to 1.9 ms an image, SimSiam 1.5 ms and with 10 views 3.1 ms, which gives
-# the epochs: no usual run trains for more than 15 minutes.
+# the epochs. The aim is at most 15 minutes a run; docs/results/photographs.md has the measured times.
 PHOTOGRAPHS = _bases(
     "simclr-32",
     32,

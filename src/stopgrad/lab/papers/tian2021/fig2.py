@@ -98,7 +98,7 @@ def draw(row: Row) -> style.Sketch:
     figure = style.sketch(
         "How training changes a linear predictor",
         "The first three panels show one seed. Each line is an epoch, and later epochs are thicker. A cosine "
-        "of 1 means that the eigenvector u of F is also one of W<sub>p</sub>. The last panel shows all "
+        "of 1 means that the eigenvector u of F is also one of W<sub>p</sub>.<br>The last panel shows all "
         "seeds. Both shares are 0 if W<sub>p</sub> is symmetric and positive semi-definite.",
         panels=[
             "eigenvalues of W<sub>p</sub>",

@@ -1,0 +1,50 @@
+"""Which eigenvectors a linear predictor aligns with, for docs/findings/alignment.md.
+
+    python benchmarks/alignment.py --write
+
+It trains nothing, but reads the trials of `tian2021-fig2` on photographs in results/ledger. It prints the
+table. `--write` also draws docs/img/alignment.svg.
+"""
+
+import argparse
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from speedrun import markdown
+from stopgrad.lab.figures import write_figure
+from stopgrad.lab.ledger.rows import Row, read_row
+from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.statistics import estimate
+from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.papers.tian2021.fig2 import FIG2, draw
+
+ROOT = Path(__file__).parents[1]
+
+
+def table(row: Row) -> str:
+    lines = [["predictor", "plain mean", "weighted mean", "eigenvectors above 0.9"]]
+    for arm in row.arms:
+        ends = [(np.array(own["cosine"][-1]), own["s"][-1]) for own in row.series(arm)]
+        plain = estimate([float(cosines.mean()) for cosines, _ in ends])
+        weighted = estimate([float(np.average(cosines, weights=s)) for cosines, s in ends])
+        cells = [f"{e.mean:.4f} ± {e.std:.4f} ({e.low:.4f} to {e.high:.4f})" for e in (plain, weighted)]
+        lines.append([arm, *cells, ", ".join(str((cosines > 0.9).sum()) for cosines, _ in ends)])
+    return markdown(lines)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--write", action="store_true", help="write the picture")
+    given, store = parser.parse_args(), TrialStore(ROOT / DEFAULT)
+    row = read_row(FIG2.at(replace(SCALES["photographs"], images=store.images)), store, any_source=True)
+    print(table(row))
+    if given.write:
+        write_figure(draw(row).figure(), ROOT / "docs/img/alignment.svg")
+
+
+if __name__ == "__main__":
+    main()
