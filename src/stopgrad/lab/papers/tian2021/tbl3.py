@@ -57,7 +57,7 @@ TBL3 = Trained(
     "symmetric one is better in all four cases, and it does not crash. It does not crash without weight "
     "decay either (tian2021-tbl5). The linear theory, with the statistics of digits, predicts no collapse "
     "for these settings. Not tried on digits: the authors' constant learning rate and loss, and longer runs. "
-    "With their settings, it does crash on CIFAR-10 (docs/findings/symmetric.md).",
+    "With their settings, it crashes on 2 of 3 seeds of CIFAR-10 (docs/findings/symmetric.md).",
 )
 
 TBL3_MLP = Trained(
