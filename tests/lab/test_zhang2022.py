@@ -314,7 +314,8 @@ def test_the_last_bias_is_the_one_that_is_added(trained):
 
 def test_the_bias_of_a_run_is_compared_with_the_centre():
     numbers = tbl6.bias_to_center("simsiam-bias", "none", seed=2, changes=SHORT).numbers
-    assert -1 <= numbers["cosine"] <= 1
+    assert numbers["cosine_start"] == 0, "the bias starts at zero"
+    assert 0.9 < numbers["cosine"] <= 1, "its gradient points along the centre (appendix A.8)"
     assert 0 <= numbers["m_o"] <= 1
 
 

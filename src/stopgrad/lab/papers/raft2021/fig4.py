@@ -82,5 +82,6 @@ FIG4 = Trained(
         All(*APART),
     ),
     corrected=CORRECTED_TWICE,
-    tried=f"{ALREADY_UNIFORM} The accuracies are not close either. Not tried: training a ResNet.",
+    tried=f"{ALREADY_UNIFORM} The accuracies are not close either.",
+    compared="The rule is the same. On photographs the encoder is a ResNet, which starts less uniform.",
 )

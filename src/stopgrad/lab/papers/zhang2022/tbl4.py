@@ -72,5 +72,6 @@ TBL4 = Trained(
     "all checks passed. In the second, one fails: r_e alone is 2.0 points better than both parts, and the "
     "interval (0.4 to 3.3) ends beyond the rule's 3 points. The rule limits the difference in both "
     "directions, so this result does not contradict the paper. We did not change the rule. Not tried: more "
-    "seeds, and photographs.",
+    "seeds.",
+    compared="The rule is the same. The runs on photographs use the paper's optimiser and a wider projector.",
 )

@@ -5,7 +5,7 @@ Legend: o_z is the mean row of z / ||z||, m_o its length.
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import torch
 from torch import Tensor, nn
@@ -16,24 +16,31 @@ from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import SHORT
 
+if TYPE_CHECKING:
+    from stopgrad.lab.ledger.training import Training
+
 
 def bias_to_center(method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None) -> Result:
     """Train a method, and compare the last bias of its predictor with the centre o_z.
 
     ``changes`` are settings of the run.
 
-    Numbers: ``cosine`` of the bias and o_z, and ``m_o``, the length of o_z.
+    Numbers: ``cosine`` of the bias and o_z, and ``m_o``, the length of o_z. The control is the same network
+    before training: ``cosine_start`` and ``m_o_start``. A bias that starts at zero has the cosine 0.
     """
     from stopgrad.lab.ledger.training import Training
 
-    training = Training.of(method, final_bn, seed, changes)
+    start = _measure(Training.of(method, final_bn, seed, changes))
+    training = Training.of(method, final_bn, seed, changes)  # a new one, which the control has not touched
     training.finish()
+    return Result(_measure(training) | {f"{name}_start": value for name, value in start.items()})
+
+
+def _measure(training: "Training") -> dict[str, float]:
     v = training.vectors()
     center = decompose(unit(torch.cat([v.z1, v.z2]))).center
     bias = _last_bias(training.session.learner.predictor)
-    return Result(
-        {"cosine": float(torch.cosine_similarity(bias, center, dim=0)), "m_o": float(center.norm())}
-    )
+    return {"cosine": float(torch.cosine_similarity(bias, center, dim=0)), "m_o": float(center.norm())}
 
 
 def _last_bias(predictor: nn.Module) -> Tensor:
@@ -54,7 +61,7 @@ TBL6 = Experiment(
     claim="If the predictor is only a bias, it ends up pointing along the centre o_z (cosine at least 0.95). "
     "The last bias of an MLP points in a similar direction (at least 0.8).",
     function=bias_to_center,
-    picture=partial(arms.draw, names=("cosine", "m_o")),
+    picture=partial(arms.draw, names=("cosine", "cosine_start", "m_o")),
     quick={"changes": {"epochs": 3}},
     arms=(
         Arm("bias", {"method": "simsiam-bias", "final_bn": "plain"}),
