@@ -106,6 +106,7 @@ nav:
   - Findings:
       - The predictor aligns with the directions in use: findings/alignment.md
       - A symmetric predictor can collapse suddenly: findings/symmetric.md
+      - A collapse that the projections do not show: findings/hidden-collapse.md
       - An untrained encoder can look uniform: findings/uniformity.md
       - Uniformity of untrained encoders, all values: benchmarks/untrained.md
   - Reference:

@@ -73,5 +73,8 @@ TBL4 = Trained(
     "interval (0.4 to 3.3) ends beyond the rule's 3 points. The rule limits the difference in both "
     "directions, so this result does not contradict the paper. We did not change the rule. Not tried: more "
     "seeds.",
-    compared="The rule is the same. The runs on photographs use the paper's optimiser and a wider projector.",
+    compared="The four variants are in the same order on both. Only one check differs: r_e alone is 2.0 "
+    "points better than both parts on digits, and 0.8 on CIFAR-10. There its interval (-1.2 to 2.8) is just "
+    "within the rule's 3 points. Without both parts, p collapses and z does not, as on digits "
+    "(docs/findings/hidden-collapse.md).",
 )
