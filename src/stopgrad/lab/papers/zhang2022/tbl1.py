@@ -35,4 +35,5 @@ TBL1 = Trained(
     "With it, the mean of views reaches a much lower rank than the moving average, but rarely collapses. "
     "Without it, both the mean of 10 views and the moving average collapse. So neither projector separates "
     "the two targets as the paper does. Not tried: longer runs.",
+    compared="The runs on photographs use the paper's optimiser, and leave out the mean of 25 views.",
 )
