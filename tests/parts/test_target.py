@@ -236,34 +236,36 @@ def test_the_centre_stays_float32():
 @given(st.floats(0, 0.99), st.integers(1, 3), st.integers(0, 9))
 def test_memory_is_the_loop_over_a_dictionary(momentum, count, seed):
     generator = torch.Generator().manual_seed(seed)
-    target = MemoryTarget(7, 2, momentum).double()
+    online = nn.Linear(2, 2, bias=False)
+    target = MemoryTarget(online, 7, 2, momentum).double()
+    nn.init.eye_(online.weight)  # like pretrained weights; the first vector of an image is then x
     held = {}
     for _ in range(4):
         order = torch.randperm(7, generator=generator)
         for indices in (order[:3], order[3:6]):  # one image an epoch is left out
-            z = torch.randn(count, 3, 2, generator=generator, dtype=torch.float64)
+            x, z = torch.randn(2, count, 3, 2, generator=generator, dtype=torch.float64)
             for _ in range(2):  # the memory changes in after_step alone
-                t = target.join(list(z), indices)
+                t = target.join(list(map(target.branch, x, z)), indices)
+            new = x if held else z
             for row, image in enumerate(indices.tolist()):
-                expected = z[:, row].tolist()
-                if image in held:
-                    expected = [
-                        [momentum * eta + (1 - momentum) * value
-                         for eta, value in zip(held[image], own, strict=True)]
-                        for own in expected
-                    ]  # fmt: skip
+                expected = [
+                    [momentum * eta + (1 - momentum) * value
+                     for eta, value in zip(held.get(image, first), own, strict=True)]
+                    for first, own in zip(new[:, row].tolist(), z[:, row].tolist(), strict=True)
+                ]  # fmt: skip
                 assert [tv[row].tolist() for tv in t] == [pytest.approx(own) for own in expected]
                 held[image] = [sum(column) / count for column in zip(*expected, strict=True)]
-            target.after_step(nn.Identity(), t, indices, 0.0)
+            target.after_step(online, t, indices, 0.0)
+            nn.init.zeros_(online.weight)  # the copy must not follow
     assert target.seen.nonzero().flatten().tolist() == sorted(held)
     for image, row in held.items():
         assert target.rows[image].tolist() == pytest.approx(row)
 
 
 def test_memory_gives_constants_and_stays_float32():
-    target = MemoryTarget(4, 2)
+    target = MemoryTarget(nn.Identity(), 4, 2)
     z, indices = torch.ones(2, 2, dtype=torch.bfloat16, requires_grad=True), torch.tensor([0, 3])
-    (t,) = target.join([z], indices)
+    (t,) = target.join([target.branch(z, z)], indices)
     target.after_step(nn.Identity(), [t], indices, 0.0)
     assert not t.requires_grad
     assert t.dtype == target.rows.dtype == torch.float32

@@ -185,7 +185,9 @@ class Memory(Frozen):
     """The target is a moving average of each image's projections over the epochs.
 
     t_v = sg(m eta_x + (1 - m) z_v), where eta_x is the stored vector of the image, and
-    eta_x <- mean over v of t_v after the step. When an image is seen for the first time, t_v = z_v.
+    eta_x <- mean over v of t_v after the step. When an image is seen for the first time, eta_x is the
+    projection of view v by the network as it was after the first step. With z_v in its place, nothing would
+    prevent a collapse during the first epoch.
 
     Source: Chen and He 2021, section 5.2 (m = 0.8, no predictor); Zhang et al. 2022, Table 1, "moving
     average". The papers do not say how two views share one eta_x, or whether z is normalised first. Here
@@ -211,7 +213,7 @@ class Memory(Frozen):
         """
         if images is None:
             raise UsageError("target: 'memory' needs the number of training images; build it with images=N")
-        return MemoryTarget(images, dim, self.momentum)
+        return MemoryTarget(online, images, dim, self.momentum)
 
 
 class Expectation(Frozen):

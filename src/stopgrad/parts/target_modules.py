@@ -39,7 +39,7 @@ class TargetModule(nn.Module):
         return True
 
     def branch(self, x: Tensor, z: Tensor) -> Tensor:
-        """Return t_v (B, D) of one view, from its images (B, C, S, S) and projections (B, D)."""
+        """Return what `join` needs of one view, from its images (B, C, S, S) and projections (B, D)."""
         return z
 
     def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
@@ -214,46 +214,60 @@ class MemoryTarget(TargetModule):
     `stopgrad.data.batches.Batches` ensures both. Vectors stay float32 in mixed precision.
 
     Args:
+        network: the online network. A frozen copy gives the first vector of each image. The copy gets its
+            weights after the first step, so pretrained weights may be loaded until then.
         images: M, the number of training images.
         dim: D, width of the projections.
         momentum: m, in [0, 1).
 
     Examples:
-        >>> memory = MemoryTarget(images=5, dim=1, momentum=0.75)
-        >>> z, image = torch.tensor([[4.0]]), torch.tensor([3])
-        >>> for _ in range(2):
-        ...     t = memory.join([z, z + 4], image)
+        >>> memory = MemoryTarget(nn.Identity(), images=5, dim=1, momentum=0.75)
+        >>> x, image = torch.tensor([[4.0]]), torch.tensor([3])
+        >>> for z in (x, x + 4, x + 4):
+        ...     t = memory.join([memory.branch(x, z)], image)
         ...     memory.after_step(nn.Identity(), t, image, progress=0.0)
-        >>> [tv.item() for tv in t]
-        [5.5, 6.5]
+        ...     print(t[0].item())
+        4.0
+        5.0
+        5.75
     """
 
     rows: Tensor
     seen: Tensor
 
-    def __init__(self, images: int, dim: int, momentum: float = 0.8):
+    def __init__(self, network: nn.Module, images: int, dim: int, momentum: float = 0.8):
         super().__init__()
         self.momentum = momentum
+        self.initial = copy.deepcopy(network).requires_grad_(False)
         self.register_buffer("rows", torch.zeros(images, dim))
         self.register_buffer("seen", torch.zeros(images, dtype=torch.bool))
 
     @torch.no_grad()
+    def branch(self, x: Tensor, z: Tensor) -> Tensor:
+        """Return z_v and the frozen copy's projections, (B, 2, D). In the first step, both are z_v."""
+        # the copy runs in every step: asking whether an image is new would wait for the GPU
+        return torch.stack([z, torch.where(self.seen.any(), self.initial(x), z)], dim=1)
+
+    @torch.no_grad()
     def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
-        """Return m eta_x + (1 - m) z_v of every view, or z_v for images not seen before, without gradients.
+        """Return m eta_x + (1 - m) z_v of every view, without gradients.
 
         Raises:
             ValueError: if ``indices`` is None.
         """
         indices = _known(indices, self.rows)
         eta, seen = self.rows[indices], self.seen[indices].unsqueeze(1)
-        fresh = [tv.to(eta.dtype) for tv in t]
-        return tuple(torch.where(seen, z.lerp(eta, self.momentum), z) for z in fresh)
+        pairs = (tv.to(eta.dtype).unbind(dim=1) for tv in t)
+        return tuple(z.lerp(torch.where(seen, eta, first), self.momentum) for z, first in pairs)
 
     @torch.no_grad()
     def after_step(
         self, online: nn.Module, t: Sequence[Tensor], indices: Tensor | None, progress: float
     ) -> None:
         """Store the mean of each image's targets over the views, for the images of all ranks."""
+        started, weights = self.seen.any(), online.state_dict()
+        for name, own in self.initial.state_dict().items():
+            own.copy_(torch.where(started, own, weights[name]))
         mean = torch.stack([tv.to(self.rows.dtype) for tv in t]).mean(dim=0)
         numbers = all_gather_with_grad(_known(indices, self.rows))
         self.rows[numbers] = all_gather_with_grad(mean)

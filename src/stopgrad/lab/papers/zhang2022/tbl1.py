@@ -31,6 +31,8 @@ TBL1 = Trained(
     # 25 views take twice the time of 10, and more than a run on photographs may have
     rule_at={"photographs": HoldsIf(_CONDITION, All(Survives(AVERAGE), Collapses(MEAN_10)), _WITHOUT_BN)},
     cost_minutes=5 * (2 + 2 * 1.6 + 3) * MINUTES,
+    corrected="the moving average of an image started from the network in training, so it had no effect "
+    "in the first epoch. It now starts from the initial network. The checks are the same",
     tried="Means of 10 and of 25 views, and the projector with and without its last batch normalisation. "
     "With it, the mean of views reaches a much lower rank than the moving average, but rarely collapses. "
     "Without it, both the mean of 10 views and the moving average collapse. So neither projector separates "
