@@ -7,6 +7,7 @@ also draws docs/img/hidden-collapse.svg.
 """
 
 import argparse
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,23 +27,22 @@ ROOT = Path(__file__).parents[1]
 SHOWN = ("z.std", "z.effective_rank", "p.std")
 
 
-def table(row: Row) -> str:
-    lines = [["parts kept", *map(label, (*SHOWN, PROBE)), "gain over untrained, points (95 % interval)"]]
+def table(row: Row, shown: Sequence[str]) -> str:
+    lines = [["variant", *map(label, (*shown, PROBE)), "gain over untrained, points (95 % interval)"]]
     untrained = {seed: record.result.numbers[PROBE] for seed, record in row.control.items()}
     for arm, numbers in row.numbers.items():
         if numbers.keys() == untrained.keys():
             gain = estimate([100 * (numbers[seed][PROBE] - probe) for seed, probe in untrained.items()])
-            cells = [spread(name, summarise(row.values(arm, name))) for name in (*SHOWN, PROBE)]
+            cells = [spread(name, summarise(row.values(arm, name))) for name in (*shown, PROBE)]
             lines.append([arm, *cells, f"{gain.mean:+.1f} ({gain.low:+.1f} to {gain.high:+.1f})"])
     return markdown(lines)
 
 
-def draw(row: Row) -> style.Sketch:
-    axes = {name: label(name) for name in SHOWN} | {"knn": "kNN accuracy (validation)"}
-    title = "SimSiam with parts of its extra gradient, on CIFAR-10"
+def draw(row: Row, shown: Sequence[str], arms: Sequence[str], title: str) -> style.Sketch:
+    axes = {name: label(name) for name in shown} | {"knn": "kNN accuracy (validation)"}
     figure = style.sketch(title, traces.SEE, panels=list(axes.values()), gap=0.06)
     for col, name in enumerate(axes, start=1):
-        traces.draw_arms(figure, row, name, traces.colours(["both", *KEPT]), since=traces.TRAINED, col=col)
+        traces.draw_arms(figure, row, name, traces.colours(arms), since=traces.TRAINED, col=col)
         style.axes(figure, "epoch", "", col=col)
     figure.update_yaxes(rangemode="tozero")
     figure.update_yaxes(tickformat=".0%", col=len(axes))
@@ -56,9 +56,10 @@ def main() -> None:
     parser.add_argument("--write", action="store_true", help="write the picture")
     given, store = parser.parse_args(), TrialStore(ROOT / DEFAULT)
     row = read_row(TBL4.at(replace(SCALES["photographs"], images=store.images)), store, any_source=True)
-    print(table(row))
+    print(table(row, SHOWN))
     if given.write:
-        write_figure(draw(row).figure(), ROOT / "docs/img/hidden-collapse.svg")
+        figure = draw(row, SHOWN, ["both", *KEPT], "SimSiam with parts of its extra gradient, on CIFAR-10")
+        write_figure(figure.figure(), ROOT / "docs/img/hidden-collapse.svg")
 
 
 if __name__ == "__main__":
