@@ -107,6 +107,7 @@ nav:
       - The predictor aligns with the directions in use: findings/alignment.md
       - A symmetric predictor can collapse suddenly: findings/symmetric.md
       - A collapse that the projections do not show: findings/hidden-collapse.md
+      - A moving average can replace the predictor: findings/moving-average.md
       - An untrained encoder can look uniform: findings/uniformity.md
       - Uniformity of untrained encoders, all values: benchmarks/untrained.md
   - Reference:

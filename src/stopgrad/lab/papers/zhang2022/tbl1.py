@@ -37,5 +37,8 @@ TBL1 = Trained(
     "With it, the mean of views reaches a much lower rank than the moving average, but rarely collapses. "
     "Without it, both the mean of 10 views and the moving average collapse. So neither projector separates "
     "the two targets as the paper does. Not tried: longer runs.",
-    compared="The runs on photographs use the paper's optimiser, and leave out the mean of 25 views.",
+    compared="The mean of 10 views behaves alike on both: it collapses only without the last batch "
+    "normalisation. There the moving average ends with a std of 0.025 on digits and 0.095 on CIFAR-10, and "
+    "our limit is 0.05. Images, optimiser and width all differ, so we do not know which of them decides "
+    "(docs/findings/moving-average.md).",
 )
