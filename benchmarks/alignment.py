@@ -6,21 +6,13 @@ It trains nothing, but reads the trials of `tian2021-fig2` on photographs in res
 table. `--write` also draws docs/img/alignment.svg.
 """
 
-import argparse
-from dataclasses import replace
-from pathlib import Path
-
 import numpy as np
 
+from findings import show, stored
 from speedrun import markdown
-from stopgrad.lab.figures import write_figure
-from stopgrad.lab.ledger.rows import Row, read_row
-from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.statistics import estimate
-from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.papers.tian2021.fig2 import FIG2, draw
-
-ROOT = Path(__file__).parents[1]
 
 
 def table(row: Row) -> str:
@@ -35,15 +27,8 @@ def table(row: Row) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--write", action="store_true", help="write the picture")
-    given, store = parser.parse_args(), TrialStore(ROOT / DEFAULT)
-    row = read_row(FIG2.at(replace(SCALES["photographs"], images=store.images)), store, any_source=True)
-    print(table(row))
-    if given.write:
-        write_figure(draw(row).figure(), ROOT / "docs/img/alignment.svg")
+    row = stored(FIG2)
+    show(__doc__, table(row), {"alignment": draw(row)})
 
 
 if __name__ == "__main__":

@@ -6,24 +6,18 @@ It trains nothing, but reads the trials of `tian2021-tbl3` and `tian2021-fig6` i
 the table. `--write` also draws docs/img/symmetric.svg.
 """
 
-import argparse
 from collections.abc import Mapping
-from dataclasses import replace
-from pathlib import Path
 
+from findings import show, stored
 from speedrun import markdown
-from stopgrad.lab.figures import write_figure
-from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.statistics import estimate, summarise
-from stopgrad.lab.ledger.store import DEFAULT, Record, TrialStore
+from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page.measures import spread
 from stopgrad.lab.papers.tian2021.arms import PROBE
 from stopgrad.lab.papers.tian2021.fig6 import FIG6
 from stopgrad.lab.papers.tian2021.tbl3 import TBL3
 from stopgrad.theory.figures import style
 
-ROOT = Path(__file__).parents[1]
 ARMS = {
     "free": (TBL3, "no EMA, no bias"),
     "symmetric": (FIG6, "alpha_p 1"),
@@ -78,20 +72,8 @@ def draw(runs: Runs) -> style.Sketch:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--write", action="store_true", help="write the picture")
-    given, store = parser.parse_args(), TrialStore(ROOT / DEFAULT)
-    scale = replace(SCALES["photographs"], images=store.images)
-    runs = {
-        name: found
-        for name, (claim, arm) in ARMS.items()
-        if (found := read_row(claim.at(scale), store, any_source=True).records[arm])
-    }
-    print(table(runs))
-    if given.write:
-        write_figure(draw(runs).figure(), ROOT / "docs/img/symmetric.svg")
+    runs = {name: stored(claim).records[arm] for name, (claim, arm) in ARMS.items()}
+    show(__doc__, table(runs), {"symmetric": draw(runs)})
 
 
 if __name__ == "__main__":

@@ -1,0 +1,75 @@
+"""What the scripts for docs/findings share. They train nothing, but read stored trials on photographs."""
+
+import argparse
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from speedrun import markdown
+from stopgrad.lab.figures import write_figure
+from stopgrad.lab.ledger.rows import Row, read_row
+from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.schema import Experiment
+from stopgrad.lab.ledger.statistics import estimate, summarise
+from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.page import traces
+from stopgrad.lab.page.measures import label, spread
+from stopgrad.lab.papers.zhang2022.common import PROBE
+from stopgrad.theory.figures import style
+
+ROOT = Path(__file__).parents[1]
+
+
+STORE = TrialStore(ROOT / DEFAULT)
+
+
+def stored(claim: Experiment, store: TrialStore = STORE) -> Row:
+    """Return the finished trials of a claim on the store's photographs."""
+    return read_row(claim.at(replace(SCALES["photographs"], images=store.images)), store, any_source=True)
+
+
+def gain(row: Row, arm: str, other: str | None = None) -> str:
+    """Return the points of accuracy by which ``arm`` beats ``other``, paired by seed, with a 95 % interval.
+
+    Without ``other``, the arm is compared with the untrained encoder.
+    """
+    first, second = row.records[arm], row.records[other] if other else row.control
+    found = estimate(
+        [100 * (first[s].result.numbers[PROBE] - second[s].result.numbers[PROBE]) for s in first]
+    )
+    return f"{found.mean:+.1f} ({found.low:+.1f} to {found.high:+.1f})"
+
+
+def table(row: Row, shown: Sequence[str]) -> str:
+    """Return the final values of the measures ``shown`` and the accuracy, with a line for each arm."""
+    lines = [["variant", *map(label, (*shown, PROBE)), "gain over untrained, points (95 % interval)"]]
+    for arm, records in row.records.items():
+        if records.keys() == row.control.keys():
+            cells = [spread(name, summarise(row.values(arm, name))) for name in (*shown, PROBE)]
+            lines.append([arm, *cells, gain(row, arm)])
+    return markdown(lines)
+
+
+def draw(row: Row, shown: Sequence[str], arms: Sequence[str], title: str) -> style.Sketch:
+    """Draw the measures ``shown`` and the kNN accuracy of some arms, by epoch."""
+    axes = {name: label(name) for name in shown} | {"knn": "kNN accuracy (validation)"}
+    figure = style.sketch(title, traces.SEE, panels=list(axes.values()), gap=0.06)
+    for col, name in enumerate(axes, start=1):
+        traces.draw_arms(figure, row, name, traces.colours(arms), since=traces.TRAINED, col=col)
+        style.axes(figure, "epoch", "", col=col)
+    figure.update_yaxes(rangemode="tozero")
+    figure.update_yaxes(tickformat=".0%", col=len(axes))
+    return figure
+
+
+def show(description: str | None, text: str, pictures: Mapping[str, style.Sketch]) -> None:
+    """Print ``text``. With ``--write`` on the command line, write each picture to docs/img/NAME.svg."""
+    parser = argparse.ArgumentParser(
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--write", action="store_true", help="write the pictures")
+    given = parser.parse_args()
+    print(text)
+    if given.write:
+        for name, picture in pictures.items():
+            write_figure(picture.figure(), ROOT / f"docs/img/{name}.svg")
