@@ -64,6 +64,7 @@ def test_progress_counts_the_trials_and_those_that_failed(ran, store, experiment
     jobs = runner.plan([experiment(arms=arms, cost_minutes=3)])
     runner.run(jobs, store)
     assert shown == [
+        (0, "0 of 3 trials"),
         (60, "1 of 3 trials, 1 failed"), (120, "2 of 3 trials, 1 failed"), (180, "3 of 3 trials, 1 failed"),
     ]  # fmt: skip
 

@@ -128,6 +128,7 @@ def run(
         phase("Running trials", sum(seconds.values())) as progress,
         EXECUTORS[executor](min(at_once, len(waiting))) as workers,
     ):
+        progress.show(f"0 of {len(seconds)} trials")
         while waiting or running:
             # only as many as there are workers: an interrupt leaves no queued trials to wait for
             while waiting and len(running) < at_once:
