@@ -201,10 +201,12 @@ def test_missing_trials_are_told_and_what_is_there_is_shown(store, fill):
     fill(trained(), without=[("plain", 2)])
     rows = read(store, trained())
     page = markdown.render(rows)
-    assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:5] == [
+    assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:] == [
         "not finished",
         "not run yet",
-        "3 of 4 trials are there",
+        "–",
+        "4.5 min",
+        "–",
     ]
     assert "Verdict: **not finished**: 3 of 4 trials are there" in page
     assert cells(page, "plain")[1] == "30.0 %"
@@ -330,13 +332,23 @@ def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(p
     assert command.main(["--store", "store", "--write"]) == 0
     page = (pages / "ledger.md").read_text()
     assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:4] == ["holds", "does not hold here"]
-    assert cells(page, "[zhang2022-made](#zhang2022-made)")[-1] == "6 min, photographs 6 min"
+    assert cells(page, "[zhang2022-made](#zhang2022-made)")[-2:] == ["6 min", "6 min"]
+    assert f"- time on photographs: {(4 * 90 + 2) / 3600:.3g} hours of a core" in page
     assert cells(page, "[tian2021-made](#tian2021-made)")[3] == "–"  # it trains nothing
     assert "- photographs: 24 images, 2 classes, abc\n" in page
     assert "the same verdict for 0 of 1 claims; they disagree on zhang2022-made\n" in page
     assert cells(page, "arm | linear probe")[:3] == ["arm", "linear probe", "photographs: linear probe"]
     assert cells(page, "plain")[:3] == ["plain", "35.0 ± 7.1 %", "25.0 ± 0.0 %"]
     assert "<h3>On photographs</h3>" in (pages / "ledger.html").read_text()
+
+
+def test_the_list_of_claims_says_where_more_seeds_are_needed(store, fill):
+    there = trained().at(replace(SCALES["photographs"], images="24 images, 2 classes, abc"))
+    fill(trained())
+    fill(there, numbers=NUMBERS | {("plain", 2): NUMBERS["plain", 2] | {"linear_probe": 0.95}})
+    on_digits, on_photographs = read(store, trained(), there)
+    table = tables.claims([on_digits, replace(on_digits, photographs=on_photographs)])
+    assert [line[table.head.index("needs more seeds")] for line in table.rows] == ["–", "on photographs"]
 
 
 def test_the_prediction_for_photographs_has_columns_of_its_own(store, fill):

@@ -200,6 +200,6 @@ def _style(papers: Iterable[str]) -> str:
         ".badge, td > a { white-space: nowrap; } .scroll { margin-bottom: 0; } "
         "figure + .note { margin-top: 0; } "
         ".facts + .scroll { margin-top: .8rem; } .paper td:nth-child(2) { min-width: 9rem; } "
-        ".paper td:nth-child(5) { min-width: 16rem; } .scroll table { margin-bottom: 1rem; } "
+        ".paper th { white-space: normal; } .scroll table { margin-bottom: 1rem; } "
         f"{', '.join(hidden)} {{ display: none; }}</style>"
     )

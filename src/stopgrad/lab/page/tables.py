@@ -21,7 +21,7 @@ are trained on digits; runs on photographs have a column of their own. The paper
 but they are from other data. Accuracies are from linear probes on test images. ± is the standard deviation
 over seeds. Intervals are 95 % confidence intervals, of paired differences where two arms are compared. They
 come from the bootstrap, or from Student's t for fewer than 5 seeds. A low accuracy never counts as
-collapse."""
+collapse. Times are for one core. Click on a claim to see the numbers that decided."""
 NAMES = {
     "tian2021": "Tian et al. 2021 (DirectPred)",
     "halvagal2023": "Halvagal et al. 2023 (IsoLoss)",
@@ -92,7 +92,7 @@ def facts(rows: Sequence[Row]) -> tuple[tuple[str, str], ...]:
     return (
         ("trials", f"{len(found)}" + (f", {missing} are missing" if missing else "")),
         ("seeds of training", ", ".join(map(str, seeds)) or NONE),
-        ("time", f"{sum(record.seconds for record in found) / 3600:.3g} hours of a core"),
+        ("time", _hours(found)),
         ("finished", f"{days[0]} to {days[-1]}" if days else NONE),
         ("commit", _counted(record.commit and _short(record.commit) for record in found)),
         ("environment", _counted(_environment(record) for record in found)),
@@ -101,12 +101,17 @@ def facts(rows: Sequence[Row]) -> tuple[tuple[str, str], ...]:
     )
 
 
+def _hours(found: Iterable[Record]) -> str:
+    return f"{sum(record.seconds for record in found) / 3600:.3g} hours of a core"
+
+
 def _photographs(rows: Sequence[Row]) -> Iterator[tuple[str, str]]:
     """Yield facts about the claims that were tested on photographs too, if there are any."""
     both = [(row, row.photographs) for row in rows if row.photographs is not None]
     if not both:
         return
     yield "photographs", str(both[0][1].experiment.images)
+    yield "time on photographs", _hours(records(there for _, there in both))
     decided = [(here, there) for here, there in both if here.verdict and there.verdict]
     if not decided:
         return
@@ -157,12 +162,6 @@ def seeds(row: Row) -> str:
     return str(len(found)) if found or row.experiment.seeds else NONE
 
 
-def time(row: Row) -> str:
-    """Return how long the trials took, on digits and on photographs."""
-    there = row.photographs
-    return _minutes(row.seconds) + (f", photographs {_minutes(there.seconds)}" if there else "")
-
-
 def counts(rows: Sequence[Row]) -> Table:
     """Count the claims of each paper by outcome."""
     shown = [o for o in (*OUTCOMES, NOT_RUN) if o != NOT_RUN or any(outcome(row) == o for row in rows)]
@@ -177,12 +176,21 @@ def counts(rows: Sequence[Row]) -> Table:
 
 def claims(rows: Sequence[Row]) -> Table:
     """Return a table with one row per claim. Its first cell is the id, which the pages turn into a link."""
-    head = ("id", "claim", "verdict", "on photographs", "what decided", "seeds", "time of a core")
-    lines = [
-        (r.experiment.id, r.experiment.title, outcome(r), on_photographs(r), why(r), seeds(r), time(r))
-        for r in rows
-    ]
-    return Table(head, tuple(lines))
+    head = ("id", "claim", "verdict", "on photographs", "needs more seeds", "time", "time on photographs")
+
+    def line(row: Row) -> tuple[str, ...]:
+        both = {"digits": row, "photographs": row.photographs}
+        uncertain = [name for name, one in both.items() if one and one.verdict and one.verdict.uncertain]
+        return (
+            row.experiment.id,
+            row.experiment.title,
+            outcome(row),
+            on_photographs(row),
+            f"on {' and '.join(uncertain)}" if uncertain else NONE,
+            *(_minutes(one.seconds) if one else NONE for one in both.values()),
+        )
+
+    return Table(head, tuple(map(line, rows)))
 
 
 def arms(row: Row) -> Table:
