@@ -26,6 +26,7 @@ ISOLOSS = Trained(
         Arm("DirectPred, no EMA", {"method": "directpred", **EPS, **SAME}),
         Arm("IsoLoss, no EMA", {"method": "isoloss", **EPS, **SAME}),
     ),
+    compared="We have not compared the two yet.",
     rule=HoldsIf(
         "the target is an EMA",
         All(

@@ -51,6 +51,7 @@ TBL3 = Trained(
         "no EMA, bias": {PROBE: 0.7213},
         "no EMA, bias, symmetric": {PROBE: 0.3604},
     },
+    compared="We have not compared the two yet.",
     rule=_one_layer(CRASH),
     rule_at={"photographs": _one_layer(CRASH_ON_PHOTOGRAPHS)},
     tried="A free and a symmetric predictor, each with and without EMA and with and without bias. The "

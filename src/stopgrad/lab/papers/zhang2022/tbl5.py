@@ -29,6 +29,7 @@ TBL5 = Trained(
         "one FC, tanh": reported(0.6482, False),
         "bias": reported(0.4982, False),
     },
+    compared="We have not compared the two yet.",
     rule=HoldsIf(
         "the linear predictors need not reach the MLP within 5 points, and z ends without batch "
         "normalisation where the predictor is a bias",
