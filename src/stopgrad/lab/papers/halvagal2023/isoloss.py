@@ -26,7 +26,7 @@ ISOLOSS = Trained(
         Arm("DirectPred, no EMA", {"method": "directpred", **EPS, **SAME}),
         Arm("IsoLoss, no EMA", {"method": "isoloss", **EPS, **SAME}),
     ),
-    compared="We have not compared the two yet.",
+    compared="It holds on both. DirectPred without EMA fails on digits, but not on CIFAR-10.",
     rule=HoldsIf(
         "the target is an EMA",
         All(

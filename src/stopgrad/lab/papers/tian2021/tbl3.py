@@ -51,7 +51,8 @@ TBL3 = Trained(
         "no EMA, bias": {PROBE: 0.7213},
         "no EMA, bias, symmetric": {PROBE: 0.3604},
     },
-    compared="We have not compared the two yet.",
+    compared="Without EMA, the symmetric predictor collapses in 3 of 6 runs on CIFAR-10, but never on "
+    "digits. Three seeds are too few for a difference of the means (docs/findings/symmetric.md).",
     rule=_one_layer(CRASH),
     rule_at={"photographs": _one_layer(CRASH_ON_PHOTOGRAPHS)},
     tried="A free and a symmetric predictor, each with and without EMA and with and without bias. The "
