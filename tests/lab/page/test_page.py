@@ -1,14 +1,13 @@
 import re
-from collections.abc import Callable
 from dataclasses import replace
 from html import escape
 from pathlib import Path
 
 import pytest
 
-from stopgrad.lab.ledger import control, prediction
-from stopgrad.lab.ledger.rows import Row, read_row
-from stopgrad.lab.ledger.rules import All, Always, Collapses, Greater, HoldsIf, Survives
+from stopgrad.lab.ledger import prediction
+from stopgrad.lab.ledger.rows import Row
+from stopgrad.lab.ledger.rules import Always, Greater, HoldsIf
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result, Trial
 from stopgrad.lab.ledger.source import source_of
@@ -19,73 +18,10 @@ from stopgrad.lab.page import arms, html, markdown, measures, tables
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.tian2021.integral import integral
 
+from .made_up import NUMBERS, cells, exact, read, trained
+
 ROOT = Path(__file__).parents[3]
 HOSTILE = "<script>alert(1)</script> [x](javascript:alert) | a & `b` *c*"
-
-
-def trained(**changes) -> Experiment:
-    """Two arms and two seeds, whose learned arm is better and whose plain one collapses."""
-    fields = {
-        "id": "zhang2022-made", "section": "section 9", "title": "Two arms",
-        "claim": "Learned beats plain, which collapses.",
-        "arms": (Arm("learned", {"method": "simsiam"}), Arm("plain", {"method": "simsiam-np"})),
-        "seeds": (1, 2),
-        "paper_numbers": {"learned": {"linear_probe": 0.666, "z.collapsed": 0.0}},
-        "rule": All(
-            Greater("learned", "plain", "linear_probe"), Collapses("plain"), Survives("learned", node="p")
-        ),
-    }  # fmt: skip
-    return Experiment(**(fields | changes))
-
-
-def exact(**changes) -> Experiment:
-    """One number that decides, once as it stands and once under a condition."""
-    fields = {
-        "id": "tian2021-made", "section": "Eq. 1", "title": "One number", "claim": "c",
-        "function": integral, "arms": (Arm("less", {"c": "a"}), Arm("more", {"c": "a", "d": 1})),
-        "rule": HoldsIf(
-            "d is given",
-            All(Always("less", "left", high=0.01), Always("more", "left", high=0.01)),
-            Always("more", "left", high=0.01),
-        ),
-    }  # fmt: skip
-    return Experiment(**(fields | changes))
-
-
-NUMBERS = {
-    ("learned", 1): {"linear_probe": 0.8, "z.std": 0.91, "z.collapsed": 0.0, "p.healthy": 1.0},
-    ("learned", 2): {"linear_probe": 0.9, "z.std": 0.93, "z.collapsed": 0.0, "p.healthy": 1.0},
-    ("plain", 1): {"linear_probe": 0.3, "z.std": 0.01, "z.collapsed": 1.0, "p.healthy": 0.0},
-    ("plain", 2): {"linear_probe": 0.4, "z.std": 0.02, "z.collapsed": 1.0, "p.healthy": 0.0},
-    ("less", None): {"left": 0.123456},
-    ("more", None): {"left": 0.00789},
-}
-
-
-@pytest.fixture
-def fill(store) -> Callable[..., None]:
-    """Puts the made-up trials of experiments into the store, with some numbers changed or left out."""
-
-    def put(*experiments: Experiment, numbers=NUMBERS, without=()):
-        for experiment in experiments:
-            for arm, trials in experiment.trials().items():
-                for seed, trial in trials.items():
-                    if (arm, seed) not in without:
-                        store.put(trial, Result(numbers[arm, seed]), 90.0)
-            for seed, trial in control.trials(experiment).items():
-                store.put(trial, Result({"linear_probe": 0.5 + seed / 100, "knn": 0.6}), 1.0)
-
-    return put
-
-
-def read(store: TrialStore, *experiments: Experiment) -> list[Row]:
-    return [read_row(experiment, store, any_source=True) for experiment in experiments]
-
-
-def cells(page: str, first: str) -> list[str]:
-    """Of the one line of a table that begins so, the cells."""
-    (line,) = [line for line in page.splitlines() if line.startswith(f"| {first} |")]
-    return line[2:-2].split(" | ")
 
 
 def test_the_page_has_each_verdict_and_number(store, fill):
@@ -301,47 +237,6 @@ def test_the_measures_of_a_rule():
     assert measures.read_by(rule) == ("linear_probe", "z.collapsed", "p.healthy", "left")
 
 
-# the command
-
-
-@pytest.fixture
-def pages(store, fill, tmp_path, monkeypatch) -> Path:
-    """A folder with the pages of two made-up experiments, written by the command."""
-    made = {experiment.id: experiment for experiment in (trained(), exact())}
-    monkeypatch.setattr(command, "EXPERIMENTS", made)
-    monkeypatch.chdir(tmp_path)
-    fill(*made.values())
-    assert command.main(["--store", "store", "--write"]) == 0
-    return tmp_path / "docs/results"
-
-
-def change(store: TrialStore, old: str, new: str) -> None:
-    (path,) = [path for path in store.folder.glob("*.json") if old in path.read_text()]
-    path.write_text(path.read_text().replace(old, new))
-
-
-def test_check_passes_on_what_write_wrote(pages):
-    assert command.main(["--store", "store", "--check"]) == 0
-    assert (pages / "ledger.html").stat().st_size > 10**6
-
-
-def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(pages, store, fill):
-    photographs = replace(SCALES["photographs"], images="24 images, 2 classes, abc")
-    spread = {"z.collapsed": 0.0, "linear_probe": 0.25}
-    fill(trained().at(photographs), numbers=NUMBERS | {("plain", s): spread for s in (1, 2)})
-    assert command.main(["--store", "store", "--write"]) == 0
-    page = (pages / "ledger.md").read_text()
-    assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:4] == ["holds", "does not hold here"]
-    assert cells(page, "[zhang2022-made](#zhang2022-made)")[-2:] == ["6 min", "6 min"]
-    assert f"- time on photographs: {(4 * 90 + 2) / 3600:.3g} hours of a core" in page
-    assert cells(page, "[tian2021-made](#tian2021-made)")[3] == "–"  # it trains nothing
-    assert "- photographs: 24 images, 2 classes, abc\n" in page
-    assert "the same verdict for 0 of 1 claims; they disagree on zhang2022-made\n" in page
-    assert cells(page, "arm | linear probe")[:3] == ["arm", "linear probe", "photographs: linear probe"]
-    assert cells(page, "plain")[:3] == ["plain", "35.0 ± 7.1 %", "25.0 ± 0.0 %"]
-    assert "<h3>On photographs</h3>" in (pages / "ledger.html").read_text()
-
-
 def test_the_list_of_claims_says_where_more_seeds_are_needed(store, fill):
     there = trained().at(replace(SCALES["photographs"], images="24 images, 2 classes, abc"))
     fill(trained())
@@ -362,85 +257,6 @@ def test_the_prediction_for_photographs_has_columns_of_its_own(store, fill):
     plain = dict(zip(table.head, table.rows[1], strict=True))
     assert plain["theory: z collapsed"] == "0 of 2"
     assert plain["theory, photographs: z collapsed"] == "2 of 2"
-
-
-def test_check_names_the_first_difference_after_one_number_changed(pages, store, capsys):
-    change(store, "0.00789", "0.00678")
-    assert command.main(["--store", "store", "--check"]) == 1
-    said = capsys.readouterr().err
-    assert "ledger.md" in said
-    assert any(line.startswith("-") and "0.00789" in line for line in said.splitlines())
-    assert any(line.startswith("+") and "0.00678" in line for line in said.splitlines())
-
-
-def test_check_fails_where_the_page_is_not_there_or_ends_elsewhere(pages, capsys):
-    page = (pages / "ledger.md").read_text()
-    (pages / "ledger.md").write_text(page + "more\n")
-    assert command.main(["--store", "store", "--check"]) == 1
-    assert "\n-more\n" in capsys.readouterr().err
-    (pages / "ledger.md").write_text(page.removesuffix("\n"))
-    assert command.main(["--store", "store", "--check"]) == 1
-    assert "ledger.md: is not what the store gives\n" in capsys.readouterr().err
-    (pages / "ledger.md").unlink()
-    assert command.main(["--store", "store", "--check"]) == 1
-    said = capsys.readouterr().err
-    assert "ledger.md: is missing\n" in said
-    assert "+# The ledger of claims" in said
-
-
-def test_a_papers_own_page_keeps_its_words_and_gets_the_verdicts(pages, store, capsys):
-    own = pages.parents[1] / "docs" / "papers" / "zhang2022.md"
-    own.parent.mkdir()
-    own.write_text("# Words\n\nof mine\n\n## Its ledger\n\noutdated\n")
-    assert command.main(["--store", "store", "--check"]) == 1
-    assert "\n-outdated\n" in capsys.readouterr().err
-    for _ in range(2):
-        assert command.main(["--store", "store", "--write"]) == 0
-        assert own.read_text().startswith("# Words\n\nof mine\n\n## Its ledger\n")
-        assert own.read_text().count("](../results/ledger.md#zhang2022-") == 1
-        assert "outdated" not in own.read_text()
-    assert command.main(["--store", "store", "--check"]) == 0
-
-
-def test_a_papers_page_without_a_place_for_its_verdicts_is_one_line_and_status_2(pages, capsys):
-    own = pages.parents[1] / "docs" / "papers" / "zhang2022.md"
-    own.parent.mkdir()
-    own.write_text("# Words\n")
-    assert command.main(["--store", "store", "--write"]) == 2
-    assert "zhang2022.md: no heading '## Its ledger'" in capsys.readouterr().err
-
-
-def test_check_fails_where_the_html_cannot_be_built(pages, monkeypatch, capsys):
-    def broken(name, extra):
-        raise command.UsageError("plotly is not installed")
-
-    monkeypatch.setattr("stopgrad.theory.figures.sketch.require", broken)
-    assert command.main(["--store", "store", "--check"]) == 1
-    assert "plotly is not installed" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "says"),
-    [
-        ('"left":0.00789', '"left":"high"', "cannot be read"),
-        ('{"spec"', '"spec"', "not a finished trial"),
-    ],
-)
-def test_damaged_records_are_one_line_and_status_2(pages, store, capsys, old, new, says):
-    path = next(path for path in store.folder.glob("*.json") if "0.00789" in path.read_text())
-    text = re.sub(r"([:,{]) ", r"\1", path.read_text()).strip()
-    assert old in text
-    path.write_text(text.replace(old, new))
-    capsys.readouterr()
-    assert command.main(["--store", "store", "--check"]) == 2
-    said = capsys.readouterr().err
-    assert says in said
-    assert said.count("\n") == 1
-
-
-def test_no_store_is_one_line_and_status_2(tmp_path, capsys):
-    assert command.main(["--store", str(tmp_path / "none")]) == 2
-    assert capsys.readouterr().err.count("\n") == 1
 
 
 # all experiments

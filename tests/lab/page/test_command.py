@@ -1,0 +1,130 @@
+"""`python -m stopgrad.lab.page`, which writes and checks the pages."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.store import TrialStore
+from stopgrad.lab.page import __main__ as command
+
+from .made_up import NUMBERS, cells, exact, trained
+
+
+@pytest.fixture
+def pages(store, fill, tmp_path, monkeypatch) -> Path:
+    """A folder with the pages of two made-up experiments, written by the command."""
+    made = {experiment.id: experiment for experiment in (trained(), exact())}
+    monkeypatch.setattr(command, "EXPERIMENTS", made)
+    monkeypatch.chdir(tmp_path)
+    fill(*made.values())
+    assert command.main(["--store", "store", "--write"]) == 0
+    return tmp_path / "docs/results"
+
+
+def change(store: TrialStore, old: str, new: str) -> None:
+    (path,) = [path for path in store.folder.glob("*.json") if old in path.read_text()]
+    path.write_text(path.read_text().replace(old, new))
+
+
+def test_check_passes_on_what_write_wrote(pages):
+    assert command.main(["--store", "store", "--check"]) == 0
+    assert (pages / "ledger.html").stat().st_size > 10**6
+
+
+def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(pages, store, fill):
+    photographs = replace(SCALES["photographs"], images="24 images, 2 classes, abc")
+    spread = {"z.collapsed": 0.0, "linear_probe": 0.25}
+    fill(trained().at(photographs), numbers=NUMBERS | {("plain", s): spread for s in (1, 2)})
+    assert command.main(["--store", "store", "--write"]) == 0
+    page = (pages / "ledger.md").read_text()
+    assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:4] == ["holds", "does not hold here"]
+    assert cells(page, "[zhang2022-made](#zhang2022-made)")[-2:] == ["6 min", "6 min"]
+    assert f"- time on photographs: {(4 * 90 + 2) / 3600:.3g} hours of a core" in page
+    assert cells(page, "[tian2021-made](#tian2021-made)")[3] == "–"  # it trains nothing
+    assert "- photographs: 24 images, 2 classes, abc\n" in page
+    assert "the same verdict for 0 of 1 claims; they disagree on zhang2022-made\n" in page
+    assert cells(page, "arm | linear probe")[:3] == ["arm", "linear probe", "photographs: linear probe"]
+    assert cells(page, "plain")[:3] == ["plain", "35.0 ± 7.1 %", "25.0 ± 0.0 %"]
+    assert "<h3>On photographs</h3>" in (pages / "ledger.html").read_text()
+
+
+def test_check_names_the_first_difference_after_one_number_changed(pages, store, capsys):
+    change(store, "0.00789", "0.00678")
+    assert command.main(["--store", "store", "--check"]) == 1
+    said = capsys.readouterr().err
+    assert "ledger.md" in said
+    assert any(line.startswith("-") and "0.00789" in line for line in said.splitlines())
+    assert any(line.startswith("+") and "0.00678" in line for line in said.splitlines())
+
+
+def test_check_fails_where_the_page_is_not_there_or_ends_elsewhere(pages, capsys):
+    page = (pages / "ledger.md").read_text()
+    (pages / "ledger.md").write_text(page + "more\n")
+    assert command.main(["--store", "store", "--check"]) == 1
+    assert "\n-more\n" in capsys.readouterr().err
+    (pages / "ledger.md").write_text(page.removesuffix("\n"))
+    assert command.main(["--store", "store", "--check"]) == 1
+    assert "ledger.md: is not what the store gives\n" in capsys.readouterr().err
+    (pages / "ledger.md").unlink()
+    assert command.main(["--store", "store", "--check"]) == 1
+    said = capsys.readouterr().err
+    assert "ledger.md: is missing\n" in said
+    assert "+# The ledger of claims" in said
+
+
+def test_a_papers_own_page_keeps_its_words_and_gets_the_verdicts(pages, store, capsys):
+    own = pages.parents[1] / "docs" / "papers" / "zhang2022.md"
+    own.parent.mkdir()
+    own.write_text("# Words\n\nof mine\n\n## Its ledger\n\noutdated\n")
+    assert command.main(["--store", "store", "--check"]) == 1
+    assert "\n-outdated\n" in capsys.readouterr().err
+    for _ in range(2):
+        assert command.main(["--store", "store", "--write"]) == 0
+        assert own.read_text().startswith("# Words\n\nof mine\n\n## Its ledger\n")
+        assert own.read_text().count("](../results/ledger.md#zhang2022-") == 1
+        assert "outdated" not in own.read_text()
+    assert command.main(["--store", "store", "--check"]) == 0
+
+
+def test_a_papers_page_without_a_place_for_its_verdicts_is_one_line_and_status_2(pages, capsys):
+    own = pages.parents[1] / "docs" / "papers" / "zhang2022.md"
+    own.parent.mkdir()
+    own.write_text("# Words\n")
+    assert command.main(["--store", "store", "--write"]) == 2
+    assert "zhang2022.md: no heading '## Its ledger'" in capsys.readouterr().err
+
+
+def test_check_fails_where_the_html_cannot_be_built(pages, monkeypatch, capsys):
+    def broken(name, extra):
+        raise command.UsageError("plotly is not installed")
+
+    monkeypatch.setattr("stopgrad.theory.figures.sketch.require", broken)
+    assert command.main(["--store", "store", "--check"]) == 1
+    assert "plotly is not installed" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "says"),
+    [
+        ('"left":0.00789', '"left":"high"', "cannot be read"),
+        ('{"spec"', '"spec"', "not a finished trial"),
+    ],
+)
+def test_damaged_records_are_one_line_and_status_2(pages, store, capsys, old, new, says):
+    path = next(path for path in store.folder.glob("*.json") if "0.00789" in path.read_text())
+    text = re.sub(r"([:,{]) ", r"\1", path.read_text()).strip()
+    assert old in text
+    path.write_text(text.replace(old, new))
+    capsys.readouterr()
+    assert command.main(["--store", "store", "--check"]) == 2
+    said = capsys.readouterr().err
+    assert says in said
+    assert said.count("\n") == 1
+
+
+def test_no_store_is_one_line_and_status_2(tmp_path, capsys):
+    assert command.main(["--store", str(tmp_path / "none")]) == 2
+    assert capsys.readouterr().err.count("\n") == 1
