@@ -149,6 +149,12 @@ def test_a_setting_that_came_later_does_not_part_an_untrained_encoder_and_its_re
     assert TrialStore(tmp_path, SOURCE, {}).latest(trial).result.numbers == {"knn": 0.5}
 
 
+def test_the_latest_is_found_if_it_was_stored_after_the_first_look(store):
+    assert store.latest(TRIAL) is None
+    store.put(TRIAL, Result({"drift": 1.0}), 1.0)
+    assert store.latest(TRIAL).result.numbers == {"drift": 1.0}
+
+
 def test_the_newest_record_wins(store):
     """The name of its file says nothing of its age."""
     first = json.loads(store.put(TRIAL, Result({}), 1.0).read_text())

@@ -120,6 +120,7 @@ class TrialStore:
         )
         path = self.path(trial)
         write_text(path, to_json(asdict(record)) + "\n")
+        vars(self).pop("_newest", None)  # `latest` must read the folder again
         return path
 
     def latest(self, trial: Trial) -> Record | None:
