@@ -8,7 +8,7 @@ table. `--write` also draws docs/img/alignment.svg.
 
 import numpy as np
 
-from findings import show, stored
+from findings import options, show, stored
 from speedrun import markdown
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.statistics import estimate
@@ -28,7 +28,7 @@ def table(row: Row) -> str:
 
 def main() -> None:
     row = stored(FIG2)
-    show(__doc__, table(row), {"alignment": draw(row)})
+    show(options(__doc__), table(row), {"alignment": draw(row)})
 
 
 if __name__ == "__main__":

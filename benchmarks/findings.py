@@ -1,4 +1,4 @@
-"""What the scripts for docs/findings share. They train nothing, but read stored trials on photographs."""
+"""What the scripts for docs/findings share: the trials of a claim, and their table and figure."""
 
 import argparse
 from collections.abc import Mapping, Sequence
@@ -7,6 +7,7 @@ from pathlib import Path
 
 from speedrun import markdown
 from stopgrad.lab.figures import write_figure
+from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Experiment
@@ -26,6 +27,19 @@ STORE = TrialStore(ROOT / DEFAULT)
 def stored(claim: Experiment, store: TrialStore = STORE) -> Row:
     """Return the finished trials of a claim on the store's photographs."""
     return read_row(claim.at(replace(SCALES["photographs"], images=store.images)), store, any_source=True)
+
+
+def completed(claim: Experiment, store: TrialStore = STORE) -> Row:
+    """Run the trials of a claim that are not in the store, and return them all."""
+    runner.run({i: job for i, job in runner.plan([claim]).items() if store.latest(job.trial) is None}, store)
+    return read_row(claim, store, any_source=True)
+
+
+def verdict(row: Row) -> str:
+    """Return the claim and its verdict."""
+    if row.verdict is None:
+        raise SystemExit(f"{row.experiment.id}: {len(row.missing)} trials are missing")
+    return f"{row.experiment.claim}\nVerdict: {row.verdict.outcome} ({row.verdict.why})\n"
 
 
 def gain(row: Row, arm: str, other: str | None = None) -> str:
@@ -62,12 +76,17 @@ def draw(row: Row, shown: Sequence[str], arms: Sequence[str], title: str) -> sty
     return figure
 
 
-def show(description: str | None, text: str, pictures: Mapping[str, style.Sketch]) -> None:
-    """Print ``text``. With ``--write`` on the command line, write each picture to docs/img/NAME.svg."""
+def options(description: str | None) -> argparse.ArgumentParser:
+    """Return a parser with the option ``--write``."""
     parser = argparse.ArgumentParser(
         description=description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--write", action="store_true", help="write the pictures")
+    return parser
+
+
+def show(parser: argparse.ArgumentParser, text: str, pictures: Mapping[str, style.Sketch]) -> None:
+    """Print ``text``. With ``--write`` on the command line, write each picture to docs/img/NAME.svg."""
     given = parser.parse_args()
     print(text)
     if given.write:

@@ -6,7 +6,7 @@ It trains nothing, but reads the trials of `zhang2022-tbl4` in results/ledger. I
 also draws docs/img/hidden-collapse.svg.
 """
 
-from findings import draw, show, stored, table
+from findings import draw, options, show, stored, table
 from stopgrad.lab.papers.zhang2022.tbl4 import KEPT, TBL4
 
 SHOWN = ("z.std", "z.effective_rank", "p.std")
@@ -15,7 +15,7 @@ SHOWN = ("z.std", "z.effective_rank", "p.std")
 def main() -> None:
     row = stored(TBL4)
     figure = draw(row, SHOWN, ["both", *KEPT], "SimSiam with parts of its extra gradient, on CIFAR-10")
-    show(__doc__, table(row, SHOWN), {"hidden-collapse": figure})
+    show(options(__doc__), table(row, SHOWN), {"hidden-collapse": figure})
 
 
 if __name__ == "__main__":

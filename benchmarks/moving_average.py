@@ -8,7 +8,7 @@ average are in benchmarks/results/empty_memory. `--write` also draws docs/img/mo
 
 from dataclasses import replace
 
-from findings import ROOT, draw, gain, show, stored, table
+from findings import ROOT, draw, gain, options, show, stored, table
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers.zhang2022.tbl1 import AVERAGE, MEAN_10, TBL1
@@ -29,7 +29,7 @@ def main() -> None:
     row, others = read(), (SIMSIAM, EMPTY, MEAN_10)
     gains = [f"{AVERAGE} minus {other}, points: {gain(row, AVERAGE, other)}" for other in others]
     figure = draw(row, SHOWN, [AVERAGE, *others], "Targets in place of a predictor, on CIFAR-10")
-    show(__doc__, "\n".join([table(row, SHOWN), *gains]), {"moving-average": figure})
+    show(options(__doc__), "\n".join([table(row, SHOWN), *gains]), {"moving-average": figure})
 
 
 if __name__ == "__main__":

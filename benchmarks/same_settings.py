@@ -12,9 +12,7 @@ are in docs/findings/symmetric.md and docs/findings/isoloss.md.
 
 from typing import Any
 
-from findings import ROOT, table
-from stopgrad.lab.ledger import runner
-from stopgrad.lab.ledger.rows import read_row
+from findings import ROOT, completed, table, verdict
 from stopgrad.lab.ledger.rules import All, Collapses, Survives
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import DIGITS, Arm, Trained
@@ -70,10 +68,8 @@ DIRECTPRED = Trained(
 
 def main() -> None:
     for claim in (SYMMETRIC, DIRECTPRED):
-        if read_row(claim, STORE, any_source=True).missing:
-            runner.run(runner.plan([claim]), STORE)
-        row = read_row(claim, STORE, any_source=True)
-        print(f"{claim.claim}\nVerdict: {row.verdict}\n")
+        row = completed(claim, STORE)
+        print(verdict(row))
         print(table(row, ("z.std", "z.effective_rank", "z.collapsed", "p.collapsed")))
 
 

@@ -8,7 +8,7 @@ the table. `--write` also draws docs/img/symmetric.svg.
 
 from collections.abc import Mapping
 
-from findings import show, stored
+from findings import options, show, stored
 from speedrun import markdown
 from stopgrad.lab.ledger.statistics import estimate, summarise
 from stopgrad.lab.ledger.store import Record
@@ -73,7 +73,7 @@ def draw(runs: Runs) -> style.Sketch:
 
 def main() -> None:
     runs = {name: stored(claim).records[arm] for name, (claim, arm) in ARMS.items()}
-    show(__doc__, table(runs), {"symmetric": draw(runs)})
+    show(options(__doc__), table(runs), {"symmetric": draw(runs)})
 
 
 if __name__ == "__main__":

@@ -1,0 +1,49 @@
+"""A predictor of one layer with a higher learning rate, on photographs, for docs/findings/one-layer.md.
+
+    python benchmarks/one_layer.py --write
+
+It reads trials in results/ledger, and prints the verdict and the table. `--write` also draws
+docs/img/one-layer.svg. With `--data FOLDER`, it first runs the trials that are missing for these images.
+
+We chose the factor 10 on the validation images of digits, before any run with it on photographs.
+"""
+
+from pathlib import Path
+
+from findings import completed, draw, gain, options, show, stored, table, verdict
+from stopgrad.lab.ledger.rules import All, Greater, Indistinguishable
+from stopgrad.lab.ledger.scale import named
+from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.papers.zhang2022.common import PROBE
+from stopgrad.lab.papers.zhang2022.tbl5 import TBL5
+
+SHOWN = ("z.std", "z.effective_rank")
+SLOW, FAST = "one FC, tanh", "one FC, tanh, rate x 10"
+
+FASTER = Trained(
+    id="zhang2022-faster",
+    section=TBL5.section,
+    title="One layer with a higher learning rate",
+    claim="With 10 times the learning rate, the predictor of one layer is better. It is then within 5 points "
+    "of the MLP and better than a bias, as in the paper.",
+    arms=(*TBL5.arms, Arm(FAST, {"method": "simsiam-tanh-fc", "optimizer": {"predictor": {"lr_scale": 10}}})),
+    rule=All(
+        Greater(FAST, SLOW, PROBE),
+        Indistinguishable("MLP", FAST, PROBE, margin=0.05),
+        Greater(FAST, "bias", PROBE),
+    ),
+)
+
+
+def main() -> None:
+    parser = options(__doc__)
+    parser.add_argument("--data", type=Path, help="a folder of classes")
+    folder = parser.parse_args().data
+    row = completed(FASTER.at(named("photographs", folder).found())) if folder else stored(FASTER)
+    gains = [f"{FAST} minus {other}, points: {gain(row, FAST, other)}" for other in (SLOW, "MLP", "bias")]
+    figure = draw(row, SHOWN, list(row.records), "Simple predictors for SimSiam, on CIFAR-10")
+    show(parser, "\n".join([verdict(row), table(row, SHOWN), *gains]), {"one-layer": figure})
+
+
+if __name__ == "__main__":
+    main()
