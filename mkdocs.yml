@@ -108,6 +108,8 @@ nav:
       - A symmetric predictor can collapse suddenly: findings/symmetric.md
       - A collapse that the projections do not show: findings/hidden-collapse.md
       - A moving average can replace the predictor: findings/moving-average.md
+      - A predictor of one layer loses most of the rank: findings/one-layer.md
+      - IsoLoss and DirectPred without EMA: findings/isoloss.md
       - An untrained encoder can look uniform: findings/uniformity.md
       - Uniformity of untrained encoders, all values: benchmarks/untrained.md
   - Reference:

@@ -2,20 +2,22 @@
 
     python benchmarks/symmetric.py --write
 
-It trains nothing, but reads the trials of `tian2021-tbl3` and `tian2021-fig6` in results/ledger. It prints
+It trains nothing, but reads the trials of `tian2021-tbl3`, `-tbl5` and `-fig6` in results/ledger. It prints
 the table. `--write` also draws docs/img/symmetric.svg.
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 
-from findings import options, show, stored
+from findings import gain, options, show, stored
 from speedrun import markdown
-from stopgrad.lab.ledger.statistics import estimate, summarise
+from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page.measures import spread
-from stopgrad.lab.papers.tian2021.arms import PROBE
+from stopgrad.lab.papers.tian2021.arms import FORMS, PROBE, WITHOUT
 from stopgrad.lab.papers.tian2021.fig6 import FIG6
 from stopgrad.lab.papers.tian2021.tbl3 import TBL3
+from stopgrad.lab.papers.tian2021.tbl5 import TBL5
 from stopgrad.theory.figures import style
 
 ARMS = {
@@ -24,27 +26,37 @@ ARMS = {
     "symmetric, rate x 5": (FIG6, "alpha_p 5"),
     "symmetric, rate and decay x 5": (FIG6, "alpha_p 5, decay of a group"),
 }
+"""The columns of the figure."""
+COMPARED = {
+    **{f"{form}, symmetric": form for form in FORMS},
+    **{f"{form}, symmetric, decay none": f"{form}, decay none" for form in WITHOUT},
+    **{f"{form}, symmetric, decay predictor": f"{form}, symmetric, decay none" for form in WITHOUT},
+    "alpha_p 5": "alpha_p 1",
+    "alpha_p 5, decay of a group": "alpha_p 1",
+}
+"""A symmetric predictor -> the free one, or the symmetric one that it should rescue."""
 AXES = {"z.effective_rank": "effective rank of z", "z.std": "std of z", "knn": "kNN accuracy (validation)"}
 
 Runs = Mapping[str, Mapping[int | None, Record]]
 """Predictor -> seed -> finished trial."""
 
 
-def table(runs: Runs) -> str:
-    lines = []
-    for name, of_seed in runs.items():
-        probes = {seed: record.result.numbers[PROBE] for seed, record in of_seed.items()}
-        collapsed = summarise([record.result.numbers["z.collapsed"] for record in of_seed.values()])
-        gain = estimate([100 * (probes[s] - runs["symmetric"][s].result.numbers[PROBE]) for s in probes])
+def table() -> str:
+    """Return a line for each pair of `COMPARED`."""
+    tbl3, tbl5, fig6 = map(stored, (TBL3, TBL5, FIG6))
+    row = replace(tbl3, records=tbl3.records | tbl5.records | fig6.records)
+    head = ["setting", "symmetric, % by seed", "mean ± std", "collapsed", "other", "its accuracy", "gain"]
+    lines = [head]
+    for arm, other in COMPARED.items():
         lines.append([
-            name,
-            ", ".join(f"{100 * probe:.1f}" for probe in probes.values()),
-            spread(PROBE, summarise(list(probes.values()))),
-            spread("z.collapsed", collapsed),
-            "" if name == "symmetric" else f"{gain.mean:+.1f} ({gain.low:+.1f} to {gain.high:+.1f})",
+            arm,
+            ", ".join(f"{100 * probe:.1f}" for probe in row.values(arm, PROBE)),
+            *(spread(name, summarise(row.values(arm, name))) for name in (PROBE, "z.collapsed")),
+            other,
+            spread(PROBE, summarise(row.values(other, PROBE))),
+            gain(row, arm, other),
         ])  # fmt: skip
-    head = ["predictor", "accuracy by seed, %", "mean ± std", "collapsed", "gain over symmetric, points"]
-    return markdown([head, *lines])
+    return markdown(lines)
 
 
 def draw(runs: Runs) -> style.Sketch:
@@ -73,7 +85,7 @@ def draw(runs: Runs) -> style.Sketch:
 
 def main() -> None:
     runs = {name: stored(claim).records[arm] for name, (claim, arm) in ARMS.items()}
-    show(options(__doc__), table(runs), {"symmetric": draw(runs)})
+    show(options(__doc__), table(), {"symmetric": draw(runs)})
 
 
 if __name__ == "__main__":

@@ -77,5 +77,9 @@ TBL6 = Experiment(
         _along_the_center(", no final BN"),
     ),
     corrected="it also asked for the bias's length, by a closed form of our own",
+    compared="Without the last batch normalisation, a predictor that is only a bias points along the centre "
+    "on both. The MLP makes the difference: its bias has a cosine of 0.93 on digits, but 0.61 on CIFAR-10. "
+    "There it starts below 0.1, so it does turn towards the centre. Six epochs may be too few to replace its "
+    "random start. We have not tested this.",
     cost_minutes=20 * SHORT,
 )
