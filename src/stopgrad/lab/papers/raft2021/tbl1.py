@@ -69,4 +69,8 @@ TBL1 = Trained(
     "with a linear predictor are within 3 points of each other. Their means differ by less than a point, "
     "but five seeds give an interval that is wider than the margin. So the runs do not contradict the "
     "paper. Not tried: more seeds.",
+    compared="Different checks fail. On CIFAR-10 all six variants with a predictor learn, and BYOL' and RAFT "
+    "are within 3 points of each other. Each check that fails there is about a run without a predictor. On "
+    "digits these runs end worse than untrained. On CIFAR-10 their vectors h stay spread, and BYOL even "
+    "gains 4 points.",
 )
