@@ -1,0 +1,49 @@
+"""BYOL without a predictor, on photographs, for docs/findings/no-predictor.md.
+
+    python benchmarks/no_predictor.py --write
+
+It reads trials in results/ledger, and prints the verdict and the table. `--write` also draws
+docs/img/no-predictor.svg. With `--data FOLDER`, it first runs the trials that are missing for these images.
+"""
+
+from pathlib import Path
+
+from findings import completed, draw, gain, options, show, stored, table, verdict
+from stopgrad.lab.ledger.rules import All, Greater
+from stopgrad.lab.ledger.scale import named
+from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.papers.raft2021.common import ADAM, PROBE, START, UNIFORMITY, settings
+from stopgrad.lab.papers.raft2021.tbl1 import TBL1
+
+SHOWN = ("z.std", UNIFORMITY)
+MLP, SLOW, FAST = "MLP", "no predictor", "no predictor, higher rate"
+
+FASTER = Trained(
+    id="raft2021-faster",
+    section=TBL1.section,
+    title="BYOL without a predictor, with the learning rate of digits",
+    claim="With the higher learning rate of our runs on digits, the collapse reaches the encoder. Its "
+    "vectors are less uniform than with the paper's rate, and its accuracy is lower than before training.",
+    arms=(
+        START,
+        Arm(MLP, settings("BYOL", "MLP")),
+        Arm(SLOW, settings("BYOL", "none")),
+        Arm(FAST, settings("BYOL", "none", optimizer={"lr": ADAM["optimizer"]["lr"]})),
+    ),
+    rule=All(Greater(FAST, SLOW, UNIFORMITY), Greater(START.name, FAST, PROBE)),
+)
+
+
+def main() -> None:
+    parser = options(__doc__)
+    parser.add_argument("--data", type=Path, help="a folder of classes")
+    folder = parser.parse_args().data
+    row = completed(FASTER.at(named("photographs", folder).found())) if folder else stored(FASTER)
+    pairs = ((SLOW, START.name), (FAST, START.name), (FAST, SLOW))
+    gains = [f"{arm} minus {other}, points: {gain(row, arm, other)}" for arm, other in pairs]
+    figure = draw(row, SHOWN, (MLP, SLOW, FAST), "BYOL with and without a predictor, on CIFAR-10")
+    show(parser, "\n".join([verdict(row), table(row, SHOWN), *gains]), {"no-predictor": figure})
+
+
+if __name__ == "__main__":
+    main()
