@@ -2,7 +2,7 @@
 
     python benchmarks/no_predictor.py --write
 
-It reads trials in results/ledger, and prints the verdict and the table. `--write` also draws
+It reads trials in results/ledger, and prints the verdicts and the tables. `--write` also draws
 docs/img/no-predictor.svg. With `--data FOLDER`, it first runs the trials that are missing for these images.
 """
 
@@ -16,7 +16,7 @@ from stopgrad.lab.papers.raft2021.common import ADAM, PROBE, START, UNIFORMITY, 
 from stopgrad.lab.papers.raft2021.tbl1 import TBL1
 
 SHOWN = ("z.std", UNIFORMITY)
-MLP, SLOW, FAST = "MLP", "no predictor", "no predictor, higher rate"
+PLAIN, FAST, LAGGING = "no predictor", "no predictor, higher rate", "no predictor, slower target"
 
 FASTER = Trained(
     id="raft2021-faster",
@@ -26,11 +26,29 @@ FASTER = Trained(
     "vectors are less uniform than with the paper's rate, and its accuracy is lower than before training.",
     arms=(
         START,
-        Arm(MLP, settings("BYOL", "MLP")),
-        Arm(SLOW, settings("BYOL", "none")),
+        Arm(PLAIN, settings("BYOL", "none")),
         Arm(FAST, settings("BYOL", "none", optimizer={"lr": ADAM["optimizer"]["lr"]})),
     ),
-    rule=All(Greater(FAST, SLOW, UNIFORMITY), Greater(START.name, FAST, PROBE)),
+    rule=All(Greater(FAST, PLAIN, UNIFORMITY), Greater(START.name, FAST, PROBE)),
+)
+
+ON_DIGITS = Trained(
+    id="raft2021-lagging",
+    section=TBL1.section,
+    title="BYOL without a predictor, with a slower target",
+    claim="With a target that moves 5 times more slowly, digits behave like CIFAR-10: z shrinks less, h is "
+    "more uniform, and the accuracy is higher than before training.",
+    base=ADAM,
+    arms=(
+        START,
+        Arm(PLAIN, settings("BYOL", "none")),
+        Arm(LAGGING, settings("BYOL", "none", target={"kind": "ema", "tau": 0.998})),
+    ),
+    rule=All(
+        Greater(LAGGING, PLAIN, "z.std"),
+        Greater(PLAIN, LAGGING, UNIFORMITY),
+        Greater(LAGGING, START.name, PROBE),
+    ),
 )
 
 
@@ -39,10 +57,13 @@ def main() -> None:
     parser.add_argument("--data", type=Path, help="a folder of classes")
     folder = parser.parse_args().data
     row = completed(FASTER.at(named("photographs", folder).found())) if folder else stored(FASTER)
-    pairs = ((SLOW, START.name), (FAST, START.name), (FAST, SLOW))
+    pairs = ((PLAIN, START.name), (FAST, START.name), (FAST, PLAIN))
     gains = [f"{arm} minus {other}, points: {gain(row, arm, other)}" for arm, other in pairs]
-    figure = draw(row, SHOWN, (MLP, SLOW, FAST), "BYOL with and without a predictor, on CIFAR-10")
-    show(parser, "\n".join([verdict(row), table(row, SHOWN), *gains]), {"no-predictor": figure})
+    figure = draw(row, SHOWN, (PLAIN, FAST), "BYOL without a predictor, on CIFAR-10")
+    digits = completed(ON_DIGITS)
+    lines = [verdict(row), table(row, SHOWN), *gains, "", verdict(digits), table(digits, SHOWN)]
+    lines.append(f"{LAGGING} minus {START.name}, points: {gain(digits, LAGGING, START.name)}")
+    show(parser, "\n".join(lines), {"no-predictor": figure})
 
 
 if __name__ == "__main__":
