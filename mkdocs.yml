@@ -111,6 +111,7 @@ nav:
       - A predictor of one layer loses most of the rank: findings/one-layer.md
       - IsoLoss and DirectPred without EMA: findings/isoloss.md
       - An untrained encoder can look uniform: findings/uniformity.md
+      - A slow target hides the collapse: findings/no-predictor.md
       - Uniformity of untrained encoders, all values: benchmarks/untrained.md
   - Reference:
       - For your loop: reference/loop.md
