@@ -16,7 +16,8 @@ from stopgrad.lab.papers.raft2021.common import ADAM, PROBE, START, UNIFORMITY, 
 from stopgrad.lab.papers.raft2021.tbl1 import TBL1
 
 SHOWN = ("z.std", UNIFORMITY)
-PLAIN, FAST, LAGGING = "no predictor", "no predictor, higher rate", "no predictor, slower target"
+PLAIN, FAST = "no predictor", "no predictor, higher rate"
+LAGGING, CLOSE = "no predictor, slower target", "no predictor, faster target"
 
 FASTER = Trained(
     id="raft2021-faster",
@@ -48,6 +49,24 @@ ON_DIGITS = Trained(
         Greater(LAGGING, PLAIN, "z.std"),
         Greater(PLAIN, LAGGING, UNIFORMITY),
         Greater(LAGGING, START.name, PROBE),
+    ),
+)
+
+FAST_TARGET = Trained(
+    id="raft2021-close",
+    section=TBL1.section,
+    title="BYOL without a predictor, with a faster target",
+    claim="With a target that moves 5 times faster, CIFAR-10 behaves like digits: z shrinks more, h is "
+    "less uniform, and the accuracy is lower than before training.",
+    arms=(
+        START,
+        Arm(PLAIN, settings("BYOL", "none")),
+        Arm(CLOSE, settings("BYOL", "none", target={"kind": "ema", "tau": 0.98})),
+    ),
+    rule=All(
+        Greater(PLAIN, CLOSE, "z.std"),
+        Greater(CLOSE, PLAIN, UNIFORMITY),
+        Greater(START.name, CLOSE, PROBE),
     ),
 )
 
