@@ -319,6 +319,17 @@ def test_the_bias_of_a_run_is_compared_with_the_centre():
     assert 0 <= numbers["m_o"] <= 1
 
 
+def test_the_change_of_a_bias_leaves_out_its_random_start(monkeypatch):
+    def finish(training):
+        tbl6._last_bias(training.session.learner.predictor).mul_(0.75)
+
+    monkeypatch.setattr("stopgrad.lab.ledger.training.Training.finish", finish)
+    numbers = tbl6.change_to_center("simsiam", "none", seed=2, changes=SHORT).numbers
+    assert numbers["change_over_start"] == pytest.approx(0.25)
+    assert abs(numbers["cosine"]) > 1e-3
+    assert numbers["cosine_of_change"] == pytest.approx(-numbers["cosine"], abs=1e-6)
+
+
 def test_phases_of_figure_5b(monkeypatch):
     read = []
     monkeypatch.setattr(

@@ -36,6 +36,30 @@ def bias_to_center(method: str, final_bn: str, seed: int, changes: Mapping[str, 
     return Result(_measure(training) | {f"{name}_start": value for name, value in start.items()})
 
 
+def change_to_center(
+    method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None
+) -> Result:
+    """Train like :func:`bias_to_center`, and measure the bias with and without its random start.
+
+    Numbers: ``cosine`` as there. ``cosine_of_change`` is that of o_z and the bias minus its start.
+    ``change_over_start`` is the length of this change over the length of the start.
+    """
+    from stopgrad.lab.ledger.training import Training
+
+    training = Training.of(method, final_bn, seed, changes)
+    start = _last_bias(training.session.learner.predictor).clone()
+    training.finish()
+    v, bias = training.vectors(), _last_bias(training.session.learner.predictor)
+    center = decompose(unit(torch.cat([v.z1, v.z2]))).center
+    return Result(
+        {
+            "cosine": float(torch.cosine_similarity(bias, center, dim=0)),
+            "cosine_of_change": float(torch.cosine_similarity(bias - start, center, dim=0)),
+            "change_over_start": float((bias - start).norm() / start.norm()),
+        }
+    )
+
+
 def _measure(training: "Training") -> dict[str, float]:
     v = training.vectors()
     center = decompose(unit(torch.cat([v.z1, v.z2]))).center
