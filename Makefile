@@ -58,18 +58,21 @@ ledger: $(READY)
 	$(BIN)/stopgrad reproduce all --jobs 2
 	$(BIN)/python -m stopgrad.lab.page --write
 
-# the same for the main claims on photographs: DATA=FOLDER, with a subfolder of images for each class
+# The main claims on photographs: DATA=FOLDER, with a subfolder of images for each class. The trials and
+# their page go into STORE, and JOBS trials run at the same time.
+STORE := runs/ledger
+JOBS := 2
 CLAIMS := tian2021-tbl3 tian2021-fig6 tian2021-tbl5 tian2021-fig2 halvagal2023-isoloss raft2021-fig4 raft2021-lpi \
 	raft2021-tbl1 raft2021-fig5 zhang2022-tbl1 zhang2022-tbl4 zhang2022-tbl5 zhang2022-tbl6
 ledger-photographs: $(READY)
 	$(if $(DATA),,$(error name the folder of photographs: make ledger-photographs DATA=FOLDER))
-	$(BIN)/stopgrad reproduce $(CLAIMS) --scale photographs --data-dir "$(DATA)" --jobs 2
-	$(BIN)/python -m stopgrad.lab.page --write
+	$(BIN)/stopgrad reproduce $(CLAIMS) --scale photographs --data-dir "$(DATA)" --store "$(STORE)" --jobs $(JOBS)
+	$(BIN)/python -m stopgrad.lab.page --photographs "$(STORE)"
 
 # how long that takes on this machine, from measured training steps
 ledger-time: $(READY)
 	$(if $(DATA),,$(error name the folder of photographs: make ledger-time DATA=FOLDER))
-	$(BIN)/python benchmarks/ledger_time.py $(CLAIMS) --data "$(DATA)" --write
+	$(BIN)/python benchmarks/ledger_time.py $(CLAIMS) --data "$(DATA)" --store "$(STORE)" --write
 
 # side by side with lightly, torchvision and kornia, installed here for the purpose
 bench: $(READY)

@@ -99,6 +99,7 @@ def main() -> None:
     trained = [name for name, claim in EXPERIMENTS.items() if claim.trains]
     parser.add_argument("claims", nargs="+", choices=trained, metavar="ID", help="claims that train networks")
     parser.add_argument("--data", type=Path, required=True, help="a folder of classes")
+    parser.add_argument("--store", type=Path, default=ROOT / DEFAULT, help="folder of finished trials")
     parser.add_argument("--write", action="store_true", help="write the page")
     given = parser.parse_args()
     scale = named("photographs", given.data).found()
@@ -107,7 +108,7 @@ def main() -> None:
     steps = {kind: measure(kinds[kind]) for kind in track(kinds, description="Measuring steps")}
     gpu = torch.cuda.is_initialized()
     device = torch.cuda.get_device_name() if gpu else f"one core ({torch.backends.cpu.get_cpu_capability()})"
-    print(page := report(claims, steps, TrialStore(ROOT / DEFAULT), device))
+    print(page := report(claims, steps, TrialStore(given.store), device))
     if given.write:
         write_text(ROOT / f"benchmarks/results/ledger_time_{'cuda' if gpu else 'cpu'}.md", page)
 

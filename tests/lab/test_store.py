@@ -27,6 +27,14 @@ def source(exact="b", training="a"):
 SOURCE = source()
 
 
+@pytest.mark.parametrize(("used", "shown"), [("aab", "a"), ("abb", "b"), ("ab", "b"), ("ba", "a")])
+def test_the_images_of_a_store_have_the_most_trials_or_else_the_last_one(store, used, shown):
+    for day, images in enumerate(used, start=1):
+        path = store.put(Trial("exact", {"c": day}, integral, images), Result({}), 1.0)
+        path.write_text(json.dumps(json.loads(path.read_text()) | {"finished": f"2026-01-0{day}"}))
+    assert store.images == shown
+
+
 def test_what_is_put_in_comes_out(store):
     assert store.get(TRIAL) is None
     result = Result({"drift": 0.1 + 0.2}, {"t": [0.0, 1 / 3], "p": [[1.0], [None]]})

@@ -10,9 +10,9 @@ from .made_up import NUMBERS
 
 @pytest.fixture
 def fill(store) -> Callable[..., None]:
-    """Puts the made-up trials of experiments into the store, with some numbers changed or left out."""
+    """Puts the made-up trials of experiments into a store, with some numbers changed or left out."""
 
-    def put(*experiments: Experiment, numbers=NUMBERS, without=()):
+    def put(*experiments: Experiment, numbers=NUMBERS, without=(), store=store):
         for experiment in experiments:
             for arm, trials in experiment.trials().items():
                 for seed, trial in trials.items():

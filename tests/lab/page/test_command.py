@@ -51,6 +51,38 @@ def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(p
     assert "<h3>On photographs</h3>" in (pages / "ledger.html").read_text()
 
 
+def test_a_second_store_gets_a_page_with_its_own_photographs(pages, store, fill, monkeypatch, capsys):
+    claim = trained(compared="A note on our runs.")
+    monkeypatch.setattr(command, "EXPERIMENTS", {claim.id: claim})
+    fill(claim.at(replace(SCALES["photographs"], images="our images")))
+    assert command.main(["--store", "store", "--write"]) == 0
+    ours = {path: path.read_text() for path in pages.iterdir()}
+    assert claim.compared in ours[pages / "ledger.html"]
+
+    second = TrialStore(Path("second"), store.source, store.environment)
+    spread = {("plain", seed): {"z.collapsed": 0.0, "linear_probe": 0.25} for seed in (1, 2)}
+    fill(
+        claim.at(replace(SCALES["photographs"], images="new images")), numbers=NUMBERS | spread, store=second
+    )
+    assert command.main(["--store", "store", "--photographs", "second"]) == 0
+    assert str(second.folder / "ledger.html") in capsys.readouterr().out
+    page = (second.folder / "ledger.html").read_text()
+    assert "new images" in page
+    assert ">35.0 ± 7.1 %</td>" in page  # digits
+    assert ">25.0 ± 0.0 %</td>" in page
+    assert "our images" not in page
+    assert claim.compared not in page
+    assert {path: path.read_text() for path in pages.iterdir()} == ours
+
+
+@pytest.mark.parametrize("second", ["store", "missing"])
+def test_a_second_store_without_photographs_is_one_line_and_status_2(pages, capsys, second):
+    assert command.main(["--store", "store", "--photographs", second]) == 2
+    said = capsys.readouterr().err
+    assert said.startswith(f"--photographs: no trials on photographs in '{second}'")
+    assert said.count("\n") == 1
+
+
 def test_check_names_the_first_difference_after_one_number_changed(pages, store, capsys):
     change(store, "0.00789", "0.00678")
     assert command.main(["--store", "store", "--check"]) == 1

@@ -136,8 +136,12 @@ class TrialStore:
 
     @property
     def images(self) -> str | None:
-        """The users' own images (`Trial.images`) that most of the trials were trained on, if any."""
-        found = Counter(record.spec["images"] for record in self._newest.values() if "images" in record.spec)
+        """The users' own images (`Trial.images`) that most of the trials were trained on, if any.
+
+        If several have equally many trials, it is the ones that were used last.
+        """
+        newest = sorted(self._newest.values(), key=lambda record: record.finished, reverse=True)
+        found = Counter(record.spec["images"] for record in newest if "images" in record.spec)
         return max(found, key=found.__getitem__, default=None)
 
     @cached_property

@@ -1,8 +1,8 @@
 """Writes the ledger's pages from the store of finished trials, or says where they differ from it.
 
-    python -m stopgrad.lab.page [--store results/ledger] [--write | --check]
+    python -m stopgrad.lab.page [--store results/ledger] [--write | --check | --photographs STORE]
 
-Without --write or --check it prints the Markdown. Bad input gives a one-line message and exit status 2.
+Without any of the last three it prints the Markdown. Bad input gives a one-line message and exit status 2.
 """
 
 import argparse
@@ -40,15 +40,24 @@ def main(arguments: Sequence[str] | None = None) -> int:
     what.add_argument(
         "--check", action="store_true", help="exit with 1 if a page is not what the store gives"
     )
+    what.add_argument(
+        "--photographs",
+        type=Path,
+        metavar="STORE",
+        help=f"show the trials on photographs in STORE beside those on digits, in STORE/{HTML.name}",
+    )
     chosen = parser.parse_args(arguments)
     try:
-        rows = read(chosen.store)
+        rows = read(chosen.store, chosen.photographs)
         if chosen.check:
             return _check(rows, chosen.store)
         if chosen.write:
             write_page(HTML, html.render(rows))
             for path, page in pages(rows).items():
                 write_text(path, page)
+        elif chosen.photographs:
+            write_page(chosen.photographs / HTML.name, html.render(rows))
+            print(f"Open {chosen.photographs / HTML.name} to see the results.")
         else:
             print(markdown.render(rows), end="")
     except UsageError as error:
@@ -57,12 +66,27 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return 0
 
 
-def read(folder: Path) -> list[Row]:
-    """Return the rows of all experiments from a store; `UsageError` if it cannot be read."""
+def read(folder: Path, photographs: Path | None = None) -> list[Row]:
+    """Return the rows of all experiments from the store in ``folder``.
+
+    If ``photographs`` is given, the trials on photographs come from this second store. The notes on our own
+    runs on photographs (`Experiment.compared`) are then left out.
+
+    Raises:
+        UsageError: if a store cannot be read, or if ``photographs`` has no trials on photographs.
+    """
     if not folder.is_dir():
         raise UsageError(f"--store: no folder '{folder}'; `stopgrad reproduce all` makes it")
     store = TrialStore(folder)
     rows = [_row(experiment, store) for experiment in EXPERIMENTS.values()]
+    if photographs is not None:
+        store = TrialStore(photographs)
+        if store.images is None:
+            raise UsageError(
+                f"--photographs: no trials on photographs in '{photographs}'; `stopgrad reproduce ID "
+                f"--scale photographs --data-dir FOLDER --store {photographs}` makes them"
+            )
+        rows = [replace(row, experiment=replace(row.experiment, compared="")) for row in rows]
     if store.images is None:
         return rows
     scale = replace(SCALES["photographs"], images=store.images)
