@@ -90,6 +90,22 @@ def test_the_page_says_what_was_counted():
     assert page.count("<figure>") == 2
 
 
+def test_photographs_are_counted_apart_from_digits():
+    one, trial = experiment(LEARNED, RAFT), ("byol-lp", 1)
+    predictions = {trial: theory(False)}
+    (row,) = rows_of(one, results={trial: outcome(False)}, predictions=predictions)
+    (there,) = rows_of(
+        one, results={trial: outcome(True), ("raft", 1): outcome(False)}, predictions=predictions
+    )
+    *digits, (heading, text, (counted, _, reasons), _) = section.content([replace(row, photographs=there)])
+    assert [part[:3] for part in digits] == [part[:3] for part in section.content([row])]
+    assert "right in 1 of 1 trials" in digits[0][1]
+    assert heading == "Predictions for photographs"
+    assert "right in 0 of 1 trials" in text
+    assert counted.rows[1] == ("predicted: not collapsed", "1", "0")
+    assert reasons.rows[0][0].startswith("pairing: ")
+
+
 def test_missing_trials_are_no_error(store):
     one = experiment(NONE, RAFT)
     for rows in ([], [read_row(one, store)], rows_of(one, results={("byol-np", 1): outcome(True)})):

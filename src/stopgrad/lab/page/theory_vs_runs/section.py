@@ -52,6 +52,11 @@ def content(rows: Sequence[Row]) -> Iterator[tuple[str, str, list[tables.Table],
     yield "Where they disagree", "The reasons were not tested.", [_disagreements(found.pairs)], []
     yield "Spectra and times", _figures_say(found), [], [spectrum_figure(found), time_figure(found)]
     yield "Arms without a prediction", _waiting(found), [_reasons(found)], []
+    if photographs := [row.photographs for row in rows if row.photographs is not None]:
+        found = collect(photographs)
+        text = f"The parts above are about digits. This one is about photographs. {_says(found.pairs)}"
+        counted = [_matrix(found.pairs), _families(found.pairs)] if found.pairs else []
+        yield "Predictions for photographs", f"{text} {_waiting(found)}", [*counted, _reasons(found)], []
 
 
 def _says(pairs: Sequence[PredictedRun]) -> str:
