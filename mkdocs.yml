@@ -109,9 +109,11 @@ nav:
       - A collapse that the projections do not show: findings/hidden-collapse.md
       - A moving average can replace the predictor: findings/moving-average.md
       - A predictor of one layer loses most of the rank: findings/one-layer.md
+      - The predictor's bias and its random start: findings/learned-bias.md
       - IsoLoss and DirectPred without EMA: findings/isoloss.md
       - An untrained encoder can look uniform: findings/uniformity.md
       - A slow target hides the collapse: findings/no-predictor.md
+      - A large beta delays the collapse: findings/delayed-collapse.md
       - Uniformity of untrained encoders, all values: benchmarks/untrained.md
   - Reference:
       - For your loop: reference/loop.md

@@ -9,12 +9,18 @@ docs/img/delayed-collapse.svg. Missing trials on digits are run first.
 import numpy as np
 from numpy.typing import ArrayLike
 
-from findings import completed, options, show, stored, verdict
+from findings import STORE, completed, options, show, stored, verdict
+from speedrun import markdown
+from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.rules import All, Within
 from stopgrad.lab.ledger.schema import Arm, Trained
-from stopgrad.lab.papers.raft2021.common import ADAM, ALIGNMENT, START
+from stopgrad.lab.ledger.statistics import estimate, summarise
+from stopgrad.lab.page import traces
+from stopgrad.lab.page.measures import spread
+from stopgrad.lab.papers.raft2021.common import ADAM, ALIGNMENT, AXES, PROBE, START
 from stopgrad.lab.papers.raft2021.fig5 import AGREE, FIG5
 from stopgrad.lab.papers.raft2021.tbl3 import WEIGHTED, WITHOUT
+from stopgrad.theory.figures import style
 
 ARMS = {beta: WEIGHTED["BYOL'", "none", beta] for beta in WITHOUT}
 LARGE = (10.0, 100.0)
@@ -40,7 +46,7 @@ FORMULA = Trained(
     title="A formula for the alignment of BYOL' without a predictor",
     claim="On CIFAR-10, the formula predicts the final alignment for beta 10 and 100 within a factor of 2.",
     base=ADAM,
-    arms=(START, *ARMS.values()),
+    arms=tuple(ARMS[beta] for beta in LARGE),
     rule=All(*(Within(ARMS[b].name, ALIGNMENT, low=a / 2, high=2 * a) for b, a in PREDICTED.items())),
 )
 
@@ -57,9 +63,53 @@ FAST_TARGET = Trained(
 )
 
 
+def curve(row: Row, beta: float, start: float) -> tuple[list[int], np.ndarray]:
+    """Return the evaluated steps of an arm, and the formula's alignment at each."""
+    first = next(iter(row.records[ARMS[beta].name].values()))
+    steps = first.result.series["step"]
+    return steps, expected(start, beta, first.spec["settings"]["target"]["tau"], steps)
+
+
+def table(row: Row, start: float) -> str:
+    """Return the final alignment beside the formula's, with a line for each beta."""
+    lines = [["beta", "alignment", "95 % interval", "formula", "linear probe"]]
+    for beta, arm in ARMS.items():
+        if values := row.values(arm.name, ALIGNMENT):
+            found, formula = estimate(values), curve(row, beta, start)[1][-1]
+            cells = [spread(ALIGNMENT, summarise(values)), f"{found.low:.3g} to {found.high:.3g}"]
+            probe = spread(PROBE, summarise(row.values(arm.name, PROBE)))
+            lines.append([f"{beta:g}", *cells, f"{formula:.2g}", probe])
+    return markdown(lines)
+
+
+def draw(panels: dict[str, tuple[Row, float]]) -> style.Sketch:
+    """Draw the measured alignment and the formula's. ``panels`` is heading -> trials and start."""
+    see = f"{traces.SEE} Dashed lines are the formula."
+    figure = style.sketch("BYOL' without a predictor", see, panels=list(panels), gap=0.06)
+    for col, (row, start) in enumerate(panels.values(), start=1):
+        for beta, colour in zip(ARMS, style.SERIES, strict=False):
+            if series := row.series(ARMS[beta].name):
+                name, band = f"β = {beta:g}", traces.collect(series, ALIGNMENT, "step", since=1)
+                traces.draw(figure, band, name, colour, col=col)
+                style.line(figure, *curve(row, beta, start), name, colour, col=col, dash="dash", width=1)
+        style.axes(figure, "step", AXES[ALIGNMENT] if col == 1 else "", col=col)
+    figure.update_yaxes(type="log", range=(-4, 0.2), dtick=1, exponentformat="power")
+    return figure
+
+
 def main() -> None:
     parser = options(__doc__)
-    show(parser, "\n".join([verdict(stored(FORMULA)), verdict(completed(FAST_TARGET))]), {})
+    photographs, digits = stored(FIG5), read_row(FIG5, STORE, any_source=True)
+    fast = completed(FAST_TARGET)
+    first, second = (summarise(r.values(START.name, ALIGNMENT)).mean for r in (photographs, digits))
+    panels = {
+        "CIFAR-10, tau 0.996": (photographs, first),
+        "digits, tau 0.99": (digits, second),
+        "digits, tau 0.9": (fast, second),
+    }
+    lines = [verdict(stored(FORMULA)), verdict(fast)]
+    lines += [f"{name}, from {start:.3g}:\n{table(row, start)}" for name, (row, start) in panels.items()]
+    show(parser, "\n".join(lines), {"delayed-collapse": draw(panels)})
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from speedrun import markdown
 from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.rows import Row, read_row
-from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.scale import SCALES, named
 from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.statistics import estimate, summarise
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
@@ -33,6 +33,11 @@ def completed(claim: Experiment, store: TrialStore = STORE) -> Row:
     """Run the trials of a claim that are not in the store, and return them all."""
     runner.run({i: job for i, job in runner.plan([claim]).items() if store.latest(job.trial) is None}, store)
     return read_row(claim, store, any_source=True)
+
+
+def on_photographs(claim: Experiment, folder: Path | None) -> Row:
+    """Return the trials of a claim on the images in ``folder``, and run the missing ones. None: `stored`."""
+    return completed(claim.at(named("photographs", folder).found())) if folder else stored(claim)
 
 
 def verdict(row: Row) -> str:

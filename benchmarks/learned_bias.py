@@ -8,13 +8,12 @@ docs/img/learned-bias.svg. With `--data FOLDER`, it first runs the trials that a
 
 from pathlib import Path
 
-from findings import completed, options, show, stored, verdict
+from findings import completed, on_photographs, options, show, verdict
 from speedrun import markdown
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import HoldsIf, Within
-from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.schema import Experiment
-from stopgrad.lab.ledger.statistics import summarise
+from stopgrad.lab.ledger.statistics import estimate, summarise
 from stopgrad.lab.page import arms
 from stopgrad.lab.page.measures import spread
 from stopgrad.lab.papers.zhang2022.tbl6 import TBL6, change_to_center
@@ -42,15 +41,19 @@ LEARNED = Experiment(
 
 def table(row: Row) -> str:
     """Return the mean and standard deviation of each measure, with a line for each arm."""
-    lines = [[arm, *(spread(name, summarise(row.values(arm, name))) for name in SHOWN)] for arm in row.arms]
-    return markdown([["variant", *SHOWN], *lines])
+    lines = [["variant", *SHOWN, "95 % interval of cosine_of_change"]]
+    for arm in row.arms:
+        cells = [spread(name, summarise(row.values(arm, name))) for name in SHOWN]
+        found = estimate(row.values(arm, "cosine_of_change"))
+        lines.append([arm, *cells, f"{found.low:.2f} to {found.high:.2f}"])
+    return markdown(lines)
 
 
 def main() -> None:
     parser = options(__doc__)
     parser.add_argument("--data", type=Path, help="a folder of classes")
     folder = parser.parse_args().data
-    row = completed(LEARNED.at(named("photographs", folder).found())) if folder else stored(LEARNED)
+    row = on_photographs(LEARNED, folder)
     digits = completed(LEARNED)
     lines = ["On photographs:", verdict(row), table(row), "On digits:", verdict(digits), table(digits)]
     show(parser, "\n".join(lines), {"learned-bias": arms.draw(row, names=SHOWN)})

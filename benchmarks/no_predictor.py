@@ -6,11 +6,11 @@ It reads trials in results/ledger, and prints the verdicts and the tables. `--wr
 docs/img/no-predictor.svg. With `--data FOLDER`, it first runs the trials that are missing for these images.
 """
 
+from dataclasses import replace
 from pathlib import Path
 
-from findings import completed, draw, gain, options, show, stored, table, verdict
+from findings import completed, draw, gain, on_photographs, options, show, table, verdict
 from stopgrad.lab.ledger.rules import All, Greater
-from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.raft2021.common import ADAM, PROBE, START, UNIFORMITY, settings
 from stopgrad.lab.papers.raft2021.tbl1 import TBL1
@@ -75,13 +75,16 @@ def main() -> None:
     parser = options(__doc__)
     parser.add_argument("--data", type=Path, help="a folder of classes")
     folder = parser.parse_args().data
-    row = completed(FASTER.at(named("photographs", folder).found())) if folder else stored(FASTER)
+    row, close = on_photographs(FASTER, folder), on_photographs(FAST_TARGET, folder)
     pairs = ((PLAIN, START.name), (FAST, START.name), (FAST, PLAIN))
     gains = [f"{arm} minus {other}, points: {gain(row, arm, other)}" for arm, other in pairs]
-    figure = draw(row, SHOWN, (PLAIN, FAST), "BYOL without a predictor, on CIFAR-10")
+    both = replace(row, records=row.records | close.records)
+    figure = draw(both, SHOWN, (PLAIN, FAST, CLOSE), "BYOL without a predictor, on CIFAR-10")
     digits = completed(ON_DIGITS)
     lines = [verdict(row), table(row, SHOWN), *gains, "", verdict(digits), table(digits, SHOWN)]
     lines.append(f"{LAGGING} minus {START.name}, points: {gain(digits, LAGGING, START.name)}")
+    lines += ["", verdict(close), table(close, SHOWN)]
+    lines += [f"{CLOSE} minus {other}, points: {gain(close, CLOSE, other)}" for other in (START.name, PLAIN)]
     show(parser, "\n".join(lines), {"no-predictor": figure})
 
 

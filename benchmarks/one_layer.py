@@ -10,9 +10,8 @@ We chose the factor 10 on the validation images of digits, before any run with i
 
 from pathlib import Path
 
-from findings import completed, draw, gain, options, show, stored, table, verdict
+from findings import draw, gain, on_photographs, options, show, table, verdict
 from stopgrad.lab.ledger.rules import All, Greater, Indistinguishable
-from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.zhang2022.common import PROBE
 from stopgrad.lab.papers.zhang2022.tbl5 import TBL5
@@ -39,7 +38,7 @@ def main() -> None:
     parser = options(__doc__)
     parser.add_argument("--data", type=Path, help="a folder of classes")
     folder = parser.parse_args().data
-    row = completed(FASTER.at(named("photographs", folder).found())) if folder else stored(FASTER)
+    row = on_photographs(FASTER, folder)
     gains = [f"{FAST} minus {other}, points: {gain(row, FAST, other)}" for other in (SLOW, "MLP", "bias")]
     figure = draw(row, SHOWN, list(row.records), "Simple predictors for SimSiam, on CIFAR-10")
     show(parser, "\n".join([verdict(row), table(row, SHOWN), *gains]), {"one-layer": figure})

@@ -72,6 +72,6 @@ TBL1 = Trained(
     compared="Different checks fail. On CIFAR-10 all six variants with a predictor learn, and BYOL' and RAFT "
     "are within 3 points of each other. Each check that fails there is about a run without a predictor. On "
     "digits these runs end worse than untrained. On CIFAR-10 their vectors h stay spread, and BYOL even "
-    "gains 4 points. The likely cause is the slower target there: with a slower target, BYOL gains on digits "
-    "too (docs/findings/no-predictor.md).",
+    "gains 4 points. The slower target there explains a part of this. With a faster one, BYOL loses most of "
+    "its gain on CIFAR-10, but h still stays spread (docs/findings/no-predictor.md).",
 )

@@ -103,7 +103,7 @@ TBL6 = Experiment(
     corrected="it also asked for the bias's length, by a closed form of our own",
     compared="Without the last batch normalisation, a predictor that is only a bias points along the centre "
     "on both. The MLP makes the difference: its bias has a cosine of 0.93 on digits, but 0.61 on CIFAR-10. "
-    "There it starts below 0.1, so it does turn towards the centre. Six epochs may be too few to replace its "
-    "random start. We have not tested this.",
+    "There, the bias is still mostly its random start. What it has learned has a cosine of 0.93 "
+    "(docs/findings/learned-bias.md).",
     cost_minutes=20 * SHORT,
 )
