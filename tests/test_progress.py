@@ -2,6 +2,7 @@
 
 import re
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,12 +11,35 @@ from stopgrad import progress
 
 def test_a_log_says_where_the_work_is_again_and_again(capsys, monkeypatch):
     monkeypatch.setattr(progress, "EVERY", 0.05)
+    monkeypatch.setattr(progress, "REPEAT", 0.05)
     with progress.display(), progress.phase("Reading", 10) as reading:
         reading.advance(5)
         time.sleep(0.3)
     lines = capsys.readouterr().err.splitlines()
     assert len(lines) >= 3
     assert all(line.startswith("Reading 50 %") for line in lines)
+
+
+@pytest.mark.parametrize(("minutes", "fewest", "most"), [(1, 1, 1), (5, 5, 5), (600, 40, 60)])
+def test_a_log_names_each_phase_once_and_repeats_the_training_seldom(
+    minutes, fewest, most, capsys, monkeypatch
+):
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(progress, "time", clock)
+    shown = progress.Display()
+
+    def wait(seconds):
+        """Let the time pass. Every check finds another evaluation within the training."""
+        clock.now += seconds
+        shown.phases[1:] = [progress.Phase(shown, "Evaluating", None, 0)]
+        return clock.now > 60 * minutes
+
+    monkeypatch.setattr(shown._ended, "wait", wait)
+    with shown.phase("Training", 100, 0, kept=True):
+        shown._tell()
+    titles = [line.split()[0] for line in capsys.readouterr().err.splitlines()]
+    assert titles.count("Evaluating") == 1
+    assert fewest <= titles.count("Training") <= most
 
 
 def test_a_phase_that_tells_nothing_is_seen_all_the_same(capsys, monkeypatch):

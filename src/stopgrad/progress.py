@@ -4,7 +4,7 @@
         reading.advance(100)
 
 The lines are progress bars on a terminal, and in Jupyter if ipywidgets is installed. Elsewhere, such as in a
-log file, a new line is printed every few seconds, and less often the longer the task takes.
+log file, a phase that lasts a few seconds gets one line, and then at most one a minute.
 """
 
 import os
@@ -28,9 +28,11 @@ from rich.progress import (
 from rich.text import Text
 
 EVERY = 4.0
-"""Seconds between two log lines, at first."""
-RARER = 0.005
-"""Least time between two log lines, as a share of the time so far."""
+"""Seconds between two checks for a new phase. A shorter phase may get no log line."""
+REPEAT = 60.0
+"""Least seconds after a log line until a phase is printed again."""
+RARER = 0.1
+"""The same as a share of the time so far. The longer of the two applies."""
 
 
 class Phase:
@@ -127,10 +129,19 @@ class Display:
         self.console.print(line, highlight=False, markup=False, soft_wrap=True)
 
     def _tell(self) -> None:
-        """Print the progress as log lines from time to time."""
-        while not self._ended.wait(max(EVERY, RARER * (time.monotonic() - self.started))):
-            if self.phases:
-                self.note(str(self.phases[-1]))
+        """Print a log line for each new phase, and seldom for one whose title was printed before."""
+        titles: set[str] = set()
+        last = self.started
+        while not self._ended.wait(EVERY):
+            now, phases = time.monotonic(), list(self.phases)  # a copy, because another thread changes it
+            due = [phase for phase in phases if phase.title not in titles]
+            if not due and now - last >= max(REPEAT, RARER * (now - self.started)):
+                # prefer a phase that knows the time left
+                due = ([phase for phase in phases if phase.total] or phases)[-1:]
+            for phase in due:
+                self.note(str(phase))
+                titles.add(phase.title)
+                last = now
 
 
 class _Time(ProgressColumn):
