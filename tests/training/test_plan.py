@@ -122,6 +122,12 @@ def test_a_plan_writes_nothing(tmp_path, monkeypatch):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.parametrize("time", [None, "5m"])
+def test_a_plan_advises_a_time_only_if_none_was_given(time):
+    said = jobs.pretrain(plan=True, quiet=True, time=time, **TINY)["says"]
+    assert any("--time" in line for line in said) == (time is None)
+
+
 def test_time_and_epochs_are_one_choice():
     with pytest.raises(UsageError, match="--time and --epochs"):
         jobs.pretrain(time="5m", epochs=3)

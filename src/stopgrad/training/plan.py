@@ -73,6 +73,7 @@ class Plan:
     ``images``, ``held_out`` and ``weights`` are the numbers of training images, of images for evaluation, and
     of trained weights. ``spent`` is the time from the start of the command until the images are loaded.
     ``labelled`` says whether the images have labels; without them no neighbours are searched.
+    ``timed`` says whether the settings were fitted to a time that the user gave.
     """
 
     settings: RunSettings
@@ -82,6 +83,7 @@ class Plan:
     pace: Pace
     spent: float
     labelled: bool = True
+    timed: bool = False
 
     @property
     def steps(self) -> int:
@@ -212,7 +214,7 @@ class Plan:
             f"{own.view_size}x{own.view_size} pixels for {own.epochs} epoch{'s' if own.epochs > 1 else ''}",
             f"{own.batch_size / self.pace.step:,.0f} images per second on this machine: done in about "
             f"{clock(left)}, at {end:%H:%M}",
-            "to choose how long it takes, add for example --time 5m or --time 1h",
+            *([] if self.timed else ["to choose how long it takes, add for example --time 5m or --time 1h"]),
         ]
 
     def to_dict(self) -> dict[str, Any]:

@@ -119,7 +119,7 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
         changes = fabric.broadcast(planned.fitted(seconds))
         settings = complete(again(changes) if again else apply_changes(settings, changes))
         images = min(found.images, settings.data.limit or found.images)
-        planned = replace(planned, settings=settings, images=images)
+        planned = replace(planned, settings=settings, images=images, timed=True)
     return planned
 
 
