@@ -12,7 +12,7 @@ HEAD = f"""# The ledger of claims
 
 Written by `{tables.COMMAND}` from the finished trials in `results/ledger`, which
 `stopgrad reproduce all` makes. Only the notes "What was tried on digits" and "Digits and photographs" are
-written by hand, after the run.
+not computed: a language model wrote them after the runs.
 
 {tables.ABOUT}
 

@@ -140,7 +140,7 @@ def why(row: Row) -> str:
 
 
 def notes(row: Row) -> dict[str, str]:
-    """Return heading -> text of the notes that are written by hand, if they apply to the verdicts."""
+    """Return heading -> text of the notes that were added after the runs, if they apply to the verdicts."""
     there = row.photographs
     found = {
         "What was tried on digits": row.experiment.tried if outcome(row) == FAILS else "",
