@@ -1,4 +1,4 @@
-"""Which eigenvectors a linear predictor aligns with, for docs/findings/alignment.md.
+"""Which eigenvectors a linear predictor aligns with, for docs/papers/tian2021.md.
 
     python benchmarks/alignment.py --write
 

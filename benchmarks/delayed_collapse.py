@@ -1,4 +1,4 @@
-"""BYOL' without a predictor and with a large beta, for docs/findings/delayed-collapse.md.
+"""BYOL' without a predictor and with a large beta, for docs/papers/raft2021.md.
 
     python benchmarks/delayed_collapse.py --write
 

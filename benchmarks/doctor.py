@@ -351,17 +351,17 @@ def page(outcomes: list[Outcome], half: str) -> Iterator[str]:
     failed = [o for o in outcomes if o.failed]
     yield f"# The doctor, judged on runs whose class is known: half `{half}`\n"
     yield f"`python benchmarks/doctor.py --half {half}`, {platform.machine()}, torch {torch.__version__}.\n"
-    yield "| | target | found |\n|---|---|---|"
+    yield "| | found |\n|---|---|"
     complete = [o for o in broken if o.verdict == "complete-collapse"]
     rows = (
-        ("broken runs recognised as broken", ">= 97 %", [o.found != "healthy" for o in broken]),
-        ("broken runs given the right class", ">= 85 %", [o.found == o.verdict for o in broken]),
-        ("false alarms on healthy runs", "<= 3 %", [o.found != "healthy" for o in healthy]),
-        ("complete collapse named within 10 % of the run", "all",
+        ("broken runs recognised as broken", [o.found != "healthy" for o in broken]),
+        ("broken runs given the right class", [o.found == o.verdict for o in broken]),
+        ("false alarms on healthy runs", [o.found != "healthy" for o in healthy]),
+        ("complete collapse named within 10 % of the run",
          [o.delay is not None and o.delay <= 0.1 * o.steps for o in complete]),
     )  # fmt: skip
-    for what, target, hits in rows:
-        yield f"| {what} | {target} | {share(sum(hits), len(hits))} |"
+    for what, hits in rows:
+        yield f"| {what} | {share(sum(hits), len(hits))} |"
     named = sum(o.found != "healthy" for o in failed)
     yield (
         f"\n{len(failed)} further runs were to be healthy, but their probe ended below the untrained "
@@ -430,8 +430,7 @@ def page_of_photographs(outcomes: list[Photographed], half: str) -> Iterator[str
         f"{torch.__version__}. A run is sound if nothing is wrong in it and its encoder has learned. One "
         "whose learning rate, weight decay or weight of a loss term is wrong counts as broken where its "
         "encoder has not. So does one with mild views and no teacher. Such a run is sound if it has gained "
-        f"over {100 * CLEAR_GAIN:g} points. The last row counts it as sound after any gain, as the first "
-        "three tests did.\n"
+        f"over {100 * CLEAR_GAIN:g} points. The last row counts it as sound after any gain.\n"
     )
     gained = [o for o in outcomes if not o.fault and o.learned]
     sound = [o for o in gained if not o.mild or o.after - o.before > CLEAR_GAIN]
@@ -439,16 +438,16 @@ def page_of_photographs(outcomes: list[Photographed], half: str) -> Iterator[str
     useless = [o for o in outcomes if not o.learned]
     broken += [o for o in useless if o.mild]
     ours, theirs = ([o.found != "healthy" for o in broken if o.ours == own] for own in (True, False))
-    yield "| | target | found |\n|---|---|---|"
+    yield "| | found |\n|---|---|"
     rows = (
-        ("broken runs of `stopgrad pretrain` named", ">= 95 %", ours),
-        ("broken loops of others named", ">= 90 %", theirs),
-        ("sound runs called broken", "<= 2 %", [o.found != "healthy" for o in sound]),
-        ("called healthy, of runs that learned nothing", "<= 2 %", [o.found == "healthy" for o in useless]),
-        ("called broken, of runs without a fault that gained", "-", [o.found != "healthy" for o in gained]),
+        ("broken runs of `stopgrad pretrain` named", ours),
+        ("broken loops of others named", theirs),
+        ("sound runs called broken", [o.found != "healthy" for o in sound]),
+        ("called healthy, of runs that learned nothing", [o.found == "healthy" for o in useless]),
+        ("called broken, of runs without a fault that gained", [o.found != "healthy" for o in gained]),
     )  # fmt: skip
-    for what, target, hits in rows:
-        yield f"| {what} | {target} | {share(sum(hits), len(hits))} |"
+    for what, hits in rows:
+        yield f"| {what} | {share(sum(hits), len(hits))} |"
     yield "\n| run | verdict | since step | kNN before, % | after |\n|---|---|---|---|---|"
     for o in outcomes:
         since = "-" if o.since is None else o.since

@@ -35,7 +35,6 @@ from byol_epoch.table import RESULTS, header
 
 PER_EPOCH = 64  # 4,096 digits in batches of 64
 EVALUATED_EVERY = 40
-MOST_GROWTH, MOST_DRIFT = 1.0, 0.03
 
 
 def train(steps: int) -> None:
@@ -132,15 +131,14 @@ def page(found: dict[str, Any], command: str) -> str:
     lines = [
         "# A day of training in small", "",
         f"Written by `{command}`, whose docstring says how it is measured. {header()}.", "",
-        "| | measured | asked |", "|---|---|---|",
-        f"| steps | {found['steps']:,} | 20,000 |",
-        f"| memory, second half, MiB per 1,000 steps | {found['growth']:.3f} | < {MOST_GROWTH:g} |",
-        f"| resident memory, middle, MiB | {found['resident'][0]:.0f} | |",
-        f"| resident memory, end, MiB | {found['resident'][1]:.0f} | |",
-        f"| rate, last quarter over second, beside the same work | {found['drift']:+.1%} | "
-        f"within {MOST_DRIFT:.0%} |",
-        f"| rate, last quarter over second, by the clock | {found['drift_by_the_clock']:+.1%} | |",
-        f"| steps a second, median | {found['rate']:.1f} | |",
+        "| | measured |", "|---|---|",
+        f"| steps | {found['steps']:,} |",
+        f"| memory, second half, MiB per 1,000 steps | {found['growth']:.3f} |",
+        f"| resident memory, middle, MiB | {found['resident'][0]:.0f} |",
+        f"| resident memory, end, MiB | {found['resident'][1]:.0f} |",
+        f"| rate, last quarter over second, beside the same work | {found['drift']:+.1%} |",
+        f"| rate, last quarter over second, by the clock | {found['drift_by_the_clock']:+.1%} |",
+        f"| steps a second, median | {found['rate']:.1f} |",
     ]  # fmt: skip
     return "\n".join(lines) + "\n"
 

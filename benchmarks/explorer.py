@@ -223,8 +223,7 @@ def table(found: dict[str, list[float]]) -> str:
     lines = [
         "# How quick the explorer is", "",
         f"`python benchmarks/explorer.py`, {platform.machine()}, {os.cpu_count()} processors, "
-        f"Python {platform.python_version()}. Targets: first paint under 3 s, a slider's move under 100 ms, "
-        f"a run of {ROWS:,} rows under 2 s.", "",
+        f"Python {platform.python_version()}. The long run has {ROWS:,} rows.", "",
         "| | median | smallest | largest | n |", "|---|---|---|---|---|",
     ]  # fmt: skip
     lines += [f"| {k} | {median(v):.3g} | {min(v):.3g} | {max(v):.3g} | {len(v)} |" for k, v in found.items()]

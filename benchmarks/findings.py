@@ -1,4 +1,4 @@
-"""What the scripts for docs/findings share: the trials of a claim, and their table and figure."""
+"""What the scripts for docs/papers share: the trials of a claim, and their table and figure."""
 
 import argparse
 from collections.abc import Mapping, Sequence

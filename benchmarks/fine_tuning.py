@@ -190,7 +190,7 @@ def page(results: Mapping[str, str]) -> str:
         "`python benchmarks/fine_tuning.py --write`, whose first lines say how it is measured. kNN accuracy\n"
         "in % on photographs of Imagenette that were set aside. Each row is one run. The interval (95 %)\n"
         "shows how much the difference depends on the choice of these photographs, but not on the seed.\n"
-        "The rows of DINOv2 had a warm-up of 2 steps; today it would be 6.\n"
+        "The rows of DINOv2 had a warm-up of 2 steps; the default is 6.\n"
     ]
     for network, (images, rows) in NETWORKS.items():
         hits = {

@@ -1,4 +1,4 @@
-"""SimSiam without parts of its gradient on photographs, for docs/findings/hidden-collapse.md.
+"""SimSiam without parts of its gradient on photographs, for docs/papers/zhang2022.md.
 
     python benchmarks/hidden_collapse.py --write
 

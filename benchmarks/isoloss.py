@@ -1,4 +1,4 @@
-"""IsoLoss and DirectPred on photographs, for docs/findings/isoloss.md.
+"""IsoLoss and DirectPred on photographs, for docs/papers/halvagal2023.md.
 
     python benchmarks/isoloss.py --write
 

@@ -1,4 +1,4 @@
-"""The last bias of SimSiam's predictor without its random start, for docs/findings/learned-bias.md.
+"""The last bias of SimSiam's predictor without its random start, for docs/papers/zhang2022.md.
 
     python benchmarks/learned_bias.py --write
 

@@ -1,4 +1,4 @@
-"""Targets that replace SimSiam's predictor, on photographs, for docs/findings/moving-average.md.
+"""Targets that replace SimSiam's predictor, on photographs, for docs/papers/zhang2022.md.
 
     python benchmarks/moving_average.py --write
 

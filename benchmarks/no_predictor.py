@@ -1,4 +1,4 @@
-"""BYOL without a predictor, on photographs, for docs/findings/no-predictor.md.
+"""BYOL without a predictor, on photographs, for docs/papers/raft2021.md.
 
     python benchmarks/no_predictor.py --write
 

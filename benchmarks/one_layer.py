@@ -1,4 +1,4 @@
-"""A predictor of one layer with a higher learning rate, on photographs, for docs/findings/one-layer.md.
+"""A predictor of one layer with a higher learning rate, on photographs, for docs/papers/zhang2022.md.
 
     python benchmarks/one_layer.py --write
 

@@ -26,7 +26,7 @@ import stopgrad as sg
 from stopgrad.files import write_text
 
 RESULTS = Path(__file__).parent / "results/photographs.json"
-PAGE = Path(__file__).parents[1] / "docs/how_long.md"
+PAGE = Path(__file__).parents[1] / "docs/measurements/defaults.md"
 START = "<!-- benchmarks/photographs.py --write writes from here -->"
 COLUMNS = {"cifar": "CIFAR-10", "imagenette": "Imagenette"}
 ADAMW = {"optimizer": {"name": "adamw"}, "lr": 0.002}
@@ -199,7 +199,7 @@ def figures(summary: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def page(results: Mapping[str, dict[str, Any]]) -> str:
-    """docs/how_long.md: the words that stand there, and the tables of what has been run."""
+    """docs/measurements/defaults.md: the words that stand there, and the tables of what has been run."""
     before = PAGE.read_text().partition(START)[0]
     return f"{before}{START}\n\n" + "\n".join(filter(None, (_drawn(table, results) for table in TABLES)))
 
@@ -238,7 +238,7 @@ def main() -> None:
     parser.add_argument("--cifar", type=Path, help="folder of photographs")
     parser.add_argument("--imagenette", type=Path, help="folder of photographs")
     parser.add_argument("--weights", type=Path, help="file of EfficientNet-Lite0's weights")
-    parser.add_argument("--write", action="store_true", help="write docs/how_long.md")
+    parser.add_argument("--write", action="store_true", help="write docs/measurements/defaults.md")
     given = parser.parse_args()
     results = json.loads(RESULTS.read_text()) if RESULTS.is_file() else {}
     for data, changes in missing(results):

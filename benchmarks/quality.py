@@ -308,9 +308,8 @@ Points lost: a measure chooses among {SOME} healthy runs, and its choice is less
 them by so many points (linear classifier). `{SHOWN}` is the measure of `stopgrad compare`:
 `simclr-32` are the views, `h` the encoder's vectors and `z` the projector's.
 
-This measure and the limits in bits were chosen on the first 56 runs of even numbers, with an earlier version
-of the encoder `resnet-s` and of the doctor. They were not changed afterwards. Imagenette has only the
-measures of two views: in 25 of its runs, the others were taken at a wrong image size, and were deleted.
+This measure and the limits in bits were chosen on the first 56 runs of even numbers. Imagenette has only the
+measures of two views.
 
 {chr(10).join(sections)}"""
 

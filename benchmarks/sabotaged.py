@@ -2,7 +2,7 @@
 
 Half of them are runs of `stopgrad pretrain`, whose settings are wrong in some. The others are loops as people
 write them: plain PyTorch, with the heads and losses of lightly, or a module of Lightning. There one line is
-wrong. The monitor is attached to these by the two lines of docs/doctor.md, which name the encoder and the
+wrong. The monitor is attached to these by the two lines of the guide, which name the encoder and the
 heads. It is not told which modules are targets.
 
 Legend: B images a batch, S side of an image, D width of a projection.

@@ -7,7 +7,7 @@ CIFAR-10, and DirectPred only on digits. Here they train on digits with the proj
 and number of steps of CIFAR-10. If they then end as on CIFAR-10, the settings explain the difference.
 
 The trials are kept in benchmarks/results/same_settings. Delete that folder to train them again. The results
-are in docs/findings/symmetric.md and docs/findings/isoloss.md.
+are in docs/papers/tian2021.md and docs/papers/halvagal2023.md.
 """
 
 from typing import Any

@@ -39,8 +39,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
 from importlib.util import find_spec
-from itertools import cycle
-from operator import itemgetter
 from pathlib import Path
 from statistics import mean, stdev
 from typing import Any
@@ -74,17 +72,13 @@ DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
 MIXED = partial(torch.autocast, DEVICE, torch.bfloat16, enabled=resolve_precision("auto", DEVICE) == "bf16")
 NAMES = {"50,000 photographs": "CIFAR-10", "9,469 photographs": "Imagenette"}
 DRAWN = {
-    "stopgrad": ("stopgrad", "#1f4e79"),
-    "lightly": ("lightly with our encoder", "#b5651d"),
-    "lightly's example": ("lightly's example", "#e0a458"),
-    STABLE: (f"{STABLE} with our encoder", "#555555"),
-    f"{STABLE}'s example": (f"{STABLE}'s example", "#aaaaaa"),
+    "stopgrad": ("stopgrad: IsoLoss and the patch teacher", "#1f4e79"),
+    "stopgrad, patches": ("stopgrad: the patch teacher alone", "#6fa8d6"),
+    "lightly": ("lightly: untuned SimCLR, no teacher", "#b5651d"),
 }
 """The sides in the picture: label and colour."""
-LINES = (
-    ("solid", "circle"), ("dash", "diamond-open"), ("dot", "square-open"), ("dashdot", "triangle-up-open"),
-)  # fmt: skip
-"""The machines in the picture: kind of line and of point."""
+DRAWN_PLACE = "50,000 photographs, AMD EPYC, 2 processors"
+"""The data set and the machine of the picture."""
 
 
 @dataclass(frozen=True)
@@ -104,7 +98,7 @@ class Found:
         asked, took: the time in minutes.
         knn: the accuracy of its neighbours on the test images.
         even: the same after the common part of all vectors is taken away, and their directions are made more
-            equal, as docs/use_the_vectors.md does it under "Better neighbours".
+            equal, as docs/guides/vectors.md does it under "Better neighbours".
         linear: the accuracy of a linear classifier on the test images, fitted with 10,000 labels.
         few: the same with 20 labels a class, the mean over three choices of them.
         trained: the share of the time that went into training; None where nothing else was counted.
@@ -323,20 +317,19 @@ SIDES: dict[str, Side] = {
 
 def page(results: Results) -> str:
     """The tables of what has been run, and what follows from it."""
-    tables = "\n".join(f"## {place}\n\n{_tables(rows)}" for place, rows in by_place(results).items())
+    tables = "\n".join(f"## {place}\n\n{_table(rows)}" for place, rows in by_place(results).items())
     machines = "\n".join(f"- {machine}" for machine in sorted({row["machine"] for row in results.values()}))
     return f"""# Accuracy for time
 
-`python benchmarks/speedrun.py --write`, whose first lines say what each side is. All numbers are in %:
+`python benchmarks/speedrun.py --write`, whose first lines say what each side is. Accuracies are in %:
 mean and standard deviation over seeds.
 
 - kNN: how many test images show the class that most of their neighbours among the training images show.
 - even: the same after the common part of all vectors is taken away, and their directions are made more equal
-  ("Better neighbours" in docs/use_the_vectors.md).
+  ("Better neighbours" in docs/guides/vectors.md).
 - linear: the accuracy of a linear classifier on the vectors, fitted with 10,000 labels.
 - few: the same with 20 labels a class.
-- A dash: not measured yet. Nothing has been measured on a GPU, unless a heading below names one.
-- The commit "earlier": the same training, but with a slower evaluation before and after it.
+- not training: seconds for start, evaluation and report. speedrun.json has the time of each run.
 
 The 50,000 photographs are CIFAR-10, and the 9,469 are Imagenette.
 
@@ -353,39 +346,23 @@ def place_of(photos: Photographs) -> str:
 
 
 def by_place(results: Results) -> dict[str, Results]:
-    """The rows of each data set on each machine, in the order in which they were first measured.
-
-    So new runs never change which kind of line a machine has in the picture. The README names these lines.
-    """
+    """The rows of each data set on each machine, in the order in which they were first measured."""
     places: dict[str, dict[str, dict[str, Any]]] = {}
     for key, row in results.items():
         places.setdefault(key.rpartition(": ")[0], {})[key] = row
     return places
 
 
-def _tables(results: Results) -> str:
-    """What was measured in one place."""
-    tables = [
-        f"### {name}\n\n{_table(_cells(results, name.lower()))}" for name in ("kNN", "Even", "Linear", "Few")
-    ]
-    own = sorted((r for r in results.values() if r["trained"]), key=itemgetter("side", "asked", "seed"))
-    lines = [["side", "seed", "minutes asked", "minutes taken", "not training", "commit"]]
-    for row in own:
-        around = 1 - row["trained"]
-        times = [
-            f"{row['asked']:g}",
-            f"{row['took']:.1f}",
-            f"{60 * row['took'] * around:.0f} s ({around:.0%})",
-        ]
-        lines.append([row["side"], str(row["seed"]), *times, row.get("commit") or "earlier"])
-    return "\n".join([*tables, f"### Time of each run\n\n{markdown(lines)}"] if own else tables)
-
-
-def _table(cells: Mapping[tuple[str, float], Sequence[float]]) -> str:
-    """A row a side, a column a time."""
-    times = sorted({asked for _, asked in cells})
-    rows = [[side, *(_cell(cells.get((side, asked), [])) for asked in times)] for side in SIDES]
-    return markdown([["minutes", *(f"{asked:g}" for asked in times)], *rows])
+def _table(results: Results) -> str:
+    """What was measured in one place: a row for each side and time."""
+    measures = [_cells(results, name) for name in ("knn", "even", "linear", "few")]
+    lines = [["side", "minutes", "runs", "kNN", "even", "linear", "few", "not training"]]
+    for side, asked in sorted(measures[0], key=lambda key: (list(SIDES).index(key[0]), key[1])):
+        runs = [row for row in results.values() if (row["side"], row["asked"]) == (side, asked)]
+        around = [f"{60 * row['took'] * (1 - row['trained']):.0f}" for row in runs if row["trained"]]
+        cells = [_cell(measure[side, asked]) for measure in measures]
+        lines.append([side, f"{asked:g}", str(len(runs)), *cells, ", ".join(around)])
+    return markdown(lines)
 
 
 def markdown(lines: Sequence[Sequence[str]]) -> str:
@@ -395,39 +372,27 @@ def markdown(lines: Sequence[Sequence[str]]) -> str:
 
 
 def draw(results: Results) -> None:
-    """Accuracy over time as a picture: a panel for each data set, a kind of line for each machine."""
-    from plotly.subplots import make_subplots
+    """Accuracy over time as a picture, for one data set on one machine."""
+    from plotly.graph_objects import Figure
 
     from stopgrad.lab.figures import write_figure
 
-    places = {tuple(place.split(", ", 1)): rows for place, rows in by_place(results).items()}
-    sets, machines = (list(dict.fromkeys(names)) for names in zip(*places, strict=True))
-    titles = [NAMES.get(data, data) for data in sets]
-    figure = make_subplots(1, len(sets), shared_yaxes=True, subplot_titles=titles, horizontal_spacing=0.04)
-    looks = dict(zip(machines, cycle(LINES), strict=False))
-    for (data, machine), rows in places.items():
-        cells, (dash, symbol) = sorted(_cells(rows, "knn").items()), looks[machine]
-        for side, (_, colour) in DRAWN.items():
-            points = {time: found for (name, time), found in cells if name == side}
-            figure.add_scatter(
-                x=list(points), y=[mean(found) for found in points.values()], row=1, col=sets.index(data) + 1,
-                error_y={"array": [stdev(one) if len(one) > 1 else None for one in points.values()]},
-                line={"color": colour, "width": 3, "dash": dash}, marker={"size": 10, "symbol": symbol},
-                mode="lines+markers", showlegend=False,
-            )  # fmt: skip
-    entry = partial(figure.add_scatter, x=[None], y=[None], row=1, col=1)
-    for label, colour in DRAWN.values():
-        entry(name=label, mode="lines", line={"color": colour, "width": 6})
-    for machine, (dash, symbol) in looks.items():
-        look = {"line": {"color": "black", "dash": dash}, "marker": {"size": 10, "symbol": symbol}}
-        entry(name=machine, mode="lines+markers", legend="legend2", **look)
-    ticks = sorted({row["asked"] for row in results.values()})
-    figure.update_xaxes(type="log", tickvals=ticks, title="minutes")
-    figure.update_yaxes(title="accuracy on test images (kNN), %", col=1)
-    figure.update_annotations(font_size=20)
+    places = by_place(results)
+    place = DRAWN_PLACE if DRAWN_PLACE in places else next(iter(places))
+    data, machine = place.split(", ", 1)
+    figure, cells = Figure(), sorted(_cells(places[place], "knn").items())
+    for side, (label, colour) in DRAWN.items():
+        points = {time: found for (name, time), found in cells if name == side}
+        figure.add_scatter(
+            x=list(points), y=[mean(found) for found in points.values()], name=label, mode="lines+markers",
+            error_y={"array": [stdev(one) if len(one) > 1 else None for one in points.values()]},
+            line={"color": colour, "width": 3}, marker={"size": 10},
+        )  # fmt: skip
+    figure.update_xaxes(type="log", tickvals=sorted({time for (_, time), _ in cells}), title="minutes")
+    figure.update_yaxes(title="kNN accuracy, %")
     figure.update_layout(
-        template="plotly_white", height=620, font_size=18, margin={"t": 50, "r": 20},
-        legend={"orientation": "h", "y": -0.2}, legend2={"orientation": "h", "y": -0.38},
+        template="plotly_white", height=340, font_size=18, margin={"t": 50, "r": 20, "b": 60},
+        title=f"{NAMES.get(data, data)} from random weights ({machine})",
     )  # fmt: skip
     write_figure(figure, PICTURE)
 
@@ -442,7 +407,7 @@ def _cells(results: Results, name: str) -> dict[tuple[str, float], list[float]]:
 
 def _cell(found: Sequence[float]) -> str:
     spread = f" ± {stdev(found):.1f}" if len(found) > 1 else ""
-    return f"{mean(found):.1f}{spread} (n = {len(found)})" if found else "-"
+    return f"{mean(found):.1f}{spread}"
 
 
 def main() -> None:

@@ -125,11 +125,9 @@ def page(results: Mapping[str, dict[str, Any]]) -> str:
 `python benchmarks/starts.py --write`, whose first lines say how it is measured. Accuracy on test images
 in %, mean and standard deviation over n seeds. Without another method, the encoder is its own teacher.
 
-A run exports its trained weights only if they are clearly better than its start. We made this rule stricter
-after one run had exported an encoder 1.2 points below its start: SimCLR on CIFAR-10 with seed 2.
-
-The rows of the AMD EPYC are older than the stricter rule. So are `--lr 0.01` and `encoder.batch_norm=batch`
-on CIFAR-10, in which even the old rule kept the start. A run with "1 processors" shared the machine with
+A run exports its trained weights only if they are clearly better than its start. This rule was tightened
+after results were known; the rows of the AMD EPYC, and `--lr 0.01` and `encoder.batch_norm=batch` on
+CIFAR-10, were measured with the looser one. A run with "1 processors" shared the machine with
 other work, so its minutes are only an upper limit.
 
 {tables}

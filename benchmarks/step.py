@@ -1,7 +1,7 @@
 """Where the time of a training step goes, and how much of the machine's matrix product rate it reaches.
 
     python benchmarks/step.py               # about 8 minutes on 2 cores
-    python benchmarks/step.py --write       # and the tables in benchmarks/README.md, results/step.json
+    python benchmarks/step.py --write       # and the tables in benchmarks/results/step.md, .json
     python benchmarks/step.py --quick       # a smoke run on few steps, whose numbers mean nothing
 
 The cases of `train_step.py`, those on CUDA where there is a GPU, trained by the loop of `stopgrad pretrain`.
@@ -44,7 +44,6 @@ from byol_epoch.ours import Stopgrad
 from byol_epoch.table import RESULTS, header
 
 PARTS = ("views", "forward, backward", "optimiser", "predictor", "target", "monitor, log", "rest")
-MARKS = ("<!-- step.py writes from here -->", "<!-- to here -->")
 SIDES = (256, 512, 1024, 2048)  # of the matrices whose product is timed
 
 
@@ -191,12 +190,9 @@ def tables(results: list[dict[str, Any]]) -> str:
 
 
 def write(results: list[dict[str, Any]], command: str) -> None:
-    """The tables between their marks in the README, and all numbers."""
-    readme = RESULTS.parent / "README.md"
-    before, rest = readme.read_text().split(MARKS[0])
-    after = rest.split(MARKS[1])[1]
+    """The page of the tables, and all numbers."""
     how = f"Written by `{command}`, whose docstring says how it is measured. {header()}."
-    readme.write_text(f"{before}{MARKS[0]}\n{how}\n\n{tables(results)}{MARKS[1]}{after}")
+    (RESULTS / "step.md").write_text(f"# Where the time of a step goes\n\n{how}\n\n{tables(results)}")
     content = {"command": command, "machine": header(), "results": results}
     (RESULTS / "step.json").write_text(json.dumps(content, indent=1) + "\n")
 
@@ -205,7 +201,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--cases", nargs="+", metavar="CASE", help="all of train_step.py by default")
     parser.add_argument("--quick", action="store_true", help="few steps, whose numbers mean nothing")
-    parser.add_argument("--write", action="store_true", help="write benchmarks/README.md, results/step.json")
+    parser.add_argument("--write", action="store_true", help="write benchmarks/results/step.md, .json")
     args = parser.parse_args()
     results = []
     for case in select(parser, args.cases, args.quick):

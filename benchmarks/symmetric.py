@@ -1,4 +1,4 @@
-"""Linear predictors without EMA on photographs, seed by seed, for docs/findings/symmetric.md.
+"""Linear predictors without EMA on photographs, seed by seed, for docs/papers/tian2021.md.
 
     python benchmarks/symmetric.py --write
 
