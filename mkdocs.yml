@@ -54,70 +54,50 @@ validation:
   nav: {omitted_files: warn}
 nav:
   - Start: index.md
-  - Tutorials:
-      - Your images in five minutes: tutorials/your_images.md
-      - From pretrained weights to your own photographs: tutorials/pretrained.md
-      - Why did SimSiam collapse?: tutorials/collapse.md
-      - Theory beside practice: tutorials/theory_beside_practice.md
-      - Bring your own predictor: tutorials/own_predictor.md
-      - The doctor in your loop: tutorials/doctor_in_your_loop.md
-      - From one core to many GPUs: many_gpus.md
-  - Which method, how long: how_long.md
-  - Which run is better: which_run.md
-  - Methods: methods.md
-  - Data: data.md
-  - Use the vectors: use_the_vectors.md
-  - In your own loop: your_loop.md
-  - The doctor: doctor.md
-  - The explorer: explorer.md
-  - Coming from solo-learn or lightly: migrating.md
-  - Theory:
-      - theory/README.md
-      - The modes: theory/modes.md
-      - Matrices, reduced: theory/reduced.md
-      - Matrices, whole: theory/flow.md
-      - Data that are not isotropic: theory/nonisotropic.md
-      - Training from pretrained weights: theory/continuing.md
-      - Representations: theory/representation.md
-      - Decomposition of gradients: theory/decomposition.md
-      - Predictions: theory/predict.md
-      - Figures: theory/figures.md
-  - The papers:
-      - "Tian et al. 2021: DirectPred": papers/tian2021.md
-      - "Halvagal et al. 2023: IsoLoss": papers/halvagal2023.md
-      - "Shi et al. 2020: RAFT": papers/raft2021.md
-      - "Zhang et al. 2022: SimSiam's analysis": papers/zhang2022.md
-  - Results:
-      - The ledger of claims: results/ledger.md
-      - The claims on photographs: results/photographs.md
-      - Will I get the same numbers?: results/repeating.md
-      - The ledger at two commits: benchmarks/ledger_changes.md
-      - The ledger's verdicts at two commits: benchmarks/ledger_verdicts.md
-      - Accuracy for time: benchmarks/speedrun.md
-      - From pretrained weights: benchmarks/starts.md
-      - Other ways to continue: benchmarks/fine_tuning.md
-      - The doctor on photographs: benchmarks/doctor_photographs.md
-      - The doctor on digits: benchmarks/doctor.md
-      - Judging runs without labels: benchmarks/quality.md
-      - Rescues: benchmarks/rescue.md
-      - The batch solver: benchmarks/theory.md
-      - Decoding: benchmarks/decode.md
-      - The time of the claims on photographs: benchmarks/ledger_time_cpu.md
-  - Findings:
-      - The predictor aligns with the directions in use: findings/alignment.md
-      - A symmetric predictor can collapse suddenly: findings/symmetric.md
-      - A collapse that the projections do not show: findings/hidden-collapse.md
-      - A moving average can replace the predictor: findings/moving-average.md
-      - A predictor of one layer loses most of the rank: findings/one-layer.md
-      - The predictor's bias and its random start: findings/learned-bias.md
-      - IsoLoss and DirectPred without EMA: findings/isoloss.md
-      - An untrained encoder can look uniform: findings/uniformity.md
-      - A slow target hides the collapse: findings/no-predictor.md
-      - A large beta delays the collapse: findings/delayed-collapse.md
-      - Uniformity of untrained encoders, all values: benchmarks/untrained.md
+  - Guides:
+      - guides/data.md
+      - guides/pretrain.md
+      - guides/vectors.md
+      - guides/compare.md
+      - guides/diagnosis.md
+      - guides/your_loop.md
+      - guides/many_gpus.md
+      - guides/migrating.md
   - Reference:
-      - For your loop: reference/loop.md
-      - Diagnostics: reference/diagnostics.md
-      - Theory: reference/theory.md
-      - Settings: reference/settings.md
-  - Architecture: architecture.md
+      - reference/commands.md
+      - Python:
+          - Training and losses: reference/python.md
+          - reference/diagnostics.md
+          - reference/theory.md
+      - reference/settings.md
+      - reference/methods.md
+      - reference/verdicts.md
+      - reference/formats.md
+  - Measurements:
+      - measurements/accuracy.md
+      - measurements/defaults.md
+      - measurements/pretrained.md
+      - measurements/diagnosis.md
+      - measurements/speed.md
+  - Research:
+      - Theory:
+          - theory/README.md
+          - theory/modes.md
+          - theory/flow.md
+          - theory/reduced.md
+          - theory/nonisotropic.md
+          - theory/continuing.md
+          - theory/representation.md
+          - theory/decomposition.md
+          - theory/predict.md
+          - theory/figures.md
+      - The papers' claims:
+          - results/README.md
+          - papers/tian2021.md
+          - papers/halvagal2023.md
+          - papers/raft2021.md
+          - papers/zhang2022.md
+          - results/photographs.md
+          - results/ledger.md
+  - Development:
+      - Architecture: architecture.md

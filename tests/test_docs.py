@@ -20,7 +20,7 @@ BLOCK = re.compile(r"^```python\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 PAGES = [
     path
     for path in sorted(DOCS.rglob("*.md"))
-    if BLOCK.search(path.read_text()) and path.name not in ("architecture.md", "use_the_vectors.md")
+    if BLOCK.search(path.read_text()) and path.name not in ("architecture.md", "vectors.md")
 ]
 
 
@@ -45,17 +45,7 @@ def test_there_are_examples():
     assert any(path.name == "modes.md" for path in PAGES)
 
 
-LONG = ("collapse.md",)
-"""Pages for the slow tests: others train, diagnose and predict too."""
-
-
-@pytest.mark.parametrize(
-    "page",
-    [
-        pytest.param(path, id=str(path.relative_to(DOCS)), marks=[pytest.mark.slow] * (path.name in LONG))
-        for path in PAGES
-    ],
-)
+@pytest.mark.parametrize("page", PAGES, ids=lambda path: str(path.relative_to(DOCS)))
 def test_the_examples_of_a_page_run_in_order(page, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     if "report" not in page.read_text():  # which takes longer than such runs
@@ -93,7 +83,7 @@ def test_the_vectors_can_be_used_as_the_page_says(photographs, monkeypatch):
         epochs=2, batch_size=16, schedule={"warmup_epochs": 0}, quiet=True,
     )  # fmt: skip
     sg.embed("runs/mine", "vectors.npz", "photos")
-    names = run_the_examples(DOCS / "use_the_vectors.md")
+    names = run_the_examples(DOCS / "guides/vectors.md")
     assert {str(name) for name, _ in names["search"]("query.jpg", 2)} == {"sea/3.jpg", "sea/copy.jpg"}
     assert {str(name) for name in names["pairs"][0]} == {"sea/3.jpg", "sea/copy.jpg"}
     strongest = [np.linalg.eigvalsh(np.cov(names[name].T))[-1] for name in ("vectors", "even")]
@@ -122,7 +112,27 @@ def test_the_command_line_takes_what_a_page_shows(page, line):
     assert given.get("method") in (None, *CATALOG)
 
 
-MIGRATING = (DOCS / "migrating.md").read_text()
+def test_the_reference_lists_every_command():
+    listed = re.findall(r"^\| `(\w+)` \|", (DOCS / "reference/commands.md").read_text(), re.MULTILINE)
+    assert set(listed) == set(typer.main.get_command(app).commands)
+
+
+def test_the_summary_of_the_ledger_has_its_counts():
+    summary, ledger = ((DOCS / "results" / name).read_text() for name in ("README.md", "ledger.md"))
+    rows = re.findall(r"^\| \[(.+)\]\(\S+\)( \|.*)$", summary, re.MULTILINE)
+    assert len(rows) == 4
+    assert all(f"| {paper}{counts}" in ledger for paper, counts in rows)
+
+
+@pytest.mark.parametrize("name", ["README.md", "benchmarks/README.md"])
+def test_the_links_of_pages_outside_the_site_lead_to_files(name):
+    page = DOCS.parent / name
+    links = re.findall(r"\]\(([\w./-]+)[#)]", page.read_text())
+    assert links
+    assert not [link for link in links if not (page.parent / link).exists()]
+
+
+MIGRATING = (DOCS / "guides/migrating.md").read_text()
 
 
 def _cells(heading):

@@ -222,7 +222,7 @@ def test_a_loop_learns(name):
 
 QUOTES = re.findall(
     r"^```python (examples/\S+)\n(.*?)^```$",
-    (EXAMPLES.parent / "docs" / "your_loop.md").read_text(),
+    (EXAMPLES.parent / "docs" / "guides" / "your_loop.md").read_text(),
     re.DOTALL | re.MULTILINE,
 )
 

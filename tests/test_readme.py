@@ -1,4 +1,4 @@
-"""A newcomer types what the README says, in its order, with a folder of photographs."""
+"""A newcomer types what the README and the guides say, in their order, with a folder of photographs."""
 
 import re
 import shlex
@@ -6,17 +6,24 @@ import sys
 from pathlib import Path
 
 import pytest
+import torch
+import torchvision
 from PIL import Image
 
 from stopgrad import cli
 from stopgrad.training import settings, trainer
 from stopgrad.training.recipes import photographs
 
-README = (Path(__file__).parents[1] / "README.md").read_text()
+ROOT = Path(__file__).parents[1]
+README = (ROOT / "README.md").read_text()
+FIRST = [ROOT / "docs" / name for name in ("index.md", "guides/pretrain.md", "guides/vectors.md")]
+"""These pages make the runs and files that the others use."""
+GUIDES = dict.fromkeys([*FIRST, *sorted(ROOT.glob("docs/guides/*.md")), ROOT / "docs/reference/commands.md"])
 
 
-@pytest.mark.usefixtures("quick_probes")
-def test_the_readmes_commands_work_as_they_stand(draw, tmp_path, monkeypatch, capsys):
+@pytest.fixture
+def photos(draw, tmp_path, monkeypatch, quick_probes):
+    """A working directory with the folder `photos`, in which trainings are short."""
     for i in range(60):
         photo = tmp_path / "photos" / ("cats", "dogs", "birds")[i % 3] / f"{i}.jpg"
         photo.parent.mkdir(parents=True, exist_ok=True)
@@ -29,13 +36,17 @@ def test_the_readmes_commands_work_as_they_stand(draw, tmp_path, monkeypatch, ca
 
     monkeypatch.setattr(settings, "photographs", short)
     monkeypatch.setattr(trainer, "TRIED", 2)  # steps that tell how fast this machine is
+
+
+@pytest.mark.usefixtures("photos")
+def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
     done = 0
     for kind, text in re.findall(r"^```(sh|python)\n(.*?)^```$", README, re.DOTALL | re.MULTILINE):
         if kind == "python":
             exec(text, {})
             continue
         for line in text.splitlines():
-            monkeypatch.setattr(sys, "argv", shlex.split(line))
+            monkeypatch.setattr(sys, "argv", shlex.split(line, comments=True))
             with pytest.raises(SystemExit) as ended:
                 cli.main()
             assert not ended.value.code, f"{line}: {capsys.readouterr().err}"
@@ -43,3 +54,16 @@ def test_the_readmes_commands_work_as_they_stand(draw, tmp_path, monkeypatch, ca
     assert done > 8
     assert (tmp_path / "runs/first/report.html").is_file()
     assert (tmp_path / "vectors.parquet").is_file()
+
+
+@pytest.mark.usefixtures("photos")
+def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path):
+    torch.manual_seed(0)
+    torch.save(torchvision.models.resnet18().state_dict(), "weights.pt")
+    for page in GUIDES:
+        blocks = re.findall(r"^```sh\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
+        for line in "".join(blocks).splitlines():
+            ended = stopgrad(*shlex.split(line, comments=True)[1:])
+            assert ended.status == 0, f"{page.name}: {line}: {ended.err}"
+    for name in ("runs/first/report.html", "trained/model.safetensors", "vectors.npz", "page.html"):
+        assert (tmp_path / name).is_file()
