@@ -130,7 +130,7 @@ STRONGER = Fix(
 OTHER_METHOD = Fix(
     "start a new run with --method patches or --method isoloss",
     "without a GPU, encoders learned most with these methods",
-    "docs/how_long.md",
+    "docs/measurements/defaults.md",
 )
 LONGER = Fix("train for twice as many epochs", "an encoder can become worse at first, and better later")
 

@@ -1,7 +1,7 @@
 """The doctor's rules: one check for each kind of failure. `RULES` at the end lists them in order.
 
 The thresholds were chosen on one half of the runs of `benchmarks/doctor.py`, on `digits` and on photographs,
-and tested on the other half. docs/doctor.md has the results, and says what was changed after a test.
+and tested on the other half. docs/measurements/diagnosis.md has the results.
 """
 
 import math

@@ -146,13 +146,13 @@ for _base in IMAGENET.values():
 # probe of DirectPred was 47.8 % (untrained 33.1 %), with resnet-s 41.9 % (untrained 36.7 %), one run each. A
 # batch is 128 images for every paper. Learning rates are divided as the batches are, and the warm-up lasts
 # one epoch. BYOL took one core 1.2 to 1.9 ms an image, SimSiam 1.5 ms and with 10 views 3.1 ms, which gives
-# the epochs. The aim is at most 15 minutes a run; docs/results/photographs.md has the measured times.
+# the epochs. docs/results/photographs.md has the measured times.
 PHOTOGRAPHS = _bases(
     "simclr-32",
     32,
     halvagal2023={"optimizer": {"lr": 0.1 / 4}, "schedule": {"warmup_epochs": 1}},
     # The paper's claims are about uniformity. An untrained convnet-s is already very uniform
-    # (docs/findings/uniformity.md), and resnet-s is not. It is slower, so it gets a third of the images.
+    # (docs/papers/raft2021.md), and resnet-s is not. It is slower, so it gets a third of the images.
     raft2021={"encoder": {"name": "resnet-s"}, "data": {"image_size": 32, "limit": 15_000}},
     # a projector of a quarter of the width; at 2048 it would take most of the time
     zhang2022={

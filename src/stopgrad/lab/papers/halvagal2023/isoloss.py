@@ -27,7 +27,7 @@ ISOLOSS = Trained(
         Arm("IsoLoss, no EMA", {"method": "isoloss", **EPS, **SAME}),
     ),
     compared="It holds on both. DirectPred without EMA fails on digits, but not on CIFAR-10. With the "
-    "learning rate of CIFAR-10, 0.025 instead of 0.2, it learns on digits too (docs/findings/isoloss.md).",
+    "learning rate of CIFAR-10, 0.025 instead of 0.2, it learns on digits too (docs/papers/halvagal2023.md).",
     rule=HoldsIf(
         "the target is an EMA",
         All(

@@ -18,7 +18,7 @@ CORRECTED_TWICE = (
 ALREADY_UNIFORM = (
     "Two untrained encoders as the control. If their batch normalisation has no statistics, training seems "
     "to improve the uniformity. With statistics, our small encoder is more uniform than after training. An "
-    "untrained ResNet-18 is not, so this does not contradict the paper (docs/findings/uniformity.md)."
+    "untrained ResNet-18 is not, so this does not contradict the paper (docs/papers/raft2021.md)."
 )
 DIMENSIONS = 128
 """Width of the paper's projections. The paper divides the alignment by it, and we do not."""
@@ -60,7 +60,7 @@ UNTRAINED = Arm("untrained", settings("BYOL", "linear", **STILL))
 WITH_STATISTICS = {**STILL, "encoder": {"batch_norm": "batch"}}
 START = Arm("untrained, with statistics", settings("BYOL", "linear", **WITH_STATISTICS))
 """The control for the uniformity. The statistics of batch normalisation alone change it by 2 on digits: see
-docs/findings/uniformity.md."""
+docs/papers/raft2021.md."""
 
 
 def paper_row(alignment: float, uniformity: float, probe: float) -> dict[str, float]:

@@ -86,5 +86,5 @@ FIG4 = Trained(
     compared="Different checks fail. On CIFAR-10 the encoder is a ResNet, which starts less uniform. Each "
     "learned predictor improves its uniformity by about 0.3, and their accuracies are close, as in the "
     "paper. But h becomes just as uniform without a predictor. There only the projections crowd together. "
-    "Our 936 steps may be too few for h to follow; we did not try more (docs/findings/uniformity.md).",
+    "Our 936 steps may be too few for h to follow; we did not try more (docs/papers/raft2021.md).",
 )

@@ -73,5 +73,5 @@ TBL1 = Trained(
     "are within 3 points of each other. Each check that fails there is about a run without a predictor. On "
     "digits these runs end worse than untrained. On CIFAR-10 their vectors h stay spread, and BYOL even "
     "gains 4 points. The slower target there explains a part of this. With a faster one, BYOL loses most of "
-    "its gain on CIFAR-10, but h still stays spread (docs/findings/no-predictor.md).",
+    "its gain on CIFAR-10, but h still stays spread (docs/papers/raft2021.md).",
 )

@@ -175,5 +175,5 @@ FIG2 = Experiment(
     "run, and left the rule as it was. Not tried: longer runs, and a mean weighted by the eigenvalues.",
     compared="CIFAR-10 gives the same result. With the larger weight decay, the predictor becomes nearly "
     "symmetric and positive semi-definite. Only the leading eigenvectors align, so the mean over all of them "
-    "stays low (docs/findings/alignment.md).",
+    "stays low (docs/papers/tian2021.md).",
 )

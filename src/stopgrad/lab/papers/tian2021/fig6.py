@@ -84,5 +84,5 @@ FIG6 = Trained(
     compared="The verdict is the same, but the reason is not. On digits, alpha_p 1 never collapses, and "
     "alpha_p 5 is much worse. On CIFAR-10, with the authors' constant learning rate, alpha_p 1 collapses on "
     "2 of 3 seeds, and each faster predictor on 1 of 3. Three seeds cannot tell these shares apart "
-    "(docs/findings/symmetric.md).",
+    "(docs/papers/tian2021.md).",
 )

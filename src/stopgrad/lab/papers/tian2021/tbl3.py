@@ -54,14 +54,14 @@ TBL3 = Trained(
     compared="Without EMA, the symmetric predictor collapses in 3 of 6 runs on CIFAR-10, but never on "
     "digits. With the settings and steps of CIFAR-10, it still collapses in 0 of 3 runs on digits. So the "
     "images or their views may decide. Three seeds are too few for a difference of the means "
-    "(docs/findings/symmetric.md).",
+    "(docs/papers/tian2021.md).",
     rule=_one_layer(CRASH),
     rule_at={"photographs": _one_layer(CRASH_ON_PHOTOGRAPHS)},
     tried="A free and a symmetric predictor, each with and without EMA and with and without bias. The "
     "symmetric one is better in all four cases, and it does not crash. It does not crash without weight "
     "decay either (tian2021-tbl5). The linear theory, with the statistics of digits, predicts no collapse "
     "for these settings. Nor does it crash with the authors' constant learning rate and loss, in 3 runs of "
-    "2,816 steps (docs/findings/symmetric.md). Not tried: runs as long as the paper's.",
+    "2,816 steps (docs/papers/tian2021.md). Not tried: runs as long as the paper's.",
 )
 
 TBL3_MLP = Trained(

@@ -66,7 +66,7 @@ TBL5 = Trained(
     compared="The verdict is the same, but the reason is not. On digits, the symmetric predictor does not "
     "fail. On CIFAR-10, it collapses in 3 of 6 runs without decay, and in 0 of 6 with decay on the "
     "predictor. That is the paper's direction, but three seeds are too few for a difference of the means "
-    "(docs/findings/symmetric.md).",
+    "(docs/papers/tian2021.md).",
     rule=_rescue(CRASH),
     rule_at={"photographs": _rescue(CRASH_ON_PHOTOGRAPHS)},
     tried="No weight decay, and decay on the predictor only (3e-3, to make up for our fewer steps), for a "

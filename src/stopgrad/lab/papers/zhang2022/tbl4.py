@@ -76,5 +76,5 @@ TBL4 = Trained(
     compared="The four variants are in the same order on both. Only one check differs: r_e alone is 2.0 "
     "points better than both parts on digits, and 0.8 on CIFAR-10. There its interval (-1.2 to 2.8) is just "
     "within the rule's 3 points. Without both parts, p collapses and z does not, as on digits "
-    "(docs/findings/hidden-collapse.md).",
+    "(docs/papers/zhang2022.md).",
 )

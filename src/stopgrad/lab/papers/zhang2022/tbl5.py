@@ -30,7 +30,7 @@ TBL5 = Trained(
         "bias": reported(0.4982, False),
     },
     compared="Both agree. Two linear layers reach the MLP, and a bias prevents collapse. One layer with tanh "
-    "loses most of its rank and is worse than the bias, unlike in the paper (docs/findings/one-layer.md).",
+    "loses most of its rank and is worse than the bias, unlike in the paper (docs/papers/zhang2022.md).",
     rule=HoldsIf(
         "the linear predictors need not reach the MLP within 5 points, and z ends without batch "
         "normalisation where the predictor is a bias",
