@@ -17,6 +17,7 @@ from stopgrad.data.augment import (
     Grayscale,
     HorizontalFlip,
     LogContrast,
+    QuarterTurns,
     RandomResizedCrop,
     Rotation,
     Solarize,
@@ -28,6 +29,7 @@ DRAWS = Draws(5, 0, torch.arange(B), 0)
 EVERY = [
     RandomResizedCrop(size=12, flip=0.5),
     HorizontalFlip(),
+    QuarterTurns(),
     Rotation(degrees=20, p=0.5),
     Affine(rotation=0.3, zoom=(0.8, 1.25), shift=0.1, shear=0.1),
     ColorJitter(brightness=0.4, contrast=0.4, saturation=0.4, hue=0.1, p=0.8),

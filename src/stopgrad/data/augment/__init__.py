@@ -8,12 +8,13 @@ from stopgrad.data.augment.blur import BoxBlur, GaussianBlur
 from stopgrad.data.augment.color import Brightness, ColorJitter, Grayscale, LogContrast, Solarize
 from stopgrad.data.augment.damage import Cutout, Erase, GaussianNoise
 from stopgrad.data.augment.draws import Draws
-from stopgrad.data.augment.geometry import Affine, HorizontalFlip, RandomResizedCrop, Rotation
+from stopgrad.data.augment.geometry import Affine, HorizontalFlip, QuarterTurns, RandomResizedCrop, Rotation
 from stopgrad.data.augment.op import Op, Params
 
 AnyOp = Annotated[
     RandomResizedCrop
     | HorizontalFlip
+    | QuarterTurns
     | Rotation
     | Affine
     | ColorJitter
@@ -46,6 +47,7 @@ __all__ = [
     "LogContrast",
     "Op",
     "Params",
+    "QuarterTurns",
     "RandomResizedCrop",
     "Rotation",
     "Solarize",

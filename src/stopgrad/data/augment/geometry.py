@@ -102,6 +102,22 @@ class HorizontalFlip(Sometimes):
         return images.flip(-1)
 
 
+class QuarterTurns(Sometimes):
+    """Turn square images by 0, 90, 180 or 270 degrees, each equally often."""
+
+    op: Literal["quarter_turns"] = "quarter_turns"
+
+    def parameters(self, draws: Draws, height: int, width: int) -> Params:
+        """``turns``: int64 (B,), from 0 to 3, counter-clockwise."""
+        return {"turns": (4 * draws.uniform("turns")).long()}
+
+    def transform(self, images: Tensor, params: Params) -> Tensor:
+        """Turn every image."""
+        turns = params["turns"].view(-1, 1, 1, 1)
+        images = torch.where(turns % 2 == 1, images.rot90(1, (2, 3)), images)
+        return torch.where(turns >= 2, images.flip(2, 3), images).contiguous()
+
+
 class Rotation(Sometimes):
     """Rotate about the centre by a random angle of up to +-``degrees``; empty corners become black.
 

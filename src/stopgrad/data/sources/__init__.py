@@ -97,10 +97,11 @@ def survey(settings: DataSettings) -> Survey:
     return Survey(count, held_out, height, width, found.classes)
 
 
-def load_dataset(settings: DataSettings, most: int | None = None) -> Dataset:
+def load_dataset(settings: DataSettings, most: int | None = None, in_memory: bool = True) -> Dataset:
     """Load the data set that ``settings`` names: a key of ``DATASETS``, or the path of a folder of images.
 
-    If images are files, at most the first ``most`` of each part are loaded, for a quick trial.
+    If images are files, at most the first ``most`` of each part are loaded, for a quick trial. Without
+    ``in_memory`` they are decoded on access, however few they are.
 
     Raises:
         UsageError: if the name is unknown, or files are missing, damaged or too few.
@@ -109,7 +110,9 @@ def load_dataset(settings: DataSettings, most: int | None = None) -> Dataset:
     if isinstance(loaded, Found):
         found = loaded
         rows, classes = split(found, settings)
-        parts = build_parts(found, {name: own[:most] for name, own in rows.items()}, classes, settings)
+        parts = build_parts(
+            found, {name: own[:most] for name, own in rows.items()}, classes, settings, in_memory
+        )
         loaded = Loaded(parts["train"], parts["val"], parts["test"], classes, found.skipped)
     train = _fit(loaded.train, settings, settings.limit)
     measured = _statistics(train, loaded)

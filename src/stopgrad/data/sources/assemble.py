@@ -132,9 +132,9 @@ def _hold_out(rows: dict[str, Ints]) -> dict[str, Ints]:
 
 
 def build_parts(
-    found: Found, rows: dict[str, Ints], classes: Classes, settings: DataSettings
+    found: Found, rows: dict[str, Ints], classes: Classes, settings: DataSettings, in_memory: bool = True
 ) -> dict[str, Part]:
-    """Build the parts: in memory if all images have one size and are few, else decoded on access."""
+    """Build the parts: ``in_memory`` if all images have one size and are few, else decoded on access."""
     channels, size = settings.channels or 3, settings.image_size
     number = {name: i for i, name in enumerate(classes or ())}
     # class of each group; the last is for rows without a group
@@ -151,6 +151,6 @@ def build_parts(
         height, width = int(heights[0]), int(widths[0])
     else:
         return {**files}
-    if len(everything) * channels * height * width > MEMORY:
+    if not in_memory or len(everything) * channels * height * width > MEMORY:
         return {**files}
     return {name: part.in_memory(height, width, settings.workers) for name, part in files.items()}

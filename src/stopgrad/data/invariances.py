@@ -1,0 +1,52 @@
+"""What does not matter in a user's images (``--ignore``), as operations of the views."""
+
+import math
+from collections.abc import Iterable
+
+from stopgrad.data.augment import (
+    Affine,
+    AnyOp,
+    ColorJitter,
+    GaussianBlur,
+    Grayscale,
+    HorizontalFlip,
+    QuarterTurns,
+)
+from stopgrad.data.views import Views
+from stopgrad.errors import UsageError, unknown
+
+NONE = "none"
+
+
+def _operations(size: int) -> dict[str, tuple[AnyOp, ...]]:
+    return {
+        "rotation": (QuarterTurns(), Affine(rotation=math.pi / 4, p=0.25)),
+        "flip": (HorizontalFlip(),),
+        "colour": (ColorJitter(saturation=0.8, hue=0.5), Grayscale(p=0.3)),
+        "brightness": (ColorJitter(brightness=0.6, contrast=0.5),),
+        "blur": (GaussianBlur(kernel=2 * max(1, size // 24) + 1, sigma=(size / 640, size / 56), p=0.5),),
+        "scale": (Affine(zoom=(0.7, 1.6)),),
+    }
+
+
+def read_ignored(given: str | Iterable[str]) -> tuple[str, ...]:
+    """Return the names in a list or in a text with commas, in a fixed order; `UsageError` for unknown ones.
+
+    >>> read_ignored("Color, rotation"), read_ignored("none")
+    (('rotation', 'colour'), ())
+    """
+    known = list(_operations(1))
+    words = given if isinstance(given, Iterable) and not isinstance(given, str) else str(given).split(",")
+    names = {str(word).strip().lower().replace("color", "colour") for word in words} - {""}
+    if wrong := sorted(names - {*known, NONE}):
+        raise unknown("--ignore", wrong[0], [*known, NONE])
+    if NONE in names and len(names) > 1:
+        raise UsageError(f"--ignore: {NONE} cannot be combined with other names")
+    return tuple(name for name in known if name in names)
+
+
+def ignoring(views: Views, names: Iterable[str]) -> Views:
+    """Return views that also differ in the named ways. Operations that they have are not added again."""
+    more = [op for name in read_ignored(names) for op in _operations(views.size)[name]]
+    first, second = ((*ops, *(op for op in more if op not in ops)) for ops in (views.first, views.second))
+    return views.but(first=first, second=second)
