@@ -36,6 +36,9 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
 
     monkeypatch.setattr(settings, "photographs", short)
     monkeypatch.setattr(trainer, "TRIED", 2)  # steps that tell how fast this machine is
+    monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
+    monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))
+    monkeypatch.setattr("stopgrad.training.published.MOST", 8)
 
 
 @pytest.mark.usefixtures("photos")
@@ -57,7 +60,8 @@ def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
 
 
 @pytest.mark.usefixtures("photos")
-def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path):
+def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})  # the README's test runs these networks
     torch.manual_seed(0)
     torch.save(torchvision.models.resnet18().state_dict(), "weights.pt")
     for page in GUIDES:

@@ -11,11 +11,12 @@ if TYPE_CHECKING:
     from stopgrad.diagnostics.monitor import Monitor
     from stopgrad.diagnostics.preflight import preflight
     from stopgrad.diagnostics.unlabelled import quality
-    from stopgrad.jobs import embed, export, load_encoder, pretrain, probe
+    from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe
     from stopgrad.losses import byol_loss, byol_prime_loss, isoloss, raft_loss
     from stopgrad.method import Method
     from stopgrad.parts.distances import cosine, euclidean, squared_l2
     from stopgrad.parts.predictors import DirectPred
+    from stopgrad.parts.predictors.fixed_point import PairMoments, solve
     from stopgrad.parts.target_modules import EmaTarget
     from stopgrad.postmortem.compare import compare
     from stopgrad.postmortem.diagnose import diagnose
@@ -25,6 +26,8 @@ __all__ = [
     "EmaTarget",
     "Method",
     "Monitor",
+    "PairMoments",
+    "adapt",
     "byol_loss",
     "byol_prime_loss",
     "compare",
@@ -40,10 +43,12 @@ __all__ = [
     "probe",
     "quality",
     "raft_loss",
+    "solve",
     "squared_l2",
 ]
 
 _HOME = {
+    "adapt": "stopgrad.jobs",
     "pretrain": "stopgrad.jobs",
     "probe": "stopgrad.jobs",
     "embed": "stopgrad.jobs",
@@ -56,6 +61,8 @@ _HOME = {
     "preflight": "stopgrad.diagnostics.preflight",
     "quality": "stopgrad.diagnostics.unlabelled",
     "DirectPred": "stopgrad.parts.predictors",
+    "solve": "stopgrad.parts.predictors.fixed_point",
+    "PairMoments": "stopgrad.parts.predictors.fixed_point",
     "EmaTarget": "stopgrad.parts.target_modules",
     "byol_loss": "stopgrad.losses",
     "byol_prime_loss": "stopgrad.losses",

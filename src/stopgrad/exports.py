@@ -32,6 +32,7 @@ from torch.nn.functional import interpolate
 
 from stopgrad.data.sources.decode import UnreadableImage, read_image, to_pixels
 from stopgrad.errors import UsageError, first_line, require, unknown
+from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import CONVNET_S, Encoder, EncoderSettings, build_encoder, timm_call
 from stopgrad.resize import PLAIN, Resize, resize_square
 
@@ -301,7 +302,7 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
     settings, mode = encoder.settings, "L" if encoder.channels == 1 else "RGB"  # as Pillow calls them
     call = _timm(encoder)
     if format == "timm" and call is None:
-        what = settings.name if settings.name == CONVNET_S else f"{settings.name} with a CIFAR stem"
+        what = f"{settings.name} with a CIFAR stem" if settings.stem == "cifar" else settings.name
         others = ", ".join(name for name in FORMATS if name != "timm")
         raise UsageError(f"export format 'timm': timm cannot build {what}; choose one of {others}")
     example = EXAMPLES["timm" if call and format == "safetensors" else format]
@@ -341,7 +342,7 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
 
 def _timm(encoder: Encoder) -> tuple[str, dict[str, Any]] | None:
     """Return the name and arguments that build the same network in timm, or None if timm lacks it."""
-    if encoder.settings.name == CONVNET_S or encoder.settings.stem == "cifar":
+    if encoder.settings.name.startswith((CONVNET_S, ADAPTED)) or encoder.settings.stem == "cifar":
         return None
     return timm_call(encoder.settings.name, encoder.channels, encoder.image_size)
 
@@ -375,12 +376,15 @@ class _Whole(nn.Module):
         size, short = self.encoder.image_size, cast(int, torch.sym_min(*images.shape[-2:]))
         resize = self.encoder.settings.resize
         sides = [side * resize.before_crop(size) // short for side in images.shape[-2:]]
-        pixels = interpolate(images.float(), sides, mode=resize.interpolation, antialias=True)
+        pixels = images.float()
+        for shape in ([images.shape[-2], sides[1]], sides):  # Pillow and torch round after each direction
+            pixels = interpolate(pixels, shape, mode=resize.interpolation, antialias=True)
+            pixels = (pixels + 0.5).floor().clamp(0, 255)
         for axis, side in zip((2, 3), sides, strict=True):
             rest = side - size
             start = rest // 2 + rest % 2 * (rest // 2 % 2)  # half of it, rounded to even
             pixels = pixels.index_select(axis, start + torch.arange(size))
-        features: Tensor = self.encoder(self.encoder.transform.normalise(pixels.round().clamp(0, 255)))
+        features: Tensor = self.encoder(self.encoder.transform.normalise(pixels))
         return features
 
 

@@ -1,19 +1,23 @@
 """The main tasks of the package as Python functions. The command line calls the same functions."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Literal
 
+from stopgrad.adaptation import pipeline as adaptation
+from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.data.sources import DataSettings, is_data_set, listed_once, load_dataset, load_folder_part
 from stopgrad.data.sources.parts import ArrayPart, FilePart
 from stopgrad.errors import MissingExtra, UsageError
 from stopgrad.evaluation.vectors import check_suffix, save_vectors
 from stopgrad.exports import FILES, Format, PretrainedEncoder, Transform, export_encoder, read_encoder
+from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display, phase
+from stopgrad.report.answer import student_command
 from stopgrad.report.notebook import PlanSummary, Summary
-from stopgrad.run import Run, RunFolder
+from stopgrad.run import ADAPT, Run, RunFolder
 from stopgrad.training import flags
 from stopgrad.training import pretrain as training
 from stopgrad.training.build import LoadedRun, load_run
@@ -29,6 +33,69 @@ PartName = Literal["train", "val", "test"]
 Layer = Literal["h", "z"]
 
 
+def adapt(
+    data: str | Path | Mapping[str, Any] | None = None,
+    out: str | Path | None = None,
+    *,
+    time: str | float | None = None,
+    weights: Names = None,
+    model: Names = None,
+    ignore: str | Sequence[str] | None = None,
+    seed: int | None = None,
+    data_dir: str | Path | None = None,
+    device: flags.Device | None = None,
+    config: str | Path | None = None,
+    resume: bool = False,
+    plan: bool = False,
+    quiet: bool = False,
+    **settings: Any,
+) -> dict[str, Any]:
+    """Fit frozen networks to images by solving for a linear head; evaluate, export, and write the report.
+
+    Labels are not needed. If there are any, they choose among heads that were solved without them.
+
+    Args:
+        data: a folder of images, the name of a data set, or a mapping with the fields of `DataSettings`.
+        out: run folder; by default a new one in ``runs/``.
+        time: time limit for everything but downloads: "90s", "5m" or a number of seconds. Image sizes and the
+            numbers of images and views are chosen to fit. A resumed run keeps them.
+        weights: one or several sources of features, the main one first: weights as for `pretrain`, or
+            "patches". By default DINOv2-small and ResNet-18 from Hugging Face, and the patch features.
+        model: the networks of those weights that do not name theirs, in their order.
+        ignore: what does not matter in the images: any of "rotation", "flip", "colour", "brightness", "blur"
+            and "scale", or "none". By default, rotation and flip are guessed from the images.
+        seed: random seed of the views.
+        data_dir: folder with the archive or the shards of a named data set.
+        device: "auto", "cpu", "cuda" or "mps".
+        config: YAML file of settings, such as an adapted run's ``config.yaml``; other arguments override it.
+        resume: whether to continue the stopped run in ``out``, or start one if there is none.
+        plan: whether to only return what would be downloaded and done, and how long it would take.
+        quiet: whether to hide the progress.
+        settings: any other field of `AdaptSettings`, such as ``width=64``.
+
+    Returns:
+        The summary, as written to ``summary.json``, or the plan.
+
+    Raises:
+        UsageError: for bad input; the message is one line.
+        PeerLost: if another process of the run has ended; the run can be resumed.
+    """
+    changes = _changes({**locals(), "weights": None, "model": None}, settings)
+    if sources := sources_of(weights, model):
+        changes["sources"] = sources
+    resume, seconds = _resumes(resume, out), None if time is None else seconds_of(time)
+    file, place = (None if path is None else Path(path) for path in (config, out))
+    given = settings_for(changes, file, None if plan and not resume else place, resume)
+    with display(not quiet), listed_once():
+        if plan:
+            return PlanSummary(adaptation.plan(given, seconds))
+        folder = RunFolder(place or _new_folder(given.data.name, given.method, given.seed))
+        if summary := adaptation.run(given, folder, seconds):
+            with phase("Writing the report"):
+                _write_report(folder)
+    return Summary(summary)
+
+
 def pretrain(
     data: str | Path | Mapping[str, Any] | None = None,
     method: str | None = None,
@@ -36,6 +103,7 @@ def pretrain(
     *,
     model: str | None = None,
     weights: str | Path | None = None,
+    ignore: str | Sequence[str] | None = None,
     epochs: int | None = None,
     time: str | float | None = None,
     batch_size: int | None = None,
@@ -70,6 +138,7 @@ def pretrain(
             default, "auto", chooses one that suits the images and the device.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.
+        ignore: what does not matter in the images, as for `adapt`. It is added to the usual views.
         epochs: number of passes over all images.
         time: time limit for everything, including evaluation and report: "90s", "20m", "2h" or a number of
             seconds. The number of epochs is chosen to fit, and changes if the machine becomes slower or
@@ -102,13 +171,8 @@ def pretrain(
         Interrupted: if SIGINT or SIGTERM stopped the run; the run is saved first.
         PeerLost: if another process of the run has ended; the last checkpoint is kept.
     """
-    named = locals()
-    whole = {"data": named.pop("data")} if isinstance(data, Mapping) else {}
-    changes = merge(merge(whole, flags.settings_of(named)), settings)
-    if out is None and (resume or restartable()):
-        what = "--resume" if resume else "a job that may be restarted"
-        raise UsageError(f"{what}: needs --out, the folder of the run to continue")
-    resume = resume or restartable()
+    changes = _changes(locals(), settings)
+    resume = _resumes(resume, out)
     seconds = None if time is None else seconds_of(time)
     if seconds is not None and "epochs" in changes:
         raise UsageError(
@@ -116,6 +180,8 @@ def pretrain(
         )
     base = _base(config, Path(out) if out is not None and resume else None)
     given = _over(base, changes)
+    if ADAPT in (base.get("method"), given.get("method")):
+        raise UsageError(f"method {ADAPT}: is not a training; use the command `stopgrad adapt`")
 
     def again(more: Mapping[str, Any]) -> RunSettings:
         return resolve(merge(given, more))
@@ -224,6 +290,12 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
         UsageError: if the format cannot hold the architecture.
     """
     loaded = load_run(Path(run), "cpu")
+    if format == "timm" and loaded.learner.encoder.settings.name.startswith(ADAPTED):
+        command = student_command(Run(loaded.folder.path), str(loaded.folder.path))
+        raise UsageError(
+            "export format 'timm': timm cannot build an adapted encoder; choose safetensors, torch or onnx, "
+            f"or teach it to a network of timm: {command}"
+        )
     info = {"mean": loaded.facts.mean, "std": loaded.facts.std, "method": loaded.settings.method}
     folder = Path(out) if out is not None else loaded.folder.exported
     written = export_encoder(loaded.learner.encoder, folder, format, info)
@@ -261,6 +333,20 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
     encoder, facts = loaded.learner.encoder, loaded.facts
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize)
     return PretrainedEncoder(encoder, transform)
+
+
+def _changes(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the nested settings of a function's arguments: those with a short name, and all others."""
+    whole = {"data": named.pop("data")} if isinstance(named["data"], Mapping) else {}
+    return merge(merge(whole, flags.settings_of(named)), settings)
+
+
+def _resumes(asked: bool, out: str | Path | None) -> bool:
+    """Whether a run is continued if there is one; `UsageError` if its folder is not named."""
+    if out is None and (asked or restartable()):
+        what = "--resume" if asked else "a job that may be restarted"
+        raise UsageError(f"{what}: needs --out, the folder of the run to continue")
+    return asked or restartable()
 
 
 def _base(config: str | Path | None, resumed: Path | None) -> dict[str, Any]:

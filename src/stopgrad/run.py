@@ -3,7 +3,7 @@
 import json
 import math
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -19,6 +19,8 @@ from stopgrad.diagnostics.series import Series, evidence_series
 from stopgrad.errors import UsageError
 from stopgrad.files import JsonObject, json_lines
 
+ADAPT = "adapt"
+"""The method in the settings of a run of `stopgrad adapt`."""
 FINAL = {"z": "z_train", "p": "p_train", "z_eval": "z", "p_eval": "p"}
 """Maps the nodes of a reading to their names in the summary. A reading's z and p are from training mode."""
 COMPARED = ("quality", "colour_share")
@@ -41,6 +43,7 @@ class RunFolder:
         self.best = path / "checkpoints" / "best.safetensors"
         self.exported = path / "exported"
         self.evaluation = path / "evaluation.npz"
+        self.features = path / "cached-features"
         self.report = path / "report.html"
         self.tensorboard = path / "tensorboard"
 
@@ -129,11 +132,18 @@ class Run:
         return summary
 
     @property
+    def adapted(self) -> bool:
+        """Whether `stopgrad adapt` made the run."""
+        return self.settings.get("method") == ADAPT
+
+    @property
     def before(self) -> tuple[str, JsonObject]:
         """Name and results of the baseline for the encoder; the results are empty if it was not measured.
 
         The baseline has random weights, or the pretrained weights that the run began with.
         """
+        if self.adapted:
+            return "first network alone, same size", self.summary.get("start") or {}
         names = {"untrained": "untrained encoder", "start": "the start"}
         for key, name in names.items():
             if isinstance(figures := self.summary.get(key), Mapping) and figures != self.teacher:
@@ -223,7 +233,19 @@ class Run:
     @cached_property
     def diagnosis(self) -> Diagnosis | None:
         """What is wrong with the run, if anything; None while there are no readings."""
-        return examine(self.readings, self.facts) if self.readings else None
+        return self.examined(self.readings) if self.readings else None
+
+    def examined(self, readings: Sequence[Reading]) -> Diagnosis:
+        """Return the doctor's verdict on readings. Its causes and remedies apply only to a training."""
+        if not self.adapted:
+            return examine(readings, self.facts)
+        found = examine(readings)
+        cause = "there are very few test images, or they differ in only a few ways"
+        return (
+            found
+            if found.verdict == "healthy"
+            else replace(found, first_bad_step=None, cause=cause, fixes=())
+        )
 
     def diagnosis_at(self, step: int) -> Diagnosis | None:
         """What was wrong with the run after ``step`` steps, if anything; None if nothing was measured by

@@ -27,7 +27,7 @@ LAYERS = (
     ("method",),
     ("catalog", "evaluation", "exports", "losses", "lightning"),
     ("training", "report", "theory"),
-    ("postmortem",),
+    ("postmortem", "adaptation"),
     ("jobs",),
     ("lab",),
     ("explorer",),
@@ -309,7 +309,7 @@ def test_a_chart_waits_for_what_another_thread_imports(tmp_path):
 
 def test_the_benchmarks_import_only_names_that_exist():
     """No other test runs most of them."""
-    for path in (Path(__file__).parents[2] / "benchmarks").glob("*.py"):
+    for path in (Path(__file__).parents[2] / "benchmarks").rglob("*.py"):
         for node in ast.parse(path.read_text()).body:
             if isinstance(node, ast.ImportFrom) and node.module.startswith("stopgrad"):
                 exec(compile(ast.Module([node], []), path, "exec"), {})

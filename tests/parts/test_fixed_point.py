@@ -64,10 +64,10 @@ def test_training_reaches_the_solved_subspace(target):
 @given(st.lists(st.integers(0, 60), max_size=6).map(sorted))
 def test_streamed_merged_and_restored_equal_the_whole(cuts):
     a, b = (x + offset for x, offset in zip(views(60), (1e6, -3.0), strict=True))
-    halves = sg.ViewMoments(6), sg.ViewMoments(6)
+    halves = sg.PairMoments(6), sg.PairMoments(6)
     for number, rows in enumerate(torch.arange(60).tensor_split(cuts)):
         halves[number % 2].add(a[rows], b[rows])
-    restored = sg.ViewMoments(6)
+    restored = sg.PairMoments(6)
     restored.load_state_dict(halves[0].state_dict())
     streamed, whole = restored.merge(halves[1]).solve(), sg.solve(*views(60))
     torch.testing.assert_close(streamed.weight, whole.weight)
@@ -76,7 +76,7 @@ def test_streamed_merged_and_restored_equal_the_whole(cuts):
 
 def test_a_weight_counts_pairs_several_times():
     a, b = views(50)
-    weighted = sg.ViewMoments(6).add(a, b).add(a[:9], b[:9], 2).solve()
+    weighted = sg.PairMoments(6).add(a, b).add(a[:9], b[:9], 2).solve()
     torch.testing.assert_close(
         weighted.weight, sg.solve(*(torch.cat([x, x[:9], x[:9]]) for x in (a, b))).weight
     )

@@ -57,6 +57,9 @@ def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, tmp_pat
         return forward(self, images)
 
     monkeypatch.setattr(Encoder, "forward", counting)
+    # the comparison with the published network is planned in seconds, and takes the images that fit
+    monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
+    assert (planned.seconds > replace(planned, comparison=0).seconds) == started
     pretrain.run(settings, tmp_path / "run", show_progress=False)
     slow, free = (replace(planned, pace=replace(planned.pace, image=seconds)) for seconds in (1, 0))
     by_monitor = min(EVALUATED, settings.batch_size)

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from stopgrad.cli import catalog, compare, diagnose, explore, reproduce, runs, theory
+from stopgrad.cli import adapt, catalog, compare, diagnose, explore, reproduce, runs, theory
 from stopgrad.errors import PeerLost, UsageError
 
 app = typer.Typer(
@@ -16,6 +16,7 @@ app = typer.Typer(
     rich_markup_mode=None,
     help="Train an image encoder on images without labels, and see whether it has learned something.",
 )
+app.add_typer(adapt.app)
 app.add_typer(runs.app)
 app.add_typer(compare.app)
 app.add_typer(diagnose.app)

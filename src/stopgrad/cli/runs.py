@@ -11,12 +11,18 @@ from stopgrad.training import flags
 
 app = typer.Typer()
 
-Run = Annotated[Path, typer.Argument(metavar="RUN", help="Folder of a run, written by `stopgrad pretrain`.")]
+Run = Annotated[Path, typer.Argument(metavar="RUN", help="Folder of a run, written by adapt or pretrain.")]
 Data = Annotated[
     str | None, typer.Option(help="Folder of images, name of a data set, or hf:NAME from Hugging Face.")
 ]
 DataDir = Annotated[Path | None, typer.Option(help="Where the files of a named data set are on disk.")]
 Device = Annotated[flags.Device, typer.Option(help="Device to compute on. auto: a GPU if there is one.")]
+Ignore = Annotated[
+    str | None,
+    typer.Option(
+        help="What does not matter in the images. Any of: rotation,flip,colour,brightness,blur,scale."
+    ),
+]
 
 
 @app.command()
@@ -101,17 +107,14 @@ def pretrain(
     ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     as_json: Json = False,
+    ignore: Ignore = None,
 ) -> None:
     """Train an encoder on images. Then measure how good it is, and write a report."""
     changes = flags.settings_of(locals())
     with at_work(quiet) as jobs:
-        from stopgrad.training.settings import RunSettings, assignment, merge
+        from stopgrad.training.settings import RunSettings
 
-        for text in sets or []:
-            changes = merge(changes, assignment(text))
-        for name in changes:
-            if name not in RunSettings.model_fields:  # such as `out`, an argument of jobs.pretrain
-                raise UsageError(f"{name}: unknown setting{nearest(name, list(RunSettings.model_fields))}")
+        changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore"])
         summary = jobs.pretrain(
             out=out,
             config=config,
@@ -127,7 +130,7 @@ def pretrain(
     if plan:
         show(summary, as_json, summary["says"])
         return
-    show(summary, as_json, _summary_lines(summary))
+    show(summary, as_json, summary_lines(summary))
     if summary["verdict"] == "diverged" or (fail_on_collapse and summary["verdict"] != "healthy"):
         raise typer.Exit(1)
 
@@ -193,16 +196,33 @@ def export(
     show(result, as_json, [*lines, f"how to use it: {result['description']}"])
 
 
-def _summary_lines(summary: dict[str, Any]) -> list[str]:
+def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: list[str]) -> dict[str, Any]:
+    """Return settings with the values of ``--set``; `UsageError` for a name that is not ``known``."""
+    from stopgrad.training.settings import assignment, merge
+
+    for text in sets or []:
+        changes = merge(changes, assignment(text))
+    for name in changes:
+        if name not in known:  # such as `out`, an argument of the job
+            raise UsageError(f"{name}: unknown setting{nearest(name, known)}")
+    return changes
+
+
+def summary_lines(summary: dict[str, Any]) -> list[str]:
     """Return the first screen of the report as text: how good the encoder is, and what to do next."""
     from stopgrad import run
     from stopgrad.data.sources.parts import Skipped, summarise
     from stopgrad.report.answer import accuracies, answer, next_steps
+    from stopgrad.report.published import comparison
 
     ended = run.Run(Path(summary["run"]))
     said = answer(ended)
     lines = [f"{said.verdict}: {said.headline}", *([said.learned] if said.learned else []), ""]
-    lines += [f"{name:<22}{percent(value)}" for name, value in accuracies(ended)]
+    if (compared := comparison(ended)) is not None:
+        rows = ["{:<22}{:>12}{:>8}{:>12}".format(*row) for row in (compared.head, *compared.rows)]
+        lines += [compared.says, *rows, ""]
+    if not ended.adapted:
+        lines += [f"{name:<22}{percent(value)}" for name, value in accuracies(ended)]
     if summary["skipped"]:
         skipped = summarise(Skipped(**file) for file in summary["skipped"])
         lines.append(f"{'skipped files':<22}{skipped}   (see {summary['run']}/train.log)")

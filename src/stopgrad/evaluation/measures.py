@@ -25,6 +25,7 @@ from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.method import Learner
+from stopgrad.networks.adapted import Adapted
 from stopgrad.networks.encoders import Encoder
 from stopgrad.resize import PLAIN, Resize
 
@@ -74,7 +75,11 @@ class Embedder:
 
     def for_encoder(self, encoder: Encoder) -> "Embedder":
         """Return an embedder that resizes images for another network, such as a teacher."""
-        return replace(self, size=encoder.image_size, resize=encoder.settings.resize)
+        return replace(self, size=encoder.image_size, resize=encoder.settings.resize).for_batches_of(encoder)
+
+    def for_batches_of(self, encoder: Encoder) -> "Embedder":
+        """Return an embedder with smaller batches for an adapted encoder, which holds many feature maps."""
+        return replace(self, batch_size=32) if isinstance(encoder.body, Adapted) else self
 
     @torch.no_grad()
     def embed(self, learner: Learner, part: Part) -> Embedding:

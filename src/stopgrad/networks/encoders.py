@@ -12,6 +12,8 @@ from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.frozen import Frozen
+from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
+from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.resize import PLAIN, Resize
 
 Stem = Literal["auto", "imagenet", "cifar"]
@@ -117,6 +119,9 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
         body = _convnet_s(channels, image_size)
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
         body = _timm_model(settings.name, channels, image_size)
+    elif settings.name.startswith(ADAPTED):
+        modes, sources = parse_name(settings.name)
+        body = Adapted([_source(name, channels) for name in sources], modes)
     else:
         raise unknown("encoder.name", settings.name, KNOWN)
     width = _measure_width(body, settings.name, channels, image_size)
@@ -156,6 +161,13 @@ def patch_size(encoder: str) -> int | None:
     """
     found = re.search(r"_patch(\d+)", encoder)
     return int(found[1]) if found else None
+
+
+def _source(name: SourceName, channels: int) -> Source:
+    if name.network == PATCHES:
+        return Source(name, PatchEncoder(channels, name.size), channels)
+    settings = EncoderSettings().but(name=name.network, stem=name.stem)
+    return Source(name, build_encoder(settings, channels, name.size).body, channels)
 
 
 def _unknown_timm(name: str, models: list[str]) -> UsageError:

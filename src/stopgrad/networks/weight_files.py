@@ -69,6 +69,19 @@ def locate(source: str) -> Path:
     return _download(source) if source.startswith(HUB) else Path(source)
 
 
+def cached(source: str) -> Path | None:
+    """Return the weight file of ``hf:OWNER/NAME`` if the hub's cache has all that `locate` would download."""
+    find, model = require("huggingface_hub", "vision").try_to_load_from_cache, source.removeprefix(HUB)
+    try:  # each is a path, a mark that the model has no such file, or None if that is not known
+        config, processor, *weights = (find(model, name) for name in (*DESCRIPTIONS, *FILES))
+    except ValueError:  # not a valid name
+        return None
+    # timm describes its preprocessing in config.json
+    if not isinstance(config, str) or not (processor or b'"pretrained_cfg"' in Path(config).read_bytes()):
+        return None
+    return next((Path(file) for file in weights if isinstance(file, str)), None)
+
+
 @cache
 def _download(source: str) -> Path:
     """Download the descriptions of a model and one file of weights, and return their folder."""

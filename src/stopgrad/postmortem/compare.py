@@ -22,8 +22,9 @@ from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.training.adapted import stored_settings
 from stopgrad.training.build import load_run
-from stopgrad.training.settings import read_yaml, validate
+from stopgrad.training.settings import read_yaml
 
 IMAGES = 1000
 """Maximum number of images that runs are compared on."""
@@ -147,7 +148,7 @@ def _of_runs(
     paths: Sequence[Path], data: str | Path | None, data_dir: str | Path | None, device: str
 ) -> tuple[list[Compared], dict[str, Any]]:
     """Judge runs and checkpoints on the same images; also return which images these are."""
-    settings = [validate(read_yaml(RunFolder.existing(path).config)) for path in paths]
+    settings = [stored_settings(read_yaml(RunFolder.existing(path).config)) for path in paths]
     sources = [_source(own.data) for own in settings]
     source = sources[0]
     if data is not None or data_dir is not None:

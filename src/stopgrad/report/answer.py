@@ -1,12 +1,15 @@
 """The first part of a report: how good the encoder is, and what to do next. Text and commands, no HTML."""
 
+import json
 import math
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from shlex import quote
 from typing import Any, Literal, TypeGuard
 
 from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.report.published import comparison
 from stopgrad.run import Run
 
 Tone = Literal["good", "bad", "open", "none"]
@@ -36,6 +39,12 @@ MEANING = {
     "colour-shortcut": "The encoder tells images apart by their colours. It has learned little about shapes.",
 }
 """What each verdict means, for the user."""
+OUTCOMES: dict[str, tuple[Tone, str]] = {
+    "better": ("good", "The encoder is better than the frozen network on your images."),
+    "worse": ("open", "The frozen network as published is better than this encoder."),
+    "open": ("open", "The encoder is not clearly better or worse than the frozen network."),
+}
+"""The tone and the headline for each outcome of the comparison with the published network."""
 OTHERS = ("isoloss", "patches")
 """Methods that a report may suggest to try next."""
 LATE = 0.75
@@ -71,6 +80,8 @@ class Step:
 
 def answer(run: Run) -> Answer:
     """Return how good the encoder of a run is. The run may still be training."""
+    if run.diagnosis is None and run.adapted:
+        return Answer("open", "adapting", "Nothing has been measured yet.", "The run has not ended.")
     if run.diagnosis is None:
         return Answer("open", "training", "Nothing has been measured yet.", "The first epoch has not ended.")
     verdict, learned = run.diagnosis.verdict, _learned(run)
@@ -78,16 +89,22 @@ def answer(run: Run) -> Answer:
         return Answer("bad", verdict, MEANING[verdict], learned, _why(run.diagnosis))
     if not run.summary:
         return Answer("open", f"{NO_FAULT} so far", "The run is still training, or was stopped.", learned)
+    compared, kept = comparison(run), run.summary.get("exported") == "start" and not run.adapted
+    if compared is not None and compared.outcome and (compared.outcome == "worse" or not kept):
+        tone, headline = OUTCOMES[compared.outcome]
+        return Answer(tone, NO_FAULT, headline, learned)
+    if run.adapted:
+        return Answer("none", NO_FAULT, "The encoder is adapted to your images.", learned)
     better = _part(run.summary, "learned").get("better")
     now, pixels = run.summary.get("knn"), _part(run.summary, "raw_pixels").get("knn")
     if better is True and finite(now) and finite(pixels) and now <= pixels:
         return Answer("open", NO_FAULT, "The encoder learns, but it is not better than raw pixels.", learned)
     if better is True:
         return Answer("good", NO_FAULT, "The encoder has learned from your images.", learned)
-    if run.summary.get("exported") == "start":
-        return Answer("open", NO_FAULT, "But training did not clearly improve the encoder.", learned)
+    if kept:
+        return Answer("open", NO_FAULT, "Training did not clearly improve the encoder.", learned)
     if better is False:
-        return Answer("open", NO_FAULT, "But the encoder is no better than before training.", learned)
+        return Answer("open", NO_FAULT, "The encoder is no better than before training.", learned)
     if finite(run.summary.get("quality")):
         return Answer("none", NO_FAULT, "It is not clear how much the encoder has learned.", learned)
     return Answer("none", NO_FAULT, "How much the encoder has learned was not measured.", learned)
@@ -109,6 +126,8 @@ def accuracies(run: Run) -> list[tuple[str, float]]:
 def next_steps(run: Run) -> list[Step]:
     """Return what to do next, the most useful step first, with the paths of this run."""
     folder = str(run.summary.get("run", run.path)).rstrip("/")
+    if run.adapted:
+        return list(_after_adapting(run, folder))
     again = f"stopgrad pretrain --config {quote(f'{folder}/config.yaml')}"
     if run.diagnosis is not None and run.diagnosis.verdict != "healthy":
         return list(_remedies(run, folder, again))
@@ -117,7 +136,19 @@ def next_steps(run: Run) -> list[Step]:
             Step("If the run was stopped, continue it.", f"stopgrad pretrain --resume --out {quote(folder)}")
         ]
     train, use = list(_training(run, folder, again)), list(_using(run, folder))
-    return [*train, *use] if _part(run.summary, "learned").get("better") is False else [*use, *train]
+    steps = [*train, *use] if _part(run.summary, "learned").get("better") is False else [*use, *train]
+    adapt = f"stopgrad adapt{_images(run) or ' --data FOLDER'} --time 5m --out {quote(f'{folder}-adapted')}"
+    return [*steps, Step("Adapt pretrained networks to these images. That is usually more accurate.", adapt)]
+
+
+def student_command(run: Run, folder: str) -> str:
+    """Return the command that teaches the encoder of the run in ``folder`` to a small network of timm."""
+    place = folder if re.fullmatch(r"[\w./-]*/[\w.-]+", folder) else json.dumps(folder, ensure_ascii=False)
+    grey = " --set data.channels=1" if _part(run.settings, "data").get("channels") == 1 else ""
+    return (
+        f"stopgrad pretrain{_images(run) or ' --data FOLDER'} --method distil --model resnet-s{grey} "
+        f"--set {quote(f'target.weights={place}')} --out {quote(f'{folder}-small')}"
+    )
 
 
 def finite(value: Any) -> TypeGuard[float]:
@@ -138,6 +169,8 @@ def _why(found: Diagnosis) -> str:
 
 def _learned(run: Run) -> str:
     """Describe in a few sentences what was learned, and which weights were exported."""
+    if run.adapted:
+        return " ".join(_adapted(run))
     exported = run.summary.get("exported")
     if exported == "start":
         kept = "Training did not clearly improve the encoder, so the starting weights were exported."
@@ -148,6 +181,33 @@ def _learned(run: Run) -> str:
         epoch = run.best_epoch["epoch"]
         return f"{_gained(run)} It was best after epoch {epoch}, so the weights of that epoch were exported."
     return _gained(run)
+
+
+def _adapted(run: Run) -> Iterator[str]:
+    about, knn = _part(run.summary, "adapted"), run.summary.get("knn")
+    yield from about.get("notes", ())
+    if finite(knn):
+        yield (
+            f"For {100 * knn:.1f} % of {about['test_images']:,} test images, most of the nearest among "
+            f"{about['labelled_images']:,} training images show the same class."
+        )
+    else:
+        yield "Accuracy needs labels, so look at the most similar images in the report."
+        if comparison(run) is not None:
+            yield "The quality says how well two views of an image match; it favours an adapted encoder."
+    if about.get("ignored") and "ignore" not in run.settings and about["chosen_by"] == "rule":
+        guessed = " and ".join(about["ignored"])
+        yield f"It was guessed that {guessed} can be ignored; if that is wrong, add --ignore none."
+    if run.summary.get("exported") == "start":
+        yield "The network's own vectors were better than every solved head, so they were kept."
+
+
+def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
+    if not run.summary:
+        yield Step("If the run was stopped, continue it.", f"stopgrad adapt --resume --out {quote(folder)}")
+        return
+    yield from _using(run, folder)
+    yield Step("Teach it to a small network, which is faster.", student_command(run, folder))
 
 
 def _gained(run: Run) -> str:

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from stopgrad.files import JsonObject
-from stopgrad.report import diagnosed, sections
+from stopgrad.report import adapted, diagnosed, sections
 from stopgrad.report.figures import curves, embedding, spectra
 from stopgrad.report.figures.eigenvalues import Eigenvalues, draw_eigenvalues
 from stopgrad.report.figures.style import as_number
@@ -55,10 +55,19 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
     ``eigenvalues`` is made by `eigenvalue_panels`, whose input needs torch, and ``drawn_map`` by
     `embedding_map`, which takes seconds.
     """
+    if run.adapted:
+        own = (
+            section("modes", "What the encoder tells apart", adapted.modes(run)),
+            section("choice", "What was chosen", adapted.choice(run)),
+        )
+    else:
+        own = (
+            section("evidence", "Why this verdict", _reasons(run) + sections.final_measures(run)),
+            section("charts", "Training", f'<div class="charts">{"".join(_charts(run, eigenvalues))}</div>'),
+        )
     return sections.header(run) + sections.skipped(run), (
         section("key-figures", "Accuracy", sections.key_figures(run)),
-        section("evidence", "Why this verdict", _reasons(run) + sections.final_measures(run)),
-        section("charts", "Training", f'<div class="charts">{"".join(_charts(run, eigenvalues))}</div>'),
+        *own,
         section("neighbours", "Nearest neighbours", sections.neighbour_grid(run.evaluation)),
         section("map", "Map of the embedding", drawn_map),
         section("settings", "Settings", sections.about(run) + sections.settings(run)),

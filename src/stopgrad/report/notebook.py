@@ -6,6 +6,7 @@ from typing import Any
 from urllib.parse import quote
 
 from stopgrad.report.answer import accuracies, answer
+from stopgrad.report.sections import published
 from stopgrad.run import Run
 
 
@@ -26,6 +27,7 @@ class Summary(dict[str, Any]):
         link = f'<a href="{quote(str(report))}" target="_blank">Report</a> of {folder}'
         return (
             f"<p><b>{escape(said.verdict)}</b><br>{escape(said.headline)} {escape(said.learned)}</p>"
+            f"{published(run)}"
             f"{f'<table>{figures}</table>' if figures else ''}<p>{link if report.exists() else folder}</p>"
         )
 

@@ -17,6 +17,7 @@ from stopgrad.errors import require
 from stopgrad.report import answer
 from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
+from stopgrad.report.published import comparison
 from stopgrad.run import Evaluation, Run
 
 PROBES = (
@@ -47,9 +48,18 @@ def header(run: Run) -> str:
     return (
         f'<p class="note about">{what}</p>'
         f'<h1><span class="badge {said.tone}">{escape(said.verdict)}</span> {escape(said.headline)}</h1>'
-        f'<div class="first"><div>{_paragraph(said.why)}{_paragraph(said.learned)}{_accuracies(run)}'
-        f"{_first_neighbours(run)}</div><div><h2>What now?</h2>{''.join(map(_step, steps))}</div></div>"
+        f'<div class="first"><div>{_paragraph(said.why)}{_paragraph(said.learned)}{published(run)}'
+        f"{'' if run.adapted else _accuracies(run)}{_first_neighbours(run)}</div>"
+        f"<div><h2>What now?</h2>{''.join(map(_step, steps))}</div></div>"
     )
+
+
+def published(run: Run) -> str:
+    """Return the comparison with the frozen network as published, if the run has one."""
+    if (compared := comparison(run)) is None:
+        return ""
+    rows = [[escape(cell) for cell in row] for row in compared.rows]
+    return _paragraph(compared.says) + table(compared.head, rows, numbers=(1, 2, 3))
 
 
 def _data(run: Run) -> str:
@@ -96,10 +106,10 @@ def badge(verdict: str) -> str:
 def about(run: Run) -> str:
     """The facts of a run."""
     summary = run.summary
+    trained = (("epochs", _epochs(run)), ("final loss", number(summary.get("loss"))))
     facts = (
         ("seed", text(summary.get("seed"))),
-        ("epochs", _epochs(run)),
-        ("final loss", number(summary.get("loss"))),
+        *(() if run.adapted else trained),
         ("speed", f"{number(summary.get('images_per_second'))} images / s"),
         ("run folder", text(summary.get("run", run.path.name))),
         ("stopgrad", text(summary.get("stopgrad"))),
@@ -194,17 +204,20 @@ def neighbour_rows(evaluation: Evaluation, queries: int, neighbours: int) -> lis
 
 
 def picture(
-    evaluation: Evaluation, index: int, query: int | None = None, similarity: float | None = None
+    evaluation: Evaluation,
+    index: int,
+    query: int | None = None,
+    similarity: float | None = None,
+    tone: str = "query",
 ) -> str:
     """Return one image of the grid; `query` and `similarity` are None for the query itself."""
     label = evaluation.label_name(index)
     says = [evaluation.ids[index], *([f"class {label}"] if label is not None else [])]
-    tone = "query"
     if query is not None:
         own = evaluation.label_name(query)
         tone = "plain" if label is None or own is None else "same" if label == own else "other"
         says += [f"cosine similarity {similarity:.3f}", *([] if tone == "plain" else [f"{tone} class"])]
-    words = escape(("query: " if query is None else "") + ", ".join(says))
+    words = escape(("query: " if tone == "query" else "") + ", ".join(says))
     source = png_data_uri(evaluation.thumbnails[index])
     return f'<img class="{tone}" src="{source}" alt="{words}" title="{words}">'
 
@@ -220,7 +233,8 @@ def png_data_uri(image: NDArray[np.uint8]) -> str:
 def settings(run: Run) -> str:
     """Return the command to repeat the run, and its whole config.yaml."""
     folder = str(run.summary.get("run", run.path.name)).rstrip("/")
-    again = f"stopgrad pretrain --config {quote(folder + '/config.yaml')} --out {quote(folder + '-again')}"
+    command = "adapt" if run.adapted else "pretrain"
+    again = f"stopgrad {command} --config {quote(folder + '/config.yaml')} --out {quote(folder + '-again')}"
     body = escape(run.config) if run.config else "There is no config.yaml."
     return (
         "<p>To repeat this run, type this in the folder where you started it:</p>"

@@ -12,14 +12,15 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import Shares
 from stopgrad.method import Learner, SiameseLearner, Supervised
-from stopgrad.networks.encoders import build_encoder
+from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.parts.target import Ema
 from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.run import RunFolder
+from stopgrad.training.adapted import AdaptSettings, SolvedLearner, stored_settings
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.precision import Precision, resolve_device
-from stopgrad.training.settings import RunSettings, validate
+from stopgrad.training.settings import RunSettings
 from stopgrad.training.start import Start, checkpoint_of
 from stopgrad.training.teacher import build_teacher
 
@@ -82,7 +83,9 @@ def _fresh_learner(settings: RunSettings, facts: DataFacts) -> Learner:
     return method.build(encoder, len(facts.classes))
 
 
-def build_embedder(settings: RunSettings, facts: DataFacts, fabric: Fabric, learner: Learner) -> Embedder:
+def build_embedder(
+    settings: RunSettings | AdaptSettings, facts: DataFacts, fabric: Fabric, learner: Learner
+) -> Embedder:
     """Build the embedder, which prepares images for the learner. Training uses its ``normalise`` too."""
     mean = torch.tensor(facts.mean, device=fabric.device)[:, None, None]
     std = torch.tensor(facts.std, device=fabric.device)[:, None, None]
@@ -94,8 +97,9 @@ def build_embedder(settings: RunSettings, facts: DataFacts, fabric: Fabric, lear
 
     return Embedder(
         settings.view_size, fabric.device, normalise, fabric.autocast, workers=settings.data.workers,
-        shares=Shares(fabric.global_rank, fabric.world_size, fabric.device), resize=settings.encoder.resize,
-    )  # fmt: skip
+        shares=Shares(fabric.global_rank, fabric.world_size, fabric.device),
+        resize=learner.encoder.settings.resize,
+    ).for_batches_of(learner.encoder)  # fmt: skip
 
 
 def uses_channels_last(learner: nn.Module, device: torch.device) -> bool:
@@ -117,7 +121,7 @@ class LoadedRun:
     """A run loaded from disk, ready to embed images: settings, facts of its data, learner with weights."""
 
     folder: RunFolder
-    settings: RunSettings
+    settings: RunSettings | AdaptSettings
     facts: DataFacts
     learner: Learner
     embedder: Embedder
@@ -139,10 +143,14 @@ def load_run(path: Path, device: str = "auto", precision: Precision | None = Non
     """
     folder = RunFolder.existing(path)
     content = checkpoint_of(folder, path if path.is_file() else None)
-    settings = validate(content["settings"])
+    settings = stored_settings(content["settings"])
     channels, mean, std, classes, images = content["data"]
     facts = DataFacts(channels, tuple(mean), tuple(std), classes and tuple(classes), images)
-    learner = build_learner(settings, facts)
+    if isinstance(settings, AdaptSettings):
+        encoder = EncoderSettings.model_validate(content["settings"]["encoder"])
+        learner: Learner = SolvedLearner(build_encoder(encoder, channels, settings.view_size))
+    else:
+        learner = build_learner(settings, facts)
     learner.load_state_dict(content["learner"])
     numbers: str = precision or settings.precision
     if numbers == "fp16" and resolve_device(device) != "cuda":

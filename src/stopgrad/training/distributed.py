@@ -16,6 +16,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from torch.nn.parallel import DistributedDataParallel
 
 from stopgrad.errors import PeerLost, UsageError
+from stopgrad.training.adapted import AdaptSettings
 from stopgrad.training.fabric import DDPStrategy, Fabric, environments
 from stopgrad.training.precision import FABRIC, resolve_device
 from stopgrad.training.settings import RunSettings
@@ -26,7 +27,7 @@ died is noticed at once, by its closed connection or by torchrun. The longest no
 process, because it alone downloads or indexes the data."""
 
 
-def launch(settings: RunSettings) -> Fabric:
+def launch(settings: RunSettings | AdaptSettings) -> Fabric:
     """Create Fabric for this process, which runs alone or was started by torchrun or SLURM's srun.
 
     Raises:

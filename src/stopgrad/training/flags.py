@@ -16,6 +16,7 @@ PATHS = {
     "method": "method",
     "model": "encoder.name",
     "weights": "encoder.weights",
+    "ignore": "ignore",
     "epochs": "epochs",
     "batch_size": "batch_size",
     "lr": "optimizer.lr",

@@ -27,6 +27,11 @@ TARGET = 0.95
 """Largest share of the requested time that a plan uses, because machines sometimes slow down."""
 
 
+def comparison_time(limit: float | None) -> float:
+    """Return the longest time for the comparison with a published network, in a run with this time limit."""
+    return 45.0 if limit is None else 0.12 * limit
+
+
 @dataclass(frozen=True)
 class Pace:
     """Measured times for the networks and images of a run on this machine.
@@ -73,7 +78,8 @@ class Plan:
     ``images``, ``held_out`` and ``weights`` are the numbers of training images, of images for evaluation, and
     of trained weights. ``spent`` is the time from the start of the command until the images are loaded.
     ``labelled`` says whether the images have labels; without them no neighbours are searched.
-    ``timed`` says whether the settings were fitted to a time that the user gave.
+    ``timed`` says whether the settings were fitted to a time that the user gave. ``comparison`` is the time
+    for the comparison with the starting weights as published.
     """
 
     settings: RunSettings
@@ -84,6 +90,7 @@ class Plan:
     spent: float
     labelled: bool = True
     timed: bool = False
+    comparison: float = 0.0
 
     @property
     def steps(self) -> int:
@@ -148,7 +155,8 @@ class Plan:
             held_out = min(SHOWN, self.held_out / 2) * self.pace.image
             passes += 2 * self.encoders * self.settings.has_start  # validation images choose among them
         calibrated = CALIBRATED * (self.settings.has_control and self.settings.evaluation.calibrated)
-        return self.encoders * REST + passes * self.sample + held_out + calibrated * self.pace.image
+        fixed = self.encoders * REST + self.comparison
+        return fixed + passes * self.sample + held_out + calibrated * self.pace.image
 
     @property
     def comparing(self) -> float:

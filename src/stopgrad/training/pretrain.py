@@ -12,6 +12,7 @@ from stopgrad.data.sources import load_dataset, survey
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError
+from stopgrad.frozen import Frozen
 from stopgrad.progress import display, phase
 from stopgrad.run import RunFolder
 from stopgrad.training.checkpoint import load_checkpoint
@@ -19,8 +20,9 @@ from stopgrad.training.compiled import check_compile
 from stopgrad.training.distributed import launch, peers
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.memory import freed_memory_kept
-from stopgrad.training.plan import Plan, TimeLimit
+from stopgrad.training.plan import Plan, TimeLimit, comparison_time
 from stopgrad.training.precision import resolve_device, resolve_precision, resolve_threads
+from stopgrad.training.published import MOST, published_start
 from stopgrad.training.rescue import apply_changes, read_rescues
 from stopgrad.training.session import Session
 from stopgrad.training.settings import RunSettings, read_yaml, validate
@@ -67,8 +69,6 @@ def run(
         PeerLost: if another process of the run has died; the last checkpoint is kept.
     """
     settings = complete(settings)
-    if out.exists() and not out.is_dir():
-        raise UsageError(f"--out {out}: exists, but is not a folder; choose another name")
     folder = RunFolder(out)
     settings, checkpoint = _where_to_resume(folder, settings, resume)
     if settings.has_start and folder.config.exists() and folder.start.exists():
@@ -88,7 +88,7 @@ def run(
             shown.note(start.says)
         with phase("Loading the images"):
             session = Session.open(settings, fabric, start)
-        return _run(session, folder, checkpoint, check, limit)
+        return _run(session, folder, checkpoint, check, limit, comparison_time(seconds))
 
 
 def plan(settings: RunSettings, seconds: float | None = None, again: Again | None = None) -> Plan:
@@ -115,6 +115,10 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
         loading = LOADING * (found.images + found.held_out)
         spent = fabric.broadcast(time.monotonic() - shown.started + loading)
     planned = Plan(settings, found.images, found.held_out, weights, pace, spent, found.classes is not None)
+    if (published := published_start(settings)) is not None:
+        each = pace.image * (1 + (published.size / settings.view_size) ** 2)
+        images = min(2 * MOST, found.held_out + planned.labelled * found.images)
+        planned = replace(planned, comparison=min(comparison_time(seconds), each * images))
     if seconds is not None:
         changes = fabric.broadcast(planned.fitted(seconds))
         settings = complete(again(changes) if again else apply_changes(settings, changes))
@@ -129,6 +133,7 @@ def _run(
     checkpoint: dict[str, Any] | None,
     check: bool,
     limit: TimeLimit | None,
+    comparison: float,
 ) -> dict[str, Any]:
     warnings = session.check_first_batch() if check else []
     while True:
@@ -141,7 +146,9 @@ def _run(
         loss, diverged_at, failure = _train(trainer)
         if failure is None or not trainer.rescuable(failure):
             compiled = None if trainer.compiled is None else trainer.compiled.mode
-            return session.finish(folder, loss=loss, diverged_at=diverged_at, compiled=compiled)
+            return session.finish(
+                folder, loss=loss, diverged_at=diverged_at, compiled=compiled, comparison=comparison
+            )
         session, checkpoint = session.rescued(folder, failure, trainer.state.step)
 
 
@@ -189,21 +196,33 @@ def _where_to_resume(
     A folder holds only one run. A rescued run continues with its changed settings, also when it is resumed
     with its original ones.
     """
-    if not folder.config.exists():
+    if not holds_run(folder, resume):
         return settings, None
-    if not resume:
-        raise UsageError(
-            f"--out {folder.path}: already has a run; add --resume to continue it, or choose another folder"
-        )
     before = validate(read_yaml(folder.config))
     if settings.model_dump(mode="json") == read_rescues(folder)[1]:
         settings = before
+    check_resumed(folder, before, settings)
+    return settings, load_checkpoint(folder.checkpoint) if folder.checkpoint.exists() else None
+
+
+def holds_run(folder: RunFolder, resume: bool) -> bool:
+    """Whether there is a run to continue; `UsageError` if the folder is a file, or would lose a run."""
+    if folder.path.exists() and not folder.path.is_dir():
+        raise UsageError(f"--out {folder.path}: exists, but is not a folder; choose another name")
+    if folder.config.exists() and not resume:
+        raise UsageError(
+            f"--out {folder.path}: already has a run; add --resume to continue it, or choose another folder"
+        )
+    return folder.config.exists()
+
+
+def check_resumed(folder: RunFolder, before: Frozen, settings: Frozen) -> None:
+    """Raise a `UsageError` that names the first setting that differs from those of the run."""
     if before != settings:
         name = _first_difference(before.model_dump(mode="json"), settings.model_dump(mode="json"))
         raise UsageError(
             f"--resume: {name} differs from {folder.config}; remove it to continue with the old value"
         )
-    return settings, load_checkpoint(folder.checkpoint) if folder.checkpoint.exists() else None
 
 
 def _first_difference(before: Mapping[str, Any], now: Mapping[str, Any], prefix: str = "") -> str:

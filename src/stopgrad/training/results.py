@@ -3,6 +3,7 @@
 All choices are made on training and validation images. The test part is read only once, here.
 """
 
+import logging
 import math
 import statistics
 from collections.abc import Mapping
@@ -17,14 +18,16 @@ from torch import Tensor
 
 from stopgrad import diagnostics
 from stopgrad.data.batches import evaluation_batches
-from stopgrad.data.sources import ArrayPart, Dataset
+from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.submodules import mode
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.intervals import gain, interval_of_mean
 from stopgrad.evaluation.measures import Embedder, Embedding, materialise, measure_learner, view_quality
+from stopgrad.evaluation.passes import Passes
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.exports import export_encoder
 from stopgrad.files import to_json, whole_file, write_text
@@ -32,10 +35,13 @@ from stopgrad.method import Learner
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.plan import SHOWN
+from stopgrad.training.plan import SHOWN, comparison_time
 from stopgrad.training.probes import ACCURACIES, Probed, figures_of, probe_learners, probe_teacher
+from stopgrad.training.published import Prepared, compare_with_published, published_start
 from stopgrad.training.rescue import read_rescues
 from stopgrad.training.settings import EvaluationSettings, RunSettings
+
+log = logging.getLogger(__name__)
 
 Candidate = Literal["trained", "best", "start", "untrained"]
 """Which weights an encoder has: those after training, after the best epoch, at the start, or random ones."""
@@ -58,6 +64,7 @@ def evaluate_run(
     loss: float,
     diverged_at: int | None,
     compiled: str | None,
+    comparison: float = comparison_time(None),
 ) -> dict[str, Any]:
     """Measure a trained learner on the test part, write all result files, and return the summary.
 
@@ -73,6 +80,7 @@ def evaluate_run(
         loss, diverged_at: how the training ended.
         compiled: the compile mode of this process's training steps; None if they were not compiled, or if
             there were none.
+        comparison: seconds for the comparison with the starting weights as published.
     """
     own, device = settings.evaluation, embedder.device
     bare: Candidate = "untrained" if "untrained" in learners else "start"
@@ -105,6 +113,7 @@ def evaluate_run(
         figures[name] |= {"quality": float(value.mean())}
     if bare in figures:
         figures[bare] |= spread
+    result = Prepared(learners[exported].encoder, dataset.mean, dataset.std)
     summary: dict[str, Any] = {
         "method": settings.method,
         "data": settings.data.name,
@@ -126,6 +135,7 @@ def evaluate_run(
         "rescues": [asdict(rescue) for rescue in read_rescues(folder)[0]],
         "trained": figures["trained"],
         "start": figures.get("start", figures.get("teacher")),
+        "published": _published(result, settings, device, comparison) if finite else None,
         "teacher": figures.get("teacher"),
         "untrained": figures.get("untrained"),
         "raw_pixels": None if pixels is None else {"knn": pixels.knn},
@@ -134,11 +144,26 @@ def evaluate_run(
         "stopgrad": version("stopgrad"),
     }
     write_text(folder.summary, to_json(summary, indent=2) + "\n")
-    _save_embedding(folder, pictures, embedding, embedder.size, dataset)
+    save_embedding(folder, pictures, embedding, embedder.size, dataset)
     if finite:
         info = {"mean": dataset.mean, "std": dataset.std, "method": settings.method}
         export_encoder(learners[exported].encoder, folder.exported, "safetensors", info)
     return summary
+
+
+def _published(
+    result: Prepared, settings: RunSettings, device: torch.device, seconds: float
+) -> dict[str, Any] | None:
+    """Compare the exported encoder with its starting weights as published, on images that are not shrunk."""
+    if (published := published_start(settings)) is None:
+        return None
+    try:
+        originals = load_dataset(settings.data.but(image_size=None), in_memory=False)
+        passes = Passes(device, settings.data.workers)
+        return compare_with_published(result, published, originals, settings.evaluation, passes, seconds)
+    except UsageError as error:  # the training must not be lost because a file has moved since it began
+        log.warning("no comparison with the published network: %s", error)
+        return None
 
 
 def _qualities(
@@ -227,7 +252,7 @@ def _spread(z: Tensor) -> dict[str, float]:
     }
 
 
-def _save_embedding(
+def save_embedding(
     folder: RunFolder, part: ArrayPart, embedding: Embedding, size: int, dataset: Dataset
 ) -> None:
     """Save test images for the report: features, projections, labels and small pictures."""

@@ -8,6 +8,7 @@ import yaml
 from pydantic import BaseModel, Field, ValidationError, model_validator
 
 from stopgrad.catalog import CATALOG, lookup
+from stopgrad.data.invariances import ignoring, read_ignored
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.views import Views, preset
 from stopgrad.errors import UsageError, nearest, unknown
@@ -68,7 +69,8 @@ class RunSettings(Frozen):
 
     method: str = "directpred"
     """Name of the training method; `stopgrad methods` lists them. The method sets the defaults of target,
-    predictor, gradient, pairing and distance."""
+    predictor, gradient, pairing and distance. For your own images on a CPU the default is isoloss. From
+    published weights it is distil, and from a run isoloss."""
     target: Target | None = None
     """What computes the vectors that the encoder learns to predict: the encoder itself, a slowly changing
     copy of it, or another network, the teacher."""
@@ -209,7 +211,8 @@ def resolve(changes: Mapping[str, Any]) -> RunSettings:
 
     Args:
         changes: nested dictionary with the structure of `RunSettings`. Without a ``method``, or with an
-            encoder named "auto", the usual one for the data is used.
+            encoder named "auto", the usual one for the data is used. ``ignore`` adds operations to the views,
+            see `stopgrad.data.invariances`.
 
     Raises:
         UsageError: one line with the exact path of the wrong setting, what is allowed, and the nearest name.
@@ -217,7 +220,10 @@ def resolve(changes: Mapping[str, Any]) -> RunSettings:
     encoder = changes.get("encoder")
     if isinstance(encoder, Mapping) and encoder.get("name") == "auto":
         changes = {**changes, "encoder": {key: value for key, value in encoder.items() if key != "name"}}
-    return with_teacher(_resolve(changes), changes)
+    ignored = read_ignored(changes.get("ignore") or ())
+    changes = {key: value for key, value in changes.items() if key != "ignore"}
+    settings = with_teacher(_resolve(changes), changes)
+    return settings.but(views=ignoring(settings.make_views(), ignored)) if ignored else settings
 
 
 def _resolve(changes: Mapping[str, Any]) -> RunSettings:

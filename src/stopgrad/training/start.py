@@ -117,7 +117,7 @@ def read_into(encoder: Encoder, source: str) -> Start:
     if source == PRETRAINED:
         weights = timm_weights(encoder)
         return Start(source, weights, {}, fill("timm", encoder, weights))
-    path, checkpoint, projector = locate(source), _of_run(source), {}
+    path, checkpoint, projector = locate(source), of_run(source), {}
     if checkpoint is None:
         weights = read_weights(file_in(path) if path.is_dir() else path)
     else:
@@ -139,13 +139,13 @@ def defaults_with(source: str, name: str | None, device: str, enough: int = ENOU
         device: "cpu", "cuda" or "mps".
         enough: image size in pixels that replaces `LARGE` and more on a CPU.
     """
-    checkpoint = _of_run(source)
+    checkpoint = of_run(source)
     if checkpoint is not None:
         own = checkpoint["settings"]
         encoder = with_stem(EncoderSettings(**own["encoder"]), own["view_size"])
         _, mean, std, *_ = checkpoint["data"]
         kept = ("name", "stem", "batch_norm", "resize")
-        projector = {} if own["projector"]["kind"] == "none" else {"projector": own["projector"]}
+        projector = {"projector": own["projector"]} if own.get("projector", {}).get("kind") == "mlp" else {}
         return {
             "method": "isoloss",
             "data": {"mean": mean, "std": std},
@@ -164,7 +164,7 @@ def defaults_with(source: str, name: str | None, device: str, enough: int = ENOU
     return {**defaults, "encoder": {**own, "batch_norm": "fixed", "resize": known.get("resize", {})}}
 
 
-def _of_run(source: str) -> dict[str, Any] | None:
+def of_run(source: str) -> dict[str, Any] | None:
     """Load the checkpoint of a run of this package from its folder or file; None for anything else."""
     path = Path(source)
     if path.is_dir():

@@ -51,7 +51,7 @@ class Solution:
         return ((_rows(features, len(self.mean)) - self.mean) @ self.weight).float()
 
 
-class ViewMoments:
+class PairMoments:
     """The means and covariances of two views' features, gathered batch by batch in constant memory.
 
     Each view is centred by its own mean. Batches are merged as in Chan, Golub and LeVeque 1979, so a large
@@ -78,13 +78,13 @@ class ViewMoments:
         means = torch.stack([a.mean(0), b.mean(0)])
         return self._merge(weight * len(a), means, _products(a - means[0], b - means[1]).mul_(weight))
 
-    def merge(self, other: "ViewMoments") -> Self:
+    def merge(self, other: "PairMoments") -> Self:
         """Add all pairs of ``other``."""
         return self._merge(other.count, other.means, other._sums)
 
-    def of_all_ranks(self) -> "ViewMoments":
+    def of_all_ranks(self) -> "PairMoments":
         """Return the moments of all processes of ``torch.distributed``. All must call it together."""
-        parts, whole = [self] * world_size(), ViewMoments(self.means.shape[1])
+        parts, whole = [self] * world_size(), PairMoments(self.means.shape[1])
         if len(parts) > 1:
             dist.all_gather_object(parts, self)
         for part in parts:
@@ -143,7 +143,7 @@ def solve(
 ) -> Solution:
     """Return the linear map that keeps what two views share, from their features (N, D).
 
-    See `ViewMoments.solve` for the other arguments and the errors.
+    See `PairMoments.solve` for the other arguments and the errors.
 
     >>> shared, noise = torch.tensor([1.0, 1, -1, -1]), torch.tensor([9.0, -9, 9, -9])
     >>> first, second = torch.stack([shared, noise], 1), torch.stack([shared, -noise], 1)
@@ -151,7 +151,7 @@ def solve(
     tensor([[ 1.,  1., -1., -1.]])
     """
     first = _rows(first)
-    return ViewMoments(first.shape[1]).add(first, second).solve(ridge, power, width)
+    return PairMoments(first.shape[1]).add(first, second).solve(ridge, power, width)
 
 
 def _products(a: Tensor, b: Tensor) -> Tensor:

@@ -1,0 +1,84 @@
+"""Turn the arguments of `stopgrad adapt` into its settings."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from stopgrad.data.invariances import read_ignored
+from stopgrad.errors import UsageError
+from stopgrad.networks.patches import PATCHES
+from stopgrad.networks.weight_files import DESCRIPTIONS, HUB
+from stopgrad.networks.weights import PRETRAINED
+from stopgrad.run import ADAPT, RunFolder
+from stopgrad.training.adapted import AdaptSettings, validate_adapt
+from stopgrad.training.pretrain import check_resumed, holds_run
+from stopgrad.training.settings import merge, read_yaml
+
+Names = str | Path | Sequence[str | Path] | None
+
+
+def sources_of(weights: Names, models: Names) -> list[dict[str, str]]:
+    """Pair weights with models. If there are fewer models, they belong to the weights that name no network.
+
+    >>> sources_of("patches,mine.pt", "resnet18")
+    [{'weights': 'patches'}, {'weights': 'mine.pt', 'model': 'resnet18'}]
+    """
+    named = _listed(models)
+    sources = [{"weights": name} for name in _listed(weights) or [PRETRAINED] * len(named)]
+    bare = sources if len(named) == len(sources) else [one for one in sources if _is_bare(one["weights"])]
+    if len(named) > len(bare):
+        raise UsageError(f"--model {named[-1]}: there are no --weights that need it; remove it")
+    for source, model in zip(bare, named, strict=False):
+        source["model"] = model
+    return sources
+
+
+def settings_for(
+    changes: Mapping[str, Any], config: Path | None, out: Path | None, resume: bool
+) -> AdaptSettings:
+    """Return the settings of a new run, or those of the run to resume.
+
+    Raises:
+        UsageError: for a wrong setting, or one that differs from the resumed run; if ``out`` is taken.
+    """
+    given = merge({} if config is None else _read(config), changes)
+    if given.get("ignore") is not None:
+        given["ignore"] = read_ignored(given["ignore"])
+    asked = validate_adapt(given)
+    if asked.data.mean or asked.data.std:
+        raise UsageError("data.mean, data.std: each network brings its own normalisation; remove them")
+    if out is None or not holds_run(folder := RunFolder(out), resume):
+        if "data" not in given:
+            raise UsageError("adapt: needs --data, a folder of images")
+        if out is not None and folder.features.exists():
+            raise UsageError(f"--out {out}: already has {folder.features.name}; choose another folder")
+        return asked
+    stored = _read(folder.config)
+    before, now = validate_adapt(stored), validate_adapt(merge(stored, given))
+    # the plan has put the patch features last, chosen the sizes, and perhaps lowered the number of images
+    sources = sorted(now.sources, key=lambda one: one.weights == PATCHES)
+    for number, (one, old) in enumerate(zip(sources, before.sources, strict=False)):
+        sources[number] = one.but(size=one.size or old.size)
+    now = now.but(sources=sources, images=min(now.images or 0, before.images or 0) or None)
+    check_resumed(folder, before.but(device=now.device, keep_features=now.keep_features), now)
+    return now
+
+
+def _read(config: Path) -> dict[str, Any]:
+    settings = read_yaml(config)
+    if settings.get("method", ADAPT) != ADAPT:
+        raise UsageError(f"{config}: the settings of a training; use them with `stopgrad pretrain`")
+    return settings
+
+
+def _listed(names: Names) -> list[str]:
+    """Split at commas, except in the name of an existing path."""
+    given = [] if names is None else [str(names)] if isinstance(names, str | Path) else map(str, names)
+    return [
+        one for name in given for one in ([name] if Path(name).exists() else map(str.strip, name.split(",")))
+    ]
+
+
+def _is_bare(weights: str) -> bool:
+    described = Path(weights, DESCRIPTIONS[0]).is_file() or RunFolder(Path(weights)).config.is_file()
+    return not (described or weights == PATCHES or weights.startswith(HUB))

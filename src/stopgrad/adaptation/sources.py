@@ -1,0 +1,146 @@
+"""The networks that features come from: find them, load them, and look at images with them."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import torch
+from torch import Tensor, nn
+
+from stopgrad.adaptation import rule
+from stopgrad.data.sources import Part, for_channels
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.passes import Passes, drawn, read, whole
+from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
+from stopgrad.networks.encoders import EncoderSettings, build_encoder, patch_size
+from stopgrad.networks.hub import Download, Unreachable, about
+from stopgrad.networks.patches import PATCHES, PatchEncoder
+from stopgrad.networks.weight_files import HUB
+from stopgrad.networks.weights import PRETRAINED
+from stopgrad.training.adapted import RESIZE, SourceSettings
+from stopgrad.training.published import USUAL_SIZE, Published
+from stopgrad.training.start import LARGE, read_into
+
+DEFAULTS = {"hf:facebook/dinov2-small": "apache-2.0", "hf:timm/resnet18.a1_in1k": "apache-2.0"}
+"""The default networks, and the licences on their model cards. The patch features are added to them."""
+PATCH_IMAGES = 64
+"""Side in pixels of the images for the patch features."""
+LOOKED_AT = 256
+"""Number of images from which the patch features and the `rule.Traits` are computed."""
+
+
+@dataclass(frozen=True)
+class Found:
+    """A source before it is loaded. ``download`` is known for models of the hub."""
+
+    settings: SourceSettings
+    published: Published
+    download: Download | None = None
+
+    @property
+    def is_patches(self) -> bool:
+        """Whether this is the patch features, which are computed from the images."""
+        return self.settings.weights == PATCHES
+
+    def size_at(self, share: float) -> int:
+        """Return the image size for a share of the usual one. Networks for small images keep their own."""
+        if (
+            self.settings.size
+            or self.published.size < LARGE
+            or self.published.encoder.name.startswith(ADAPTED)
+        ):
+            return self.settings.size or self.published.size
+        patch = patch_size(self.published.encoder.name) or 0
+        step = patch if patch >= 8 else 32  # networks with stages halve the sides five times
+        return step * max(2, int(share * USUAL_SIZE / step + 0.5))
+
+    def load(self, size: int, channels: int, weights: bool = True) -> Source:
+        """Build the source for images in [0, 1]. The patch features still need `fit_patches`.
+
+        Raises:
+            UsageError: if the weights cannot be read, or the network cannot take this size.
+        """
+        own = self.published.encoder
+        if self.is_patches:
+            network: nn.Module = PatchEncoder(channels, size)
+        else:
+            encoder = build_encoder(own, channels, size)
+            own, network = encoder.settings, encoder.body
+            if weights:
+                read_into(encoder, self.published.weights)
+        source = Source(SourceName(own.name, own.stem, size), network.requires_grad_(False), channels)
+        source.name = source.name._replace(layers=rule.layers_of(source.family))
+        statistics = [for_channels(values, channels) for values in (self.published.mean, self.published.std)]
+        _normalise(source, *torch.tensor(statistics))
+        return source.to(memory_format=torch.channels_last)
+
+
+def find_sources(given: Sequence[SourceSettings]) -> tuple[list[Found], list[str]]:
+    """Find the given sources, or else the default ones that can be had. No weights are downloaded.
+
+    Returns:
+        The sources, the patch features last, and a line about default networks that are left out.
+
+    Raises:
+        UsageError: if a given source cannot be found.
+    """
+    if given:
+        return sorted(map(_find, given), key=lambda one: one.is_patches), []
+    found, missing = [], {}
+    for name in (*DEFAULTS, PATCHES):
+        try:
+            found.append(_find(SourceSettings(weights=name)))
+        except Unreachable as error:
+            missing[name] = error.reason
+    if not missing:
+        return found, []
+    rest = "the patch features alone, which is much less accurate" if len(found) == 1 else "the others"
+    reason = next(iter(missing.values()))
+    return found, [f"Could not get {' and '.join(missing)} ({reason}). Working from {rest}."]
+
+
+def _find(source: SourceSettings) -> Found:
+    name, download = source.weights, None
+    if name == PATCHES:
+        return Found(source, Published(name, name, EncoderSettings(name=PATCHES), PATCH_IMAGES))
+    if name.startswith(HUB):
+        download = about(name, DEFAULTS.get(name))
+    elif name != PRETRAINED and not Path(name).exists():
+        raise UsageError(f"--weights {name}: no such file or folder; a model of the hub is hf:OWNER/NAME")
+    return Found(source, Published.of(name, source.model, download and download.folder), download)
+
+
+def small_images(part: Part, size: int) -> Tensor:
+    """Return `LOOKED_AT` images, (N, C, size, size) in [0, 1]; `UsageError` if all are the same."""
+    version = whole(size, RESIZE)
+    images = torch.cat([version(read(part, rows, size), rows) for rows in drawn(part, LOOKED_AT).split(8)])
+    if (images == images[0]).all():
+        raise UsageError(f"--data: {len(images)} images were tried, and all are read as the same picture")
+    return images
+
+
+def fit_patches(source: Source, images: Tensor, seed: int) -> None:
+    """Compute the weights of the patch features from images in [0, 1] of their size."""
+    _normalise(source, images.mean((0, 2, 3)), images.std((0, 2, 3)).clamp(min=1 / 255))
+    torch.manual_seed(seed)
+    source.network.fit(images * source.scale + source.shift)
+
+
+def look(source: Source, part: Part, images: Tensor, passes: Passes) -> rule.Traits:
+    """Measure the traits of a part with one source. ``images`` are its `small_images`."""
+    name, version = source.name, whole(source.name.size, RESIZE)
+    source.name = name._replace(layers=(OUTPUT, OUTPUT if source.family == "opaque" else "3a2"))
+    features = passes(
+        Joined([source]), part, drawn(part, LOOKED_AT), name.size, version,
+        lambda *given: version(*given).flip(3), lambda *given: version(*given).rot90(1, (2, 3)),
+    )  # fmt: skip
+    vectors, maps = features.split(source.widths(), dim=2)
+    source.name = name
+    variety = 0.0 if source.family == "patches" else rule.variety(vectors[:, 0])
+    flip, rotation = (rule.agreement(maps[:, 0] - maps[:, changed]) for changed in (1, 2))
+    return rule.Traits(variety, rule.alignment(images), flip, rotation)
+
+
+def _normalise(source: Source, mean: Tensor, std: Tensor) -> None:
+    source.scale.copy_(1 / std[:, None, None])
+    source.shift.copy_(-(mean / std)[:, None, None])

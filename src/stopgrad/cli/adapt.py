@@ -1,0 +1,65 @@
+"""The adapt command."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from stopgrad.cli.output import Json, at_work, show
+from stopgrad.cli.runs import Data, DataDir, Ignore, summary_lines, with_assignments
+from stopgrad.training import flags
+
+app = typer.Typer()
+
+
+@app.command()
+def adapt(
+    data: Data = None,
+    data_dir: DataDir = None,
+    time: Annotated[
+        str | None, typer.Option(help="Time limit, such as 90s, 5m or 1h. Downloads are extra.")
+    ] = None,
+    weights: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="Network to take features from: hf:OWNER/NAME, pretrained, a run, a file or folder of "
+            "weights, or patches. Can be repeated. Default: DINOv2-small, ResNet-18 and patches."
+        ),
+    ] = None,
+    model: Annotated[
+        list[str] | None, typer.Option(help="Network of weights that do not name theirs, such as timm/NAME.")
+    ] = None,
+    ignore: Ignore = None,
+    out: Annotated[
+        Path | None, typer.Option(help="Folder to write to. Default: a new folder in runs/.")
+    ] = None,
+    seed: Annotated[int | None, typer.Option(min=0, metavar="N", help="Random seed of the views.")] = None,
+    device: Annotated[flags.Device | None, typer.Option(help="Default: a GPU if there is one.")] = None,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue the stopped run in --out.")] = False,
+    config: Annotated[
+        Path | None, typer.Option(help="YAML file, such as config.yaml of an adapted run.")
+    ] = None,
+    sets: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set", metavar="PATH=VALUE", help="Change a setting, such as width=64. Can be repeated."
+        ),
+    ] = None,
+    plan: Annotated[
+        bool, typer.Option("--plan", help="Only print what would be downloaded and done, and in what time.")
+    ] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    as_json: Json = False,
+) -> None:
+    """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""
+    changes = flags.settings_of({"data": data, "data_dir": data_dir, "seed": seed, "device": device})
+    with at_work(quiet) as jobs:
+        from stopgrad.training.adapted import AdaptSettings
+
+        changes = with_assignments(changes | {"ignore": ignore}, sets, list(AdaptSettings.model_fields))
+        summary = jobs.adapt(
+            out=out, time=time, weights=weights, model=model, config=config, resume=resume, plan=plan,
+            quiet=quiet, **changes,
+        )  # fmt: skip
+    if summary:  # only the first process has one
+        show(summary, as_json, summary["says"] if plan else summary_lines(summary))

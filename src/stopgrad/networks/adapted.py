@@ -1,0 +1,179 @@
+"""The network of an adapted encoder: layers of frozen networks, pooled and joined, and a linear head.
+
+It is built from its name, such as ``adapted/256/timm/resnet18@128[2c4,out]+patches@64[1a6]``:
+the width of the vectors, and for each source its network, its image size and its layers. The layer ``out`` is
+the network's own vector. ``2c4`` is the feature map at the second of four depths, of which the central half
+(``c``, or ``a`` for all) is averaged over 4 x 4 cells. Stored runs depend on this meaning.
+
+Shapes: B images, C channels, S image side, D joined features.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Any, Literal, NamedTuple
+
+import torch
+from torch import Tensor, nn
+from torch.nn.functional import interpolate
+
+from stopgrad.errors import UsageError
+from stopgrad.networks.patches import PatchEncoder
+
+ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
+Family = Literal["transformer", "convolutional", "patches", "opaque"]
+"""Kinds of networks, by their feature maps. An opaque network shows none, only its own vector."""
+_LAYER = r"(?:out|[1-4][ac][1-9])"
+_SOURCE = re.compile(rf"(\(.+\)|[^@~()]+)(?:~(imagenet|cifar))?@([1-9]\d*)\[({_LAYER}(?:,{_LAYER})*)\]")
+
+
+class SourceName(NamedTuple):
+    """The part of an adapted encoder's name that describes one source."""
+
+    network: str
+    stem: str
+    size: int
+    layers: tuple[str, ...] = (OUTPUT,)
+
+    def __str__(self) -> str:
+        stem = "" if self.stem == "auto" else f"~{self.stem}"
+        network = f"({self.network})" if self.network.startswith(ADAPTED) else self.network
+        return f"{network}{stem}@{self.size}[{','.join(self.layers)}]"
+
+
+def parse_name(name: str) -> tuple[int, list[SourceName]]:
+    """Return the width and the sources of an adapted encoder; `UsageError` if the name has another form."""
+    width, _, rest = name.removeprefix(ADAPTED).partition("/")
+    parts: list[str] = []
+    for part in rest.split("+"):  # a source that is itself adapted stands in parentheses
+        inside = parts and parts[-1].count("(") > parts[-1].count(")")
+        parts.append(f"{parts.pop()}+{part}" if inside else part)
+    found = [_SOURCE.fullmatch(part) for part in parts]
+    if not width.isdecimal() or not all(found):
+        raise UsageError(f"encoder.name: {name} is not a name that `stopgrad adapt` has written")
+    return int(width), [
+        SourceName(m[1].strip("()"), m[2] or "auto", int(m[3]), tuple(m[4].split(","))) for m in found if m
+    ]
+
+
+class Source(nn.Module):
+    """One network and the layers that are read from it: images (B, C, S, S) -> features (B, *) by layer.
+
+    Images are resized to the network's size. ``scale`` and ``shift`` give them its normalisation.
+    """
+
+    scale: Tensor
+    shift: Tensor
+
+    def __init__(self, name: SourceName, network: nn.Module, channels: int) -> None:
+        super().__init__()
+        self.name = name
+        self.network: Any = network.eval()
+        self.register_buffer("scale", torch.ones(channels, 1, 1))
+        self.register_buffer("shift", torch.zeros(channels, 1, 1))
+        self.family, self._indices = _family(network, self._example())
+
+    def forward(self, images: Tensor) -> list[Tensor]:
+        """Return the features of each layer in the name."""
+        if images.shape[-1] != self.name.size:
+            images = interpolate(images, self.name.size, mode="bilinear", antialias=True)
+        vector, maps = self._maps(images * self.scale + self.shift)
+        return [
+            vector if layer == OUTPUT else pool(maps[int(layer[0]) - 1], layer[1] == "c", int(layer[2]))
+            for layer in self.name.layers
+        ]
+
+    @torch.no_grad()
+    def widths(self) -> list[int]:
+        """Return the number of features of each layer."""
+        return [features.shape[1] for features in self(self._example())]
+
+    def _example(self) -> Tensor:
+        shape = (1, len(self.scale), self.name.size, self.name.size)
+        return torch.randn(shape, generator=torch.Generator().manual_seed(0)).to(self.scale.device)
+
+    def _maps(self, images: Tensor) -> tuple[Tensor, list[Tensor]]:
+        """Return the network's own vectors, and its feature maps at the four depths."""
+        network = self.network
+        if self.family == "opaque":
+            return network(images), []
+        if isinstance(network, PatchEncoder):
+            answers, channels = network.answers(images), 2 * network.filters.out_channels
+            cells = round((network.linear.in_features / channels) ** 0.5)
+            return network.linear(answers), [answers.unflatten(1, (channels, cells, cells))] * DEPTHS
+        vector, maps = _intermediates(network, images, self._indices)
+        return vector, [maps[0]] * (DEPTHS - len(maps)) + maps
+
+
+class Joined(nn.ModuleList):
+    """Several sources side by side: images (B, C, S, S) -> features (B, D)."""
+
+    def forward(self, images: Tensor) -> Tensor:
+        """Return the features of all layers of all sources, in order."""
+        return torch.cat([features for source in self for features in source(images)], dim=1)
+
+
+class Adapted(nn.Module):
+    """Sources, and the linear head on their centred features. ``name`` builds the same network again."""
+
+    centre: Tensor
+
+    def __init__(self, sources: Sequence[Source], width: int) -> None:
+        super().__init__()
+        self.name = f"{ADAPTED}{width}/{'+'.join(str(source.name) for source in sources)}"
+        self.sources = Joined(sources)
+        self.register_buffer("centre", torch.zeros(sum(sum(source.widths()) for source in sources)))
+        self.head = nn.Linear(len(self.centre), width)
+
+    def forward(self, images: Tensor) -> Tensor:
+        """Return the vectors (B, width) of normalised images (B, C, S, S)."""
+        vectors: Tensor = self.head(self.sources(images) - self.centre)
+        return vectors
+
+
+def pool(maps: Tensor, central: bool, cells: int) -> Tensor:
+    """Average maps (B, F, H, W), or their central half, over a grid of cells: (B, F cells cells).
+
+    A pixel on the border of a cell counts by its area. Adaptive pooling would not do that, and neither ONNX
+    nor MPS has it for all sizes.
+    """
+
+    def shares(side: int) -> Tensor:
+        start, length = (side / 4, side / 2 / cells) if central else (0, side / cells)
+        begins = start + length * torch.arange(cells, device=maps.device)
+        pixels = torch.arange(side, device=maps.device, dtype=begins.dtype)[:, None]
+        inside = torch.minimum(begins + length, pixels + 1) - torch.maximum(begins, pixels)
+        return inside.clamp(min=0) / length
+
+    height, width = maps.shape[2:]
+    weights = shares(height)[:, None, :, None] * shares(width)[None, :, None, :]
+    return (maps.flatten(2) @ weights.reshape(height * width, -1).to(maps.dtype)).flatten(1)
+
+
+def _intermediates(network: Any, images: Tensor, indices: list[int] | None) -> tuple[Tensor, list[Tensor]]:
+    """Return a network's own vectors and its feature maps: those of ``indices``, or all."""
+    if not isinstance(network, nn.Sequential):
+        last, maps = network.forward_intermediates(images, indices=indices, norm=True, output_fmt="NCHW")
+        return network.forward_head(last), maps
+    maps = []
+    for layer in network:
+        images = layer(images)
+        if isinstance(layer, nn.ReLU) and images.ndim == 4:
+            maps.append(images)
+    return images, maps if indices is None else [maps[i] for i in indices]
+
+
+@torch.no_grad()
+def _family(network: nn.Module, example: Tensor) -> tuple[Family, list[int]]:
+    """Return the kind of a network, and which of its feature maps are the depths."""
+    if isinstance(network, PatchEncoder):
+        return "patches", []
+    try:
+        vector, maps = _intermediates(network, example, None)
+        usable = bool(maps) and torch.allclose(vector, network(example), rtol=1e-3, atol=1e-4)
+    except (AssertionError, AttributeError, RuntimeError, TypeError, ValueError):  # not all of timm's have it
+        usable = False
+    if not usable:
+        return "opaque", []
+    if maps[0].shape == maps[-1].shape:
+        return "transformer", sorted({(len(maps) * (depth + 1) - 1) // DEPTHS for depth in range(DEPTHS)})
+    return "convolutional", list(range(len(maps)))[-DEPTHS:]

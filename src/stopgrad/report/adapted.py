@@ -1,0 +1,67 @@
+"""The sections that only the report of an adapted run has: its leading modes, and what was chosen."""
+
+import numpy as np
+
+from stopgrad.files import JsonObject
+from stopgrad.report.sections import fact_list, note, percent, picture, table, text
+from stopgrad.run import Run
+
+MODES, ENDS = 8, 4
+"""Number of modes that are shown, and of images at each end of one."""
+LAYERS = {
+    "objects": "objects (the last layers)",
+    "shapes": "shapes (middle layers, by place)",
+    "textures": "textures (all depths, averaged)",
+}
+
+
+def modes(run: Run) -> str:
+    """Return for each leading mode a row of the test images with its lowest and its highest values."""
+    shown, correlations = run.evaluation, run.summary.get("adapted", {}).get("correlations")
+    if shown is None or not correlations:
+        return note("There are none: the run has not ended, or it kept the network's own vectors.")
+    rows, ends = [], max(1, min(ENDS, len(shown.h) // 2))
+    for mode, correlation in enumerate(correlations[:MODES]):
+        order = np.argsort(shown.h[:, mode], kind="stable")
+        low, high = (
+            "".join(picture(shown, int(i), tone="plain") for i in end)
+            for end in (order[:ends], order[-ends:])
+        )
+        title = note(f"Mode {mode + 1}: correlation {correlation:.2f}")
+        rows.append(f'<div>{title}<div class="row">{low}<span class="gap">…</span>{high}</div></div>')
+    return (
+        "<p>Each number of a vector is a mode: a property that an image shares with its views and "
+        "with similar images. Left: the test images with the lowest values. Right: those with the highest. "
+        "If a mode shows something that should not matter, such as the colour, name it with --ignore.</p>"
+        f'<div class="neighbours">{"".join(rows)}</div>'
+    )
+
+
+def choice(run: Run) -> str:
+    """Return what was chosen, and the scores of all candidates if labels chose."""
+    about, sources = run.summary.get("adapted"), run.settings.get("sources", ())
+    if not about:
+        return note("The run has not ended.")
+
+    def cells(one: JsonObject) -> list[str]:
+        used = "all" if one["source"] is None else sources[one["source"]]["weights"]
+        layers = LAYERS.get(one.get("layers", ""), "the network's own vectors")
+        return [text(value) for value in (layers, used, *map(one.get, ("views", "ridge", "power")))]
+
+    head = ("layers", "sources", "views", "ridge", "power")
+    facts = [
+        ("networks", text(", ".join(f"{one['weights']} at {one['size']} pixels" for one in sources))),
+        ("images", text(run.settings.get("images"))),
+        ("views of each", text(run.settings.get("views"))),
+        ("ignored", text(", ".join(about["ignored"]) or None)),
+        ("chosen by", "cross-validation" if about["tried"] else "a rule, without labels"),
+        *zip(head, cells(about["chosen"] or {"source": 0}), strict=True),
+    ]
+    rows = [[*cells(one), percent(one["score"])] for one in about["tried"]]
+    says = note(
+        "Scores are on training images: the mean of the accuracies of kNN and of five labels a class. "
+        "A change is made only if it wins by more than its standard error."
+    )
+    listed = table([*head, "score (%)"], rows, (3, 4, 5))
+    tried = f"<details><summary>All candidates</summary>{says}{listed}</details>"
+    return fact_list(facts) + (tried if rows else "")

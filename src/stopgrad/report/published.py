@@ -1,0 +1,45 @@
+"""The comparison of a run with the frozen network as published, in words and rows. No HTML."""
+
+from typing import Literal, NamedTuple
+
+from stopgrad.run import Run
+
+Outcome = Literal["better", "worse", "open"]
+
+
+class Comparison(NamedTuple):
+    """What the report and the command line show.
+
+    Attributes:
+        outcome: for the run's encoder, by the 95 % interval; None without labels.
+        says: on which images the two were compared, and the difference.
+        rows: for each of the two its name, score, image size and speed, under the headings ``head``.
+    """
+
+    outcome: Outcome | None
+    says: str
+    head: tuple[str, ...]
+    rows: list[tuple[str, ...]]
+
+
+def comparison(run: Run) -> Comparison | None:
+    """Return the comparison of a run, or None if it has none."""
+    found = run.summary.get("published")
+    if not found or None in found["interval"]:
+        return None
+    labelled = found["measure"] == "knn"
+    scale, unit, step = (100, "%", "points") if labelled else (1, "bits", "bits")
+    gain, low, high = (scale * value for value in (found["gain"], *found["interval"]))
+    searched = f" and {found['train_images']:,} training" if labelled else ""
+    says = (
+        f"Against {found['weights']}, frozen and with its own preprocessing: {gain:+.1f} {step} "
+        f"(95 % interval {low:+.1f} to {high:+.1f}), "
+        f"on a sample of {found['test_images']:,} test{searched} images, the same for both."
+    )
+    rows: list[tuple[str, ...]] = [
+        (name, f"{scale * one['score']:.1f} {unit}", str(one["size"]), f"{one['images_per_second']:,.1f}")
+        for name, one in (("this encoder", found["result"]), ("frozen, as published", found["frozen"]))
+    ]
+    outcome: Outcome = "better" if low > 0 else "worse" if high < 0 else "open"
+    head = ("network", "kNN accuracy" if labelled else "quality", "pixels", "images / s")
+    return Comparison(outcome if labelled else None, says, head, rows)

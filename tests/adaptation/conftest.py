@@ -1,0 +1,30 @@
+"""A folder of striped pictures, and tiny networks with random weights."""
+
+import numpy as np
+import pytest
+import timm
+import torch
+from PIL import Image
+
+
+@pytest.fixture(scope="session")
+def stripes(tmp_path_factory):
+    """90 pictures of several sizes. The class is the direction of the stripes; their colours are random."""
+    folder, random = tmp_path_factory.mktemp("images") / "my <b>stripes", np.random.default_rng(0)
+    for i in range(90):
+        y, x = np.mgrid[: 28 + i % 17, : 30 + i % 23]
+        wave = np.sin((x, y, (x + y) * 0.7)[i % 3] * random.uniform(0.6, 0.9) + random.uniform(0, 6))
+        pixels = 40 * wave[..., None] + random.uniform(60, 190, 3) + random.normal(0, 4, (*x.shape, 3))
+        (folder / "abc"[i % 3]).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(pixels.astype(np.uint8)).save(folder / "abc"[i % 3] / f"{i:02}.png")
+    return folder
+
+
+@pytest.fixture(scope="session")
+def sources(tmp_path_factory):
+    folder, found = tmp_path_factory.mktemp("weights"), []
+    torch.manual_seed(0)
+    for name, size in (("test_resnet", 40), ("test_vit", 32)):
+        torch.save(timm.create_model(name).state_dict(), folder / f"{name}.pt")
+        found.append({"weights": str(folder / f"{name}.pt"), "model": f"timm/{name}", "size": size})
+    return [*found, {"weights": "patches", "size": 32}]

@@ -1,0 +1,104 @@
+"""The rule, the cross-validation and the plan, on inputs whose right answer is known."""
+
+from types import SimpleNamespace
+
+import pytest
+import torch
+
+from stopgrad.adaptation import rule
+from stopgrad.adaptation.choice import choose, usual
+from stopgrad.adaptation.head import Sample
+from stopgrad.adaptation.plan import Plan
+from stopgrad.adaptation.sources import Found, find_sources, fit_patches, look
+from stopgrad.data.sources import ArrayPart
+from stopgrad.evaluation.cross_validation import cross_validated
+from stopgrad.evaluation.passes import Passes
+from stopgrad.networks.adapted import SourceName
+from stopgrad.networks.encoders import EncoderSettings
+from stopgrad.training.adapted import AdaptSettings, SourceSettings
+from stopgrad.training.published import Published
+
+
+@pytest.fixture(autouse=True)
+def _seeded():
+    torch.manual_seed(0)
+
+
+@pytest.mark.parametrize("directions", [5, 60])
+def test_variety_counts_directions(directions):
+    vectors = torch.cat([torch.randn(256, directions), torch.full((256, 100), 9.0)], 1)
+    assert rule.variety(vectors) == pytest.approx(directions, rel=0.05)
+
+
+@pytest.mark.parametrize(
+    ("rows", "columns", "layers", "symmetries"),
+    [
+        (slice(None), slice(None), "textures", ("rotation", "flip")),
+        (slice(8, 25), slice(8, 25), "shapes", ("rotation", "flip")),
+        (slice(16), slice(None), "shapes", ("flip",)),
+        (slice(16), slice(16), "shapes", ()),
+    ],
+)
+def test_the_rule_sees_where_the_images_have_something(rows, columns, layers, symmetries):
+    pixels = torch.full((200, 1, 33, 33), 128, dtype=torch.uint8)
+    pixels[..., rows, columns] = torch.randint_like(pixels, 256)[..., rows, columns]
+    source = find_sources([SourceSettings(weights="patches")])[0][0].load(33, 1)
+    fit_patches(source, pixels / 255, 0)
+    traits = look(source, ArrayPart(pixels, None, ()), pixels / 255, Passes(torch.device("cpu")))
+    assert (traits.layers, traits.symmetries) == (layers, symmetries)
+
+
+def test_cross_validation_does_not_see_an_images_own_label():
+    labels = torch.arange(400) % 4
+    assert cross_validated(torch.randn(400, 64), labels).mean() == pytest.approx(0.25, abs=0.05)
+    assert cross_validated(torch.eye(4)[labels], labels).mean() == 1
+
+
+def chosen(useful, flipped=False, **settings):
+    """Choose among two sources of 30 features. The class is in the first feature of those in ``useful``."""
+    rows, labels = torch.arange(240), torch.randint(2, (240,))
+    image = torch.randn(240, 1, 60)
+    image[:, 0, useful] = 4.0 * labels[:, None] - 2
+    features = image + 0.1 * torch.randn(240, 2, 60)
+    if flipped:  # by the strong views
+        features[rows % 4 != 3, 1, useful[0]] *= -1
+    source = SimpleNamespace(name=SourceName("", "", 1), family="opaque", widths=lambda: [30])
+    given = AdaptSettings(**settings)
+    return choose(
+        usual("shapes", given), Sample([source] * 2, features, rows, 0), features[:, 0], labels, given
+    )[0]
+
+
+def test_labels_choose_the_source_and_the_views():
+    assert chosen([30]).source == 1
+    assert chosen([30], flipped=True, layers="shapes")[2] == "mild"
+    assert chosen([30], ridge=0.5, power=0.1)[3:] == (0.5, 0.1)
+
+
+def test_the_rule_stays_where_labels_see_no_difference():
+    assert chosen(list(range(60))) == usual("shapes", AdaptSettings())
+
+
+def planned(limit, variety=0.0, train=50_000, pace=0.03):
+    networks = [EncoderSettings(name=name) for name in ("timm/vit_small_patch14_dinov2", "timm/resnet18")]
+    found = [Found(SourceSettings(weights="w"), Published("w", "w", one, 224)) for one in networks]
+    traits = rule.Traits(variety)
+    return Plan(
+        AdaptSettings(), found, [pace, 0.008], 0.002, train, 500, 500, True, traits, 10, limit
+    ).fitted(True)
+
+
+def test_more_time_buys_images_then_pixels_then_views():
+    plans = [planned(limit) for limit in (40, 120, 300, 1200, 7200)]
+    assert all(0.9 * plan.limit < plan.seconds <= plan.limit for plan in plans)
+    assert [plan.sizes for plan in plans] == [[56, 64], [112, 128], [112, 128], [224, 128], [224, 128]]
+    assert plans[1].images < plans[2].images < plans[3].images < plans[4].images
+    assert (plans[4].views, planned(7200, train=2000).views) == (1, 8)
+
+
+def test_objects_get_pixels_before_images():
+    assert planned(300, variety=60).sizes[0] == 224
+
+
+def test_without_a_limit_the_speed_decides_nothing():
+    assert planned(None).settings == planned(None, pace=1).settings

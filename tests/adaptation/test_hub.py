@@ -1,0 +1,89 @@
+"""A real model of Hugging Face, and what happens without a connection."""
+
+import socket
+
+import pytest
+import timm
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.data.sources import DataSettings, load_dataset
+from stopgrad.evaluation.knn import knn_accuracy
+from stopgrad.evaluation.passes import Passes
+from stopgrad.networks.hub import Unreachable, about
+from stopgrad.report.answer import answer
+from stopgrad.run import Run
+from stopgrad.training.published import Published
+
+MODEL = "timm/resnet18.a1_in1k"
+pytestmark = pytest.mark.usefixtures("quick_probes")
+
+
+@pytest.fixture
+def connection():
+    try:
+        about(f"hf:{MODEL}")
+    except Unreachable as error:
+        if "no connection" not in error.reason:
+            raise
+        pytest.skip(error.reason)
+
+
+def test_a_model_of_the_hub_is_planned_adapted_and_compared_as_published(
+    connection, stripes, stopgrad, tmp_path
+):
+    flags = ("adapt", "--data", stripes, "--weights", f"hf:{MODEL}", "--set", "data.limit=24", "--json")
+    (source,) = stopgrad(*flags, "--plan").json["sources"]
+    assert (source["licence"], round(source["bytes"] / 1e6)) == ("apache-2.0", 47)
+    summary = stopgrad(*flags, "--set", "views=1", "--out", tmp_path / "run").json
+    assert summary["knn"] == 1
+    network = (
+        timm.create_model(f"hf-hub:{MODEL}", pretrained=True, num_classes=0).eval().requires_grad_(False)
+    )
+    prepare = timm.data.create_transform(**timm.data.resolve_model_data_config(network))
+    data = load_dataset(DataSettings(name=str(stripes), limit=24))
+    train, test = (
+        network(torch.stack([prepare(Image.open(stripes / name)) for name in part.ids]))
+        for part in (data.train, data.test)
+    )
+    frozen, passes = Published.of(f"hf:{MODEL}", None).frozen(), Passes(torch.device("cpu"))
+    ours = passes(frozen.on(passes.device), data.test, torch.arange(9), frozen.size, frozen.unchanged)
+    torch.testing.assert_close(ours[:, 0], test, atol=1e-4, rtol=1e-4)
+    expected = knn_accuracy(test, data.test.labels, train, data.train.labels, 3)
+    assert summary["published"]["frozen"]["score"] == pytest.approx(expected)
+
+
+def test_without_a_connection_it_says_so_and_uses_the_patch_features(stripes, tmp_path, forks):
+    with socket.socket() as closed:  # bound, but it accepts nothing
+        closed.bind(("127.0.0.1", 0))
+        hub = {"HF_ENDPOINT": f"http://127.0.0.1:{closed.getsockname()[1]}", "HF_HOME": str(tmp_path / "hub")}
+        flags = (
+            "stopgrad",
+            "adapt",
+            "--data",
+            stripes,
+            "--ignore=colour",
+            "--quiet",
+            "--out",
+            tmp_path / "run",
+        )
+        status, _, err = forks.start(*flags, "--weights", f"hf:{MODEL}", **hub).wait()
+        assert (status, err.count("\n")) == (2, 1), err
+        status, out, err = forks.start(*flags, **hub).wait()
+    assert status == 0, err
+    assert "(no connection to Hugging Face). Working from the patch features alone" in out
+    run = Run(tmp_path / "run")
+    assert [source["weights"] for source in run.settings["sources"]] == ["patches"]
+    assert (run.summary["knn"], run.summary["published"]) == (1, None)
+
+
+def test_a_training_from_weights_is_compared_with_them_as_published(stripes, sources, tmp_path):
+    weights, model = sources[0]["weights"], sources[0]["model"]
+    sg.pretrain(stripes, out=tmp_path, weights=weights, model=model, epochs=1, view_size=16, quiet=True)
+    run = Run(tmp_path)
+    compared = run.summary["published"]
+    assert (compared["result"]["size"], compared["frozen"]["size"]) == (16, 160)
+    assert "frozen, as published" in run.folder.report.read_text().partition("</header>")[0]
+    run.summary["learned"]["better"], compared["interval"] = True, [-0.2, -0.1]
+    assert answer(run).headline == "The frozen network as published is better than this encoder."

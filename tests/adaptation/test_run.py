@@ -1,0 +1,179 @@
+"""An adapted run is an ordinary run."""
+
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+import torch
+from starlette.testclient import TestClient
+from torch.nn.functional import cosine_similarity
+
+import stopgrad as sg
+from stopgrad.explorer.app import create_app
+from stopgrad.run import Run
+
+pytestmark = pytest.mark.usefixtures("quick_probes")
+
+
+@pytest.fixture(scope="module")
+def run(stripes, sources, tmp_path_factory, quick_probes):
+    out = tmp_path_factory.mktemp("runs") / "first: run"
+    sg.adapt(stripes, out, sources=sources, ignore="colour", choose_by="rule", views=2, quiet=True)
+    sg.embed(out, out / "vectors.npz", stripes, quiet=True)
+    return out
+
+
+@pytest.fixture(scope="module")
+def vectors(run, embedding):
+    found = embedding(run / "vectors.npz")
+    return dict(zip(found["ids"], torch.from_numpy(found["vectors"]), strict=True))
+
+
+def test_the_saved_encoder_is_the_one_that_was_evaluated(run, stripes, vectors):
+    shown = Run(run).evaluation
+    embedded = torch.stack([vectors[name] for name in shown.ids])
+    np.testing.assert_allclose(embedded, shown.h, atol=1e-3)
+    for place in (run, run / "exported"):
+        encoder = sg.load_encoder(place)
+        loaded = encoder(torch.stack([encoder.transform(stripes / name) for name in shown.ids]))
+        np.testing.assert_allclose(loaded.detach(), embedded, atol=1e-3)
+    assert not Run(run).folder.features.exists()
+
+
+def test_it_finds_the_stripes_that_the_frozen_network_misses(run):
+    summary = Run(run).summary
+    compared = summary["published"]
+    assert sg.probe(run)["knn"] == summary["knn"] == compared["result"]["score"] == 1
+    assert compared["gain"] == pytest.approx(1 - compared["frozen"]["score"])
+    assert compared["gain"] > 0
+    assert (compared["frozen"]["size"], compared["train_images"], compared["test_images"]) == (160, 72, 9)
+
+
+def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp_path, monkeypatch):
+    """Turned stripes could be from the same folder, but they belong to another class."""
+    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    guessed, checked = (
+        sg.adapt(stripes, tmp_path / way, sources=sources, choose_by=way, views=4) for way in ("rule", "auto")
+    )
+    assert "rotation" in guessed["adapted"]["ignored"]
+    assert "if that is wrong, add --ignore none" in guessed._repr_html_()
+    assert (checked["adapted"]["ignored"], checked["knn"]) == ([], 1)
+
+
+def test_diagnose_compare_report_and_explorer_take_it(run, stopgrad, tmp_path):
+    assert (
+        sg.diagnose(run, plot=tmp_path / "plot.html")["verdict"] == Run(run).summary["verdict"] == "healthy"
+    )
+    assert stopgrad("diagnose", run).status == 0
+    assert sg.compare(run, quiet=True)["ranking"][0]["score"] > 0.5
+    page = (run / "report.html").read_text()
+    assert "frozen, as published" in page.partition("</header>")[0]
+    assert "<b>stripes" not in page
+    shown = Run(run).evaluation
+    assert page.partition("Mode 2:")[2].partition('alt="')[2].startswith(shown.ids[shown.h[:, 1].argmin()])
+    client = TestClient(create_app([run], tmp_path), base_url="http://127.0.0.1")
+    assert "Mode 1:" in client.get(f"/api/runs/{run.name}").text
+
+
+@pytest.mark.parametrize("format", ["torch", "onnx"])
+def test_exports_give_the_vectors_of_embed_without_the_package(format, run, stripes, vectors, tmp_path):
+    description = sg.export(run, format, tmp_path)["description"]
+    example = "\n".join(json.loads((tmp_path / description).read_text())["example"])
+    names = ["a/00.png", "b/16.png"]  # one is enlarged, the other shrunk
+    script = ["import sys; sys.modules['stopgrad'] = None"]
+    for name in names:
+        script += [example.replace('"photo.jpg"', repr(str(stripes / name))), "print(vectors[0].tolist())"]
+    printed = subprocess.check_output([sys.executable, "-c", "\n".join(script)], cwd=tmp_path, text=True)
+    for name, line in zip(names, printed.splitlines(), strict=True):
+        assert cosine_similarity(torch.tensor(json.loads(line)), vectors[name], 0) >= 0.9999
+
+
+def test_the_refusal_of_timm_gives_a_command_that_teaches_a_student(
+    run, stripes, stopgrad, tmp_path, monkeypatch
+):
+    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    teacher = shutil.copytree(run, tmp_path / run.name)
+    refused = stopgrad("export", teacher, "--format", "timm")
+    assert refused.status == 2
+    command = shlex.split(refused.err.partition("timm: stopgrad")[2])
+    student = stopgrad(*command, "--epochs", 2, "--json", "--quiet").json
+    assert student["teacher"]["knn"] == 1
+    shutil.rmtree(teacher)
+    assert sg.export(student["run"], "timm")["max_difference"] < 1e-4
+    # runs of both kinds are sources too
+    joined = sg.adapt(
+        stripes, tmp_path / "both", weights=[student["run"], run], ignore="colour", choose_by="rule", views=2
+    )
+    assert joined["knn"] == sg.probe(joined["run"])["knn"] == 1
+    assert "resnet-s@" in joined["adapted"]["encoder"]
+    assert "(adapted/" in joined["adapted"]["encoder"]
+
+
+def test_the_rule_reads_no_label_and_a_config_repeats_a_run(run, stripes, stopgrad, tmp_path):
+    (flat := tmp_path / "flat").mkdir()
+    for file in stripes.glob("*/*"):
+        shutil.copy(file, flat / f"{file.parent.name}{file.name}")
+    ended = stopgrad("adapt", "--config", run / "config.yaml", "--data", flat, "--out", tmp_path / "again")
+    assert "Accuracy needs labels" in ended.out
+    assert Run(tmp_path / "again").summary["published"]["measure"] == "quality"
+    torch.testing.assert_close(*(sg.load_encoder(one).state_dict() for one in (run, tmp_path / "again")))
+
+
+@pytest.mark.parametrize(
+    ("flags", "says"),
+    [
+        ("--data nowhere", "nowhere"),
+        ("--time soon", "not a length of time"),
+        ("--weights patches --time 1s", "too short"),
+        ("--weights nothing.pt", "no such file"),
+        ("--weights text.pt", "name it with --model"),
+        ("--weights text.pt --model timm/test_resnet", "not a file of torch.save"),
+        ("--weights text.pt --model timm/test_resnt", "timm has no model"),
+        ("--weights hf:a/b/c", "could not be downloaded"),
+        (f"--weights {'w' * 300}", "www"),
+        ("--weights patches,patches --model resnet18", "no --weights that need it"),
+        ("--ignore rotaton", "did you mean 'rotation'"),
+        ("--ignore none,flip", "cannot be combined"),
+        ("--set ignore=3", "unknown '3'"),
+        ("--set widht=3", "did you mean 'width'"),
+        ("--set width=0", "width"),
+        ("--set method=byol", "method"),
+        ("--set data=3", "data"),
+        ("--out text.pt", "not a folder"),
+        ("--resume", "needs --out"),
+        ("--weights patches --data same", "the same picture"),
+    ],
+    ids=lambda text: text[:40],
+)
+def test_bad_input_gets_one_line_and_writes_nothing(flags, says, stripes, stopgrad, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "text.pt").write_text("no weights")
+    (tmp_path / "same").mkdir()
+    for i in range(10):
+        shutil.copy(stripes / "a/00.png", f"same/{i}.png")
+    ended = stopgrad("adapt", "--quiet", "--data", stripes, *flags.split())
+    assert (ended.status, ended.err.count("\n")) == (2, 1), ended.err
+    assert says in ended.err
+    assert not (tmp_path / "runs").exists()
+
+
+def test_a_run_is_not_overwritten(run, stripes, stopgrad):
+    assert "already has a run" in stopgrad("adapt", "--data", stripes, "--out", run).err
+    assert "seed (0 then, 1 now)" in stopgrad("adapt", "--resume", "--seed", 1, "--out", run).err
+    assert "stopgrad adapt" in stopgrad("pretrain", "--resume", "--out", run).err
+    assert stopgrad("adapt", "--resume", "--out", run, "--json").json == Run(run).summary
+
+
+def test_the_smallest_folder_works_with_a_damaged_file(stripes, sources, tmp_path):
+    for file in [*sorted(stripes.glob("a/*"))[:4], *sorted(stripes.glob("b/*"))[:4]]:
+        (tmp_path / "few" / file.parent.name).mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, tmp_path / "few" / file.parent.name)
+    (tmp_path / "few/a/empty.png").touch()
+    summary = sg.adapt({"name": str(tmp_path / "few"), "channels": 1}, tmp_path / "run", sources=sources)
+    assert [file["path"] for file in summary["skipped"]] == ["a/empty.png"]
+    assert summary["adapted"]["chosen_by"] == "labels"
+    assert sg.probe(tmp_path / "run")["knn"] == summary["knn"]
