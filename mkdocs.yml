@@ -56,6 +56,7 @@ nav:
   - Start: index.md
   - Guides:
       - guides/data.md
+      - guides/adapt.md
       - guides/pretrain.md
       - guides/vectors.md
       - guides/compare.md
@@ -74,6 +75,7 @@ nav:
       - reference/verdicts.md
       - reference/formats.md
   - Measurements:
+      - measurements/adapt.md
       - measurements/accuracy.md
       - measurements/defaults.md
       - measurements/pretrained.md

@@ -8,6 +8,7 @@ import sys
 
 import numpy as np
 import pytest
+import timm
 import torch
 from starlette.testclient import TestClient
 from torch.nn.functional import cosine_similarity
@@ -62,6 +63,17 @@ def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp
     assert "rotation" in guessed["adapted"]["ignored"]
     assert "if that is wrong, add --ignore none" in guessed._repr_html_()
     assert (checked["adapted"]["ignored"], checked["knn"]) == ([], 1)
+
+
+def test_if_the_networks_own_vectors_win_they_are_exported(stripes, sources, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.adaptation.choice._wins", lambda *_: True)
+    summary = sg.adapt(stripes, tmp_path, sources=sources, views=1)
+    assert (summary["exported"], summary["knn"]) == ("start", summary["start"]["knn"])
+    network = timm.create_model("test_resnet", checkpoint_path=sources[0]["weights"]).eval()
+    network.reset_classifier(0)
+    images = torch.rand(2, 3, 40, 40)
+    torch.testing.assert_close(sg.load_encoder(tmp_path)(images), network((images - 0.5) / 0.5))
+    assert "so they were kept" in (tmp_path / "report.html").read_text()
 
 
 def test_diagnose_compare_report_and_explorer_take_it(run, stopgrad, tmp_path):

@@ -36,6 +36,8 @@ def comparison(run: Run) -> Comparison | None:
         f"(95 % interval {low:+.1f} to {high:+.1f}), "
         f"on a sample of {found['test_images']:,} test{searched} images, the same for both."
     )
+    if labelled and found["train_images"] < found.get("train_images_of", 0):
+        says += " With all training images, the difference may be much smaller."
     rows: list[tuple[str, ...]] = [
         (name, f"{scale * one['score']:.1f} {unit}", str(one["size"]), f"{one['images_per_second']:,.1f}")
         for name, one in (("this encoder", found["result"]), ("frozen, as published", found["frozen"]))

@@ -5,7 +5,7 @@ All times are in seconds.
 
 import math
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -203,6 +203,8 @@ class Plan:
             images = max(room / (each + look), (room - labelled * embedded) / (each + self.pace.teacher))
             if images >= batch:
                 return {"epochs": epochs, "data": {"limit": min(int(images / batch) * batch, self.images)}}
+        if self.comparison:  # it can do with a few images
+            return replace(self, comparison=0.0).fitted(seconds)
         around = self.spent + self.first_look + self.look + self.rest
         minutes = math.ceil((around + self.pace.step + batch * look) / TARGET / 30) / 2
         raise UsageError(

@@ -167,6 +167,7 @@ def compare_with_published(
         "weights": published.encoder.name if published.name == PRETRAINED else published.name,
         "measure": "knn" if searched else "quality",
         "train_images": searched,
+        "train_images_of": len(dataset.probe),
         "test_images": asked,
         **sides,
         "gain": lead.value,

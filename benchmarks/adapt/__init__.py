@@ -1,0 +1,1 @@
+"""`stopgrad adapt` beside what users would do instead; see `__main__`."""
