@@ -27,7 +27,7 @@ from stopgrad.training.distributed import launch
 
 
 def command(*words: object) -> dict[str, float]:
-    """Run stopgrad; return its seconds and its peak memory, which on Linux is at least that of this process."""
+    """Run stopgrad; return its seconds and its peak memory (on Linux, at least this process's)."""
     began = time.monotonic()
     process = subprocess.Popen([sys.executable, "-m", "stopgrad", *map(str, words)])
     _, status, used = os.wait4(process.pid, 0)

@@ -68,7 +68,7 @@ def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp
 def test_if_the_networks_own_vectors_win_they_are_exported(stripes, sources, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.adaptation.choice._wins", lambda *_: True)
     summary = sg.adapt(stripes, tmp_path, sources=sources, views=1)
-    assert (summary["exported"], summary["knn"]) == ("start", summary["start"]["knn"])
+    assert (summary["exported"], summary["knn"]) == ("frozen", summary["start"]["knn"])
     network = timm.create_model("test_resnet", checkpoint_path=sources[0]["weights"]).eval()
     network.reset_classifier(0)
     images = torch.rand(2, 3, 40, 40)

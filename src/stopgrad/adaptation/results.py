@@ -109,7 +109,7 @@ def finish(
         "learned": _learned(compared) | {"minutes": seconds / 60},
         "published": compared,
         "start": None if before is None else {"knn": before.knn},
-        "exported": "adapted" if chosen else "start",
+        "exported": "adapted" if chosen else "frozen",
         "adapted": {
             "encoder": result.encoder.settings.name,
             "labelled_images": 0 if labelled is None else len(labelled),

@@ -89,7 +89,7 @@ def answer(run: Run) -> Answer:
         return Answer("bad", verdict, MEANING[verdict], learned, _why(run.diagnosis))
     if not run.summary:
         return Answer("open", f"{NO_FAULT} so far", "The run is still training, or was stopped.", learned)
-    compared, kept = comparison(run), run.summary.get("exported") == "start" and not run.adapted
+    compared, kept = comparison(run), run.summary.get("exported") == "start"
     if compared is not None and compared.outcome and (compared.outcome == "worse" or not kept):
         tone, headline = OUTCOMES[compared.outcome]
         return Answer(tone, NO_FAULT, headline, learned)
@@ -198,7 +198,7 @@ def _adapted(run: Run) -> Iterator[str]:
     if about.get("ignored") and "ignore" not in run.settings and about["chosen_by"] == "rule":
         guessed = " and ".join(about["ignored"])
         yield f"It was guessed that {guessed} can be ignored; if that is wrong, add --ignore none."
-    if run.summary.get("exported") == "start":
+    if run.summary.get("exported") == "frozen":
         yield "The network's own vectors were better than every solved head, so they were kept."
 
 
