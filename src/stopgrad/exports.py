@@ -44,6 +44,8 @@ FORMATS: tuple[Format, ...] = get_args(Format)
 
 TOLERANCE = 1e-5
 """Largest difference allowed after a round trip; relative to the largest feature if that is above 1."""
+ADAPTED_TOLERANCE = 2e-4
+"""The same for adapted encoders. Their head enlarges weak directions, and so their rounding."""
 
 FILES: dict[Format, tuple[str, str]] = {
     "safetensors": ("model.safetensors", "config.json"),
@@ -254,7 +256,8 @@ def export_encoder(encoder: Encoder, folder: Path, format: Format, info: Mapping
             features = again(torch.stack([again.transform(image) for image in images]))
         else:
             features = _read_elsewhere(format, Path(scratch), images)
-        difference = _difference(features, expected, format)
+        tolerance = ADAPTED_TOLERANCE if encoder.settings.name.startswith(ADAPTED) else TOLERANCE
+        difference = _difference(features, expected, format, tolerance)
         for file in (model, text):
             with file.open("rb+") as written:
                 os.fsync(written.fileno())
@@ -450,14 +453,14 @@ def _read_elsewhere(format: Format, folder: Path, images: Tensor) -> Tensor:
     return torch.from_numpy(np.load(folder / "features.npy"))
 
 
-def _difference(features: Tensor, expected: Tensor, format: Format) -> float:
+def _difference(features: Tensor, expected: Tensor, format: Format, tolerance: float) -> float:
     if features.shape != expected.shape:
         raise RuntimeError(
             f"export format '{format}': the file gives features {tuple(features.shape)}, "
             f"the encoder {tuple(expected.shape)}"
         )
     difference = float((features - expected).abs().max())
-    if not difference <= TOLERANCE * max(1.0, float(expected.abs().max())):
+    if not difference <= tolerance * max(1.0, float(expected.abs().max())):
         raise RuntimeError(
             f"export format '{format}': features read back differ by up to {difference:.2g}; "
             "nothing was written"
