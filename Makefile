@@ -33,7 +33,7 @@ screenshots: $(READY)
 
 # docs/reference/settings.md, from the classes of the settings
 settings: $(READY)
-	$(BIN)/python -m stopgrad.training.reference docs/reference/settings.md
+	$(BIN)/python -m stopgrad.config.reference docs/reference/settings.md
 
 # site/: the documentation, for reading without a net; warnings are errors
 docs: $(READY)

@@ -31,13 +31,13 @@ import torch
 from torch import Tensor
 
 from byol_epoch.table import RESULTS, header
+from stopgrad.config.resolve import resolve
 from stopgrad.method import Learner
 from stopgrad.parts.precision import threads_of_an_operation
 from stopgrad.training.build import DataFacts, build_learner, uses_channels_last
 from stopgrad.training.compiled import Compiled
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.progress import Progress
-from stopgrad.training.settings import resolve
 
 
 @dataclass(frozen=True)

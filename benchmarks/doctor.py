@@ -50,6 +50,8 @@ import torch
 from torch import Tensor, nn
 
 import sabotaged
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart, Dataset, Part, load_dataset
 from stopgrad.diagnostics import examine
@@ -60,7 +62,6 @@ from stopgrad.method import Learner
 from stopgrad.training import pretrain
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate
-from stopgrad.training.settings import RunSettings, resolve
 
 RESULTS = Path(__file__).parent / "results"
 IMAGES, EPOCHS, EVERY = 2048, 24, 4

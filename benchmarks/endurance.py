@@ -39,12 +39,13 @@ EVALUATED_EVERY = 40
 
 def train(steps: int) -> None:
     """The run itself; a line of JSON an epoch: step, resident bytes, seconds, those of the same work."""
+    from stopgrad.config.resolve import resolve
     from stopgrad.run import RunFolder
     from stopgrad.training.distributed import launch
     from stopgrad.training.memory import freed_memory_kept
     from stopgrad.training.pretrain import complete
     from stopgrad.training.session import Session
-    from stopgrad.training.settings import resolve
+    from stopgrad.training.setup import build_trainer
 
     settings = complete(resolve({
         "data": {"name": "digits"}, "method": "byol", "epochs": steps // PER_EPOCH, "seed": 0,
@@ -52,7 +53,7 @@ def train(steps: int) -> None:
     }))  # fmt: skip
     same_work, page = SameWork(), resource.getpagesize()
     with tempfile.TemporaryDirectory() as folder, freed_memory_kept():
-        trainer = Session.open(settings, launch(settings)).trainer(RunFolder(Path(folder)), None)
+        trainer = build_trainer(Session.open(settings, launch(settings)), RunFolder(Path(folder)), None)
         begun = time.perf_counter()
         for _ in trainer.steps():
             same_work()

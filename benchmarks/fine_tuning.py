@@ -27,6 +27,7 @@ from timm.optim import param_groups_layer_decay
 from torch import Tensor, nn
 
 from speedrun import markdown
+from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import Part
 from stopgrad.evaluation.intervals import gain
 from stopgrad.evaluation.measures import materialise
@@ -36,7 +37,7 @@ from stopgrad.training.memory import freed_memory_kept
 from stopgrad.training.pretrain import complete
 from stopgrad.training.probes import probe_learners
 from stopgrad.training.session import Session
-from stopgrad.training.settings import resolve
+from stopgrad.training.setup import build_trainer
 from stopgrad.training.start import read_start
 from stopgrad.training.teacher import TeacherEncoder
 
@@ -132,7 +133,7 @@ def run(data: Path, network: str, images: int, change: Change) -> str:
             LoraConfig(r=change.rank, lora_alpha=change.rank, target_modules=layers), body
         )
     if change.lr != 0:
-        trainer = session.trainer(None, None)
+        trainer = build_trainer(session, None, None)
         if change.layers:
             _lower_rates(trainer.state.optimizer, body, change.layers)
         if change.pull:

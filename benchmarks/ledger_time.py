@@ -18,13 +18,14 @@ import torch
 from rich.progress import track
 
 from speedrun import markdown
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.files import write_text
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.schema import Experiment, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.training.settings import RunSettings, resolve
 
 ROOT = Path(__file__).parents[1]
 WARM_UP, STEPS = 4, 20

@@ -30,9 +30,9 @@ import torch
 from torch import Tensor
 from torch.func import functional_call, grad_and_value, stack_module_state, vmap
 
+from stopgrad.config.resolve import resolve
 from stopgrad.method import Learner
 from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.settings import resolve
 
 RESULTS = Path(__file__).parent / "results"
 FACTS = DataFacts(1, (0.3,), (0.3,), None, 4096)

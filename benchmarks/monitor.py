@@ -18,10 +18,10 @@ from statistics import median
 
 import torch
 
+from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.method import Learner
 from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.settings import resolve
 
 RESULTS = Path(__file__).parent / "results"
 

@@ -34,13 +34,13 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from stopgrad.config.machine import resolve_precision
+from stopgrad.config.resolve import resolve
 from stopgrad.parts.precision import one_thread
 from stopgrad.parts.predictors import DirectPred, Spectral
 from stopgrad.training.build import DataFacts, build_learner, uses_channels_last
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.optimizer import build_optimizer
-from stopgrad.training.precision import resolve_precision
-from stopgrad.training.settings import resolve
 
 RESULTS = Path(__file__).parent / "results"
 FACTS = DataFacts(3, (0.5, 0.5, 0.5), (0.25, 0.25, 0.25), None, 50_000)

@@ -39,6 +39,7 @@ from torch.nn.functional import normalize
 
 from speedrun import NAMES
 from stopgrad import diagnostics
+from stopgrad.config.resolve import resolve
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import Dataset, load_dataset
 from stopgrad.data.sources.index import index_folder
@@ -54,7 +55,7 @@ from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import complete
 from stopgrad.training.results import SURE
 from stopgrad.training.session import Session
-from stopgrad.training.settings import resolve
+from stopgrad.training.setup import build_trainer
 from stopgrad.training.trainer import Diverged
 
 RESULTS = Path(__file__).parent / "results/quality.json"
@@ -106,7 +107,7 @@ def run(place: int, folder: Path) -> dict[str, Any]:
     settings = complete(resolve(settings_of(place, folder)))
     dataset = load_dataset(settings.data, most=max(settings.data.limit or 0, 2 * IMAGES))
     session = Session.of(settings, make_fabric("cpu", settings.precision), dataset)
-    trainer, looks = session.trainer(None, None), [{"epoch": 0, **look(session, dataset)}]
+    trainer, looks = build_trainer(session, None, None), [{"epoch": 0, **look(session, dataset)}]
     try:
         for _ in trainer.steps():
             if trainer.epoch in LOOKED_AT:

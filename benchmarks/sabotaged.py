@@ -24,6 +24,7 @@ from torch.optim.swa_utils import update_bn
 from torch.utils.data import DataLoader, IterableDataset
 
 from stopgrad import run as files
+from stopgrad.config.resolve import resolve
 from stopgrad.data.augment import GaussianNoise
 from stopgrad.data.batches import Batches, evaluation_batches
 from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
@@ -34,7 +35,7 @@ from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
-from stopgrad.training.settings import resolve
+from stopgrad.training.setup import build_trainer
 from stopgrad.training.trainer import Diverged
 
 SIZE, IMAGES, BATCH, EPOCHS, OWN_EPOCHS = 32, 2000, 100, 10, 10
@@ -190,7 +191,7 @@ def _ours(run: Run, folder: Path) -> Watched:
     encoder, normalise = session.learner.encoder, session.embedder.normalise
     before, ended = _accuracy(encoder, normalise, folder), None
     with tempfile.TemporaryDirectory() as place:
-        trainer = session.trainer(files.RunFolder(Path(place)), None)
+        trainer = build_trainer(session, files.RunFolder(Path(place)), None)
         try:
             trainer.fit()
         except Diverged as stop:

@@ -13,13 +13,13 @@ are in docs/papers/tian2021.md and docs/papers/halvagal2023.md.
 from typing import Any
 
 from findings import ROOT, completed, table, verdict
+from stopgrad.config.parse import merge
 from stopgrad.lab.ledger.rules import All, Collapses, Survives
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import DIGITS, Arm, Trained
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers.halvagal2023.isoloss import EPS, SAME
 from stopgrad.lab.papers.tian2021.arms import column_arm
-from stopgrad.training.settings import merge
 
 STORE = TrialStore(ROOT / "benchmarks/results/same_settings")
 SEEDS = (1, 2, 3)

@@ -29,11 +29,12 @@ from typing import Any
 
 import torch
 
+from stopgrad.config.resolve import resolve
 from stopgrad.run import RunFolder
 from stopgrad.training.distributed import launch, peers
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
-from stopgrad.training.settings import resolve
+from stopgrad.training.setup import build_trainer
 
 RESULTS = Path(__file__).parent / "results"
 SHARED = {
@@ -61,7 +62,7 @@ def work(case: str) -> None:
     fabric = launch(settings)
     with tempfile.TemporaryDirectory() as folder, peers(fabric):
         session = Session.open(settings, fabric)
-        trainer = session.trainer(RunFolder(Path(folder)), None)
+        trainer = build_trainer(session, RunFolder(Path(folder)), None)
         print("ready", flush=True)
         for line in sys.stdin:
             start = time.perf_counter()

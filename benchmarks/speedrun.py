@@ -52,6 +52,7 @@ from torch.utils.data import DataLoader, Dataset
 
 import stopgrad as sg
 from byol_epoch.table import INSTALL_STABLE, header
+from stopgrad.config.machine import resolve_precision
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import load_folder_part
 from stopgrad.data.sources.parts import Part, fixed_permutation
@@ -61,7 +62,6 @@ from stopgrad.exports import PretrainedEncoder
 from stopgrad.files import write_text
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.run import Run
-from stopgrad.training.precision import resolve_precision
 
 RESULTS = Path(__file__).parent / "results/speedrun.json"
 PICTURE = Path(__file__).parents[1] / "docs/img/speedrun.svg"

@@ -23,6 +23,7 @@ from torch.optim.swa_utils import update_bn
 from torchvision.models import resnet18
 
 from speedrun import markdown
+from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics import uniformity
 from stopgrad.evaluation.measures import materialise
 from stopgrad.files import write_text
@@ -38,7 +39,6 @@ from stopgrad.theory.figures import style
 from stopgrad.training.distributed import launch
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
-from stopgrad.training.settings import resolve
 
 ROOT = Path(__file__).parents[1]
 SHARE = 0.8

@@ -16,11 +16,11 @@ import yaml
 import stopgrad as sg
 from stopgrad import cli, jobs
 from stopgrad.cli import runs
+from stopgrad.config.flags import PATHS
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import evaluation_view
 from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.training.build import load_run
-from stopgrad.training.flags import PATHS
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
 TINY = [

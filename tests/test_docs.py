@@ -144,7 +144,7 @@ def _cells(heading):
 
 def _settings():
     """Paths of all settings, of every kind of a part."""
-    from stopgrad.training.settings import resolve
+    from stopgrad.config.resolve import resolve
 
     def paths(content, prefix=""):
         for name, value in content.items():
@@ -165,7 +165,7 @@ def test_the_names_to_migrate_to_are_settings(heading):
 
 
 def test_the_values_to_migrate_to_are_valid():
-    from stopgrad.training.settings import resolve
+    from stopgrad.config.resolve import resolve
 
     named = [name.split(": ") for cells in _cells("From lightly") for name in cells[1] if ": " in name]
     assert ["method", "vicreg"] in named
@@ -187,7 +187,7 @@ def test_the_names_to_migrate_from_are_lightlys():
 
 
 def test_the_settings_of_the_migrated_recipe_are_valid():
-    from stopgrad.training.settings import resolve
+    from stopgrad.config.resolve import resolve
 
     recipe = yaml.safe_load(re.search(r"```yaml\n(.*?)```", MIGRATING, re.DOTALL)[1])
     settings = resolve(recipe)

@@ -12,6 +12,8 @@ import torch
 from torch import Tensor, nn
 
 import stopgrad as sg
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.method import Method, SiameseLearner
 from stopgrad.networks.heads import ProjectorSettings
 from stopgrad.parts.gradient import StraightThrough
@@ -19,7 +21,6 @@ from stopgrad.parts.predictors import Spectral
 from stopgrad.parts.target import Ema
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate
-from stopgrad.training.settings import RunSettings, resolve
 
 EXAMPLES = Path(__file__).parents[1] / "examples"
 STEPS, PER_EPOCH = 12, 6  # an epoch of warm-up, one of the cosine

@@ -11,8 +11,8 @@ import torchvision
 from PIL import Image
 
 from stopgrad import cli
-from stopgrad.training import settings, trainer
-from stopgrad.training.recipes import photographs
+from stopgrad.config.auto import photographs
+from stopgrad.training import trainer
 
 ROOT = Path(__file__).parents[1]
 README = (ROOT / "README.md").read_text()
@@ -34,7 +34,7 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
         """The recipe for photographs with few epochs, where the command does not say how many."""
         return photographs(*given, epochs=epochs or 5, **chosen)
 
-    monkeypatch.setattr(settings, "photographs", short)
+    monkeypatch.setattr("stopgrad.config.auto.photographs", short)
     monkeypatch.setattr(trainer, "TRIED", 2)  # steps that tell how fast this machine is
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
     monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))

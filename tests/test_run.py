@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 import torch
 
+from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Measured
@@ -15,8 +16,8 @@ from stopgrad.postmortem.diagnose import diagnose
 from stopgrad.run import Run, RunFolder
 from stopgrad.training import results
 from stopgrad.training.distributed import make_fabric
+from stopgrad.training.finish import finish
 from stopgrad.training.session import Session
-from stopgrad.training.settings import resolve
 
 from .diagnostics.test_doctor import BROKEN
 from .diagnostics.test_doctor import run as healthy
@@ -227,7 +228,7 @@ def test_the_summary_says_what_the_doctor_says_of_every_failure(verdict, session
     monkeypatch.setattr(results, "measure_learner", lambda *_: Measured(None, nodes, {}, torch.zeros(4)))
     none = dict.fromkeys(results.ACCURACIES)
     monkeypatch.setattr(results, "figures_of", lambda encoders, *_: [dict(none) for _ in encoders])
-    summary = session.finish(RunFolder(tmp_path), loss=readings[-1].loss, diverged_at=None, compiled=None)
+    summary = finish(session, RunFolder(tmp_path), loss=readings[-1].loss, diverged_at=None, compiled=None)
     written, found = json.loads((tmp_path / "summary.json").read_text()), diagnose(tmp_path)
     assert summary["verdict"] == written["verdict"] == found["verdict"] == verdict
     for key in ("first_bad_step", "cause", "evidence", "fixes"):
@@ -236,6 +237,6 @@ def test_the_summary_says_what_the_doctor_says_of_every_failure(verdict, session
 
 def test_a_run_that_diverged_is_judged_by_the_step_at_which_it_did(session, tmp_path):
     write(tmp_path, [{**read(10), "images_per_second": 1.0}])
-    summary = session.finish(RunFolder(tmp_path), loss=math.nan, diverged_at=17, compiled=None)
+    summary = finish(session, RunFolder(tmp_path), loss=math.nan, diverged_at=17, compiled=None)
     assert (summary["verdict"], summary["first_bad_step"]) == ("diverged", 17)
     assert (diagnose(tmp_path)["verdict"], diagnose(tmp_path)["first_bad_step"]) == ("diverged", 17)

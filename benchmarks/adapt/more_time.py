@@ -17,11 +17,11 @@ from stopgrad.adaptation.features import Cache, make_views
 from stopgrad.adaptation.head import Head, Pairing, Sample
 from stopgrad.adaptation.pipeline import Inputs
 from stopgrad.catalog import lookup
+from stopgrad.config.adapt import RESIZE, validate_adapt
 from stopgrad.evaluation.passes import drawn, read, viewed, whole
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
 from stopgrad.parts.target import Same
-from stopgrad.training.adapted import RESIZE, validate_adapt
 from stopgrad.training.distributed import launch
 
 FITTED, SIZE = 1000, 128

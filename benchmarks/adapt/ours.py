@@ -20,9 +20,9 @@ from stopgrad.adaptation.fit import fit, sample_of
 from stopgrad.adaptation.head import Candidate, Head
 from stopgrad.adaptation.pipeline import Inputs
 from stopgrad.adaptation.plan import held_out
+from stopgrad.config.adapt import validate_adapt
 from stopgrad.evaluation.passes import drawn
 from stopgrad.run import Run
-from stopgrad.training.adapted import validate_adapt
 from stopgrad.training.distributed import launch
 
 

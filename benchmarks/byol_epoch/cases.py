@@ -11,9 +11,10 @@ from lightly.transforms.multi_view_transform import MultiViewTransform
 
 from byol_epoch.data import digits, shapes
 from byol_epoch.peer_views import digits_of_torchvision, simclr_of_lightly
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Dataset
 from stopgrad.training.pretrain import complete
-from stopgrad.training.settings import RunSettings, resolve
 
 TAU = 0.99
 RARELY = {"evaluation": {"every": 1000}}

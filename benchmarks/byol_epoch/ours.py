@@ -9,8 +9,9 @@ from byol_epoch.cases import Case
 from stopgrad.data.sources import Dataset
 from stopgrad.run import RunFolder
 from stopgrad.training.build import DataFacts, build_embedder, build_learner
-from stopgrad.training.precision import FABRIC
+from stopgrad.training.distributed import FABRIC
 from stopgrad.training.session import Session
+from stopgrad.training.setup import build_trainer
 
 
 class Stopgrad:
@@ -23,7 +24,7 @@ class Stopgrad:
         self.learner = build_learner(settings, facts)
         embedder = build_embedder(settings, facts, fabric, self.learner)
         session = Session(settings, fabric, dataset, facts, settings.make_views(), self.learner, embedder)
-        self.trainer = session.trainer(RunFolder(out), None)
+        self.trainer = build_trainer(session, RunFolder(out), None)
 
     def steps(self, count: int) -> None:
         """Train for ``count`` steps."""

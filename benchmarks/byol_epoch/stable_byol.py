@@ -16,9 +16,9 @@ from torch.utils.data import DataLoader
 
 from byol_epoch.cases import TAU, Case
 from byol_epoch.peer import Epochs, Pictures
+from stopgrad.config.schema import RunSettings
 from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.precision import FABRIC
-from stopgrad.training.settings import RunSettings
+from stopgrad.training.distributed import FABRIC
 
 KEPT = (ModuleRegistryCallback, TeacherStudentCallback)
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import torch
 
-from stopgrad.training.precision import resolve_precision
+from stopgrad.config.machine import resolve_precision
 
 NAME_OF_STABLE = "stable-pretraining"
 INSTALL_STABLE = "stable-pretraining is not installed: pip install stable-pretraining==0.1.8"

@@ -33,7 +33,14 @@ from torch.nn.functional import interpolate
 from stopgrad.data.sources.decode import UnreadableImage, read_image, to_pixels
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.networks.adapted import ADAPTED
-from stopgrad.networks.encoders import CONVNET_S, Encoder, EncoderSettings, build_encoder, timm_call
+from stopgrad.networks.encoders import (
+    CIFAR_STEMS,
+    CONVNET_S,
+    Encoder,
+    EncoderSettings,
+    build_encoder,
+    timm_call,
+)
 from stopgrad.resize import PLAIN, Resize, resize_square
 
 if TYPE_CHECKING:
@@ -305,7 +312,7 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
     settings, mode = encoder.settings, "L" if encoder.channels == 1 else "RGB"  # as Pillow calls them
     call = _timm(encoder)
     if format == "timm" and call is None:
-        what = f"{settings.name} with a CIFAR stem" if settings.stem == "cifar" else settings.name
+        what = f"{settings.name} with a CIFAR stem" if settings.stem in CIFAR_STEMS else settings.name
         others = ", ".join(name for name in FORMATS if name != "timm")
         raise UsageError(f"export format 'timm': timm cannot build {what}; choose one of {others}")
     example = EXAMPLES["timm" if call and format == "safetensors" else format]
@@ -345,7 +352,7 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
 
 def _timm(encoder: Encoder) -> tuple[str, dict[str, Any]] | None:
     """Return the name and arguments that build the same network in timm, or None if timm lacks it."""
-    if encoder.settings.name.startswith((CONVNET_S, ADAPTED)) or encoder.settings.stem == "cifar":
+    if encoder.settings.name.startswith((CONVNET_S, ADAPTED)) or encoder.settings.stem in CIFAR_STEMS:
         return None
     return timm_call(encoder.settings.name, encoder.channels, encoder.image_size)
 

@@ -8,6 +8,12 @@ from typing import Any, Literal
 
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation.request import Names, settings_for, sources_of
+from stopgrad.config import flags
+from stopgrad.config.auto import Precision
+from stopgrad.config.inspection import inspect
+from stopgrad.config.parse import merge, read_yaml
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import OPTIONS, RunSettings
 from stopgrad.data.sources import DataSettings, is_data_set, listed_once, load_dataset, load_folder_part
 from stopgrad.data.sources.parts import ArrayPart, FilePart
 from stopgrad.errors import MissingExtra, UsageError
@@ -18,14 +24,11 @@ from stopgrad.progress import display, phase
 from stopgrad.report.answer import student_command
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.run import ADAPT, Run, RunFolder
-from stopgrad.training import flags
 from stopgrad.training import pretrain as training
 from stopgrad.training.build import LoadedRun, load_run
 from stopgrad.training.distributed import restartable
 from stopgrad.training.plan import seconds_of
-from stopgrad.training.precision import Precision
 from stopgrad.training.probes import probe_features
-from stopgrad.training.settings import OPTIONS, RunSettings, merge, read_yaml, resolve
 
 log = logging.getLogger(__name__)
 
@@ -184,11 +187,12 @@ def pretrain(
         raise UsageError(f"method {ADAPT}: is not a training; use the command `stopgrad adapt`")
 
     def again(more: Mapping[str, Any]) -> RunSettings:
-        return resolve(merge(given, more))
+        return resolve(merge(given, more), facts)
 
     with display(not quiet), listed_once():
         with phase("Looking at the images", kept=False):
-            complete = resolve(given)
+            facts = inspect(given)
+        complete = resolve(given, facts)
         if plan:
             return PlanSummary(training.plan(complete, seconds, again).to_dict())
         folder = RunFolder(

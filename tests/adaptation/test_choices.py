@@ -10,12 +10,12 @@ from stopgrad.adaptation.choice import choose, usual
 from stopgrad.adaptation.head import Sample
 from stopgrad.adaptation.plan import Plan
 from stopgrad.adaptation.sources import Found, find_sources, fit_patches, look
+from stopgrad.config.adapt import AdaptSettings, SourceSettings
 from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.cross_validation import cross_validated
 from stopgrad.evaluation.passes import Passes
 from stopgrad.networks.adapted import SourceName
 from stopgrad.networks.encoders import EncoderSettings
-from stopgrad.training.adapted import AdaptSettings, SourceSettings
 from stopgrad.training.published import Published
 
 

@@ -28,6 +28,8 @@ from torch.utils._python_dispatch import TorchDispatchMode, return_and_correct_a
 from torch.utils._pytree import tree_flatten, tree_map_only, tree_unflatten
 
 from stopgrad import jobs
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.rules import Unreachable
@@ -41,7 +43,6 @@ from stopgrad.postmortem.diagnose import diagnose
 from stopgrad.theory.sweep import sweep
 from stopgrad.training.build import build_learner
 from stopgrad.training.pretrain import run
-from stopgrad.training.settings import merge, resolve
 
 DEVICE = torch.device("cpu")  # until it is there
 aten = torch.ops.aten
@@ -187,7 +188,7 @@ def results(out, name):
         "evaluation": {"images": 64, "control": False}, "device": "cpu", "precision": "fp32",
     })  # fmt: skip
     first = run(settings, out, show_progress=False)
-    with mock.patch("stopgrad.training.session.evaluate_run", loaded):
+    with mock.patch("stopgrad.training.finish.evaluate_run", loaded):
         again = run(settings, out, resume=True, show_progress=False)
     jobs.embed(out, out / "embedding.npz", device="cpu")
     document = diagnose(out, device="cpu")

@@ -15,6 +15,8 @@ import torch.distributed as dist
 from lightning_fabric import Fabric
 from torch import Tensor
 
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import Embedder, measure_learner
@@ -22,7 +24,6 @@ from stopgrad.evaluation.shares import Shares
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.distributed import join_batch_norm, launch, settle_buckets
 from stopgrad.training.optimizer import build_optimizer
-from stopgrad.training.settings import RunSettings, resolve
 
 IMAGES, BATCH, STEPS = 96, 24, 2
 FACTS = DataFacts(1, (0.3,), (0.25,), tuple("abcd"), images=IMAGES)

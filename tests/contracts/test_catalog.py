@@ -11,6 +11,9 @@ from typer.testing import CliRunner
 from stopgrad.catalog import CATALOG
 from stopgrad.citations import BIBTEX
 from stopgrad.cli import app
+from stopgrad.config.messages import models_in
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.diagnostics.remedies import CLOSED_FORM
 from stopgrad.method import Learner, Method, Supervised
 from stopgrad.parts.gradient import Decomposed
@@ -20,7 +23,6 @@ from stopgrad.run import Run, RunFolder
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.pretrain import run
-from stopgrad.training.settings import RunSettings, models_in, resolve
 
 from .methods import BY_MODULE
 
@@ -204,7 +206,7 @@ def test_every_weight_learns_or_follows(name):
 @pytest.fixture
 def quick(monkeypatch):
     """Leave out the evaluation at the end."""
-    monkeypatch.setattr("stopgrad.training.session.evaluate_run", lambda *a, **k: dict(k))
+    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
 
 
 def contents(path) -> dict[str, Tensor]:

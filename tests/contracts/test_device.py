@@ -19,6 +19,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.resolve import resolve
 from stopgrad.data import batches
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart
@@ -26,7 +27,6 @@ from stopgrad.data.views import preset
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
-from stopgrad.training.settings import resolve
 from stopgrad.training.state import OnlineProbe, TrainState
 from stopgrad.training.trainer import Trainer
 

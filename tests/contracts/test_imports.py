@@ -26,6 +26,7 @@ LAYERS = (
     ("parts", "networks", "data", "run"),
     ("method",),
     ("catalog", "evaluation", "exports", "losses", "lightning"),
+    ("config",),
     ("training", "report", "theory"),
     ("postmortem", "adaptation"),
     ("jobs",),

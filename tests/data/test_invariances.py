@@ -2,10 +2,10 @@
 
 import torch
 
+from stopgrad.config.resolve import resolve
 from stopgrad.data.augment import QuarterTurns
 from stopgrad.data.invariances import ignoring
 from stopgrad.data.views import Views
-from stopgrad.training.settings import resolve
 
 
 def test_turns_and_flips_give_all_eight_positions_equally_often():

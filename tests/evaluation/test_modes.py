@@ -7,6 +7,8 @@ import pytest
 import torch
 from torch import nn
 
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import ArrayPart
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation import measures
@@ -16,7 +18,6 @@ from stopgrad.theory.flow import Flow
 from stopgrad.theory.sgd import learner_of
 from stopgrad.theory.statistics import gaussian_views
 from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.settings import merge, resolve
 
 FACTS = DataFacts(1, (0.0,), (1.0,), None, 64)
 LINEAR = {"predictor": {"kind": "linear"}}

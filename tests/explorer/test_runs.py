@@ -13,13 +13,13 @@ import numpy as np
 import pytest
 from starlette.testclient import TestClient
 
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
 from stopgrad.explorer.runs import Given, named
 from stopgrad.report.figures.curves import COMPARED, comparison
 from stopgrad.report.html import render
 from stopgrad.run import Run
-from stopgrad.training.settings import resolve
 
 from .conftest import HOME, write_run
 

@@ -108,7 +108,7 @@ def test_trains_is_stopped_is_killed_resumes_and_embeds(
     assert not any("knn" in row or "online_probe" in row for row in epochs)
 
     # the same weights as without a stop, bit for bit
-    monkeypatch.setattr("stopgrad.training.session.evaluate_run", lambda *a, **k: {})
+    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: {})
     jobs.pretrain(out=tmp_path / "whole", config=run / "config.yaml", quiet=True)
     cut, whole = (
         torch.load(path / "checkpoints" / "last.ckpt", weights_only=True)

@@ -2,10 +2,11 @@
 
 import random
 
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.schema import DIGITS, Arm, Experiment
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.training.settings import merge, resolve
 
 
 def run(method="byol-lp", **changes):

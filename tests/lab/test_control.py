@@ -2,9 +2,9 @@
 
 import pytest
 
+from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger.control import untrained
 from stopgrad.training.pretrain import run
-from stopgrad.training.settings import resolve
 
 
 @pytest.mark.usefixtures("quick_probes")

@@ -12,6 +12,9 @@ from hypothesis import strategies as st
 
 from stopgrad import diagnostics
 from stopgrad.catalog import CATALOG
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import validate
 from stopgrad.lab.ledger import prediction as exact
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.prediction import trial_for, trials
@@ -25,7 +28,6 @@ from stopgrad.postmortem.counterpart import Counterpart, NoCounterpart, counterp
 from stopgrad.theory.predict import DataStatistics, predict
 from stopgrad.theory.predict.data import joint_modes
 from stopgrad.training import build
-from stopgrad.training.settings import merge, resolve, validate
 
 from .examples import NONE, RAFT, experiment, run
 

@@ -6,6 +6,8 @@ import numpy as np
 import pytest
 import torch
 
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger.control import STILL, untrained
 from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, All, Greater, HoldsIf, Indistinguishable
 from stopgrad.lab.ledger.schema import Result, Trial
@@ -16,7 +18,6 @@ from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.lab.papers.raft2021.thm5_1 import correspondence
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
-from stopgrad.training.settings import merge, resolve
 
 from .examples import of_paper, seeded
 

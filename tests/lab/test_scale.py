@@ -12,6 +12,8 @@ import pytest
 import torch
 from PIL import Image
 
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.lab import papers
 from stopgrad.lab.ledger import runner, scale
@@ -21,7 +23,6 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import EPOCHS, Arm, Experiment
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.zhang2022.tbl6 import bias_to_center
-from stopgrad.training.settings import merge, resolve
 
 TRAINING = [e for e in EXPERIMENTS.values() if e.kind == "training"]
 BY_ITSELF = [e for e in EXPERIMENTS.values() if e.quick is not None]

@@ -18,7 +18,7 @@ from stopgrad.lab.papers.zhang2022 import (
 from stopgrad.lab.papers.zhang2022.bn import BEFORE_THE_LOSS, ELSEWHERE
 from stopgrad.lab.papers.zhang2022.fig5b import READINGS
 from stopgrad.run import RunFolder
-from stopgrad.training import pretrain, session
+from stopgrad.training import finish, pretrain
 from stopgrad.training.checkpoint import load_checkpoint
 
 from .examples import of_paper, seeded
@@ -232,7 +232,7 @@ def trained():
 
 def test_a_short_training_equals_that_of_pretrain(trained, tmp_path, monkeypatch):
     training, losses = trained
-    monkeypatch.setattr(session, "evaluate_run", lambda *args, **ended: ended)
+    monkeypatch.setattr(finish, "evaluate_run", lambda *args, **ended: ended)
     ended = pretrain.run(training.session.settings, tmp_path / "run", show_progress=False)
     assert sum(losses) / len(losses) == pytest.approx(ended["loss"], rel=1e-5)
     weights = load_checkpoint(RunFolder(tmp_path / "run").checkpoint)["learner"]

@@ -12,9 +12,10 @@ from safetensors.torch import save_file
 from torch import nn
 
 from stopgrad.errors import UsageError
+from stopgrad.networks.descriptions import input_of
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.weight_files import file_in, locate, read_weights
-from stopgrad.networks.weights import fill, input_of, timm_weights
+from stopgrad.networks.weights import fill, timm_weights
 from stopgrad.resize import Resize, resize_square
 
 SIDE = 32

@@ -12,6 +12,7 @@ from pydantic import TypeAdapter
 from torch import nn
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.resolve import resolve
 from stopgrad.parts.predictors import (
     Bias,
     ClosedForm,
@@ -28,7 +29,6 @@ from stopgrad.parts.predictors import (
 from stopgrad.parts.target import Ema, Same
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
-from stopgrad.training.settings import resolve
 
 PREDICTORS = [
     Identity(),

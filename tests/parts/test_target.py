@@ -12,6 +12,9 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 from torch import nn
 
+from stopgrad.config.parse import assignment, read_yaml
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import validate
 from stopgrad.errors import UsageError
 from stopgrad.method import Method
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
@@ -25,7 +28,6 @@ from stopgrad.run import RunFolder
 from stopgrad.training.build import DataFacts, build_learner, load_run
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import run
-from stopgrad.training.settings import assignment, read_yaml, resolve, validate
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 
 FACTS = DataFacts(1, (0.3,), (0.25,), tuple("abcd"), 40)
@@ -432,7 +434,7 @@ def test_only_pairs_of_views_run_side_by_side(name):
 )
 def test_it_trains_and_resumes_exactly(name, tmp_path, monkeypatch, copied_at):
     """Two epochs of two steps, cut in the middle of the second, against the same without a cut."""
-    monkeypatch.setattr("stopgrad.training.session.evaluate_run", lambda *a, **k: dict(k))
+    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
     own = settings(name, epochs=2, checkpoint_minutes=1e-9)
     with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         result = run(own, tmp_path / "whole", show_progress=False)

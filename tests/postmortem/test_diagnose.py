@@ -7,10 +7,11 @@ import pytest
 import torch
 
 from stopgrad import diagnostics, jobs
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import facts_of
 from stopgrad.errors import UsageError
 from stopgrad.files import to_json
 from stopgrad.postmortem.diagnose import diagnose
-from stopgrad.training.settings import facts_of, resolve
 
 KEYS = {
     *("source", "verdict", "confidence", "first_bad_step", "cause", "measures", "evidence", "fixes"),

@@ -4,6 +4,8 @@ import numpy as np
 import pytest
 import torch
 
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
 from stopgrad.evaluation.modes import measure_modes
 from stopgrad.files import to_json
 from stopgrad.postmortem.eigenvalues import ALIGNED, eigenvalues
@@ -11,7 +13,6 @@ from stopgrad.run import Run
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.sgd import learner_of, optimizer_of
-from stopgrad.training.settings import merge, resolve
 
 L_D, NOISE = np.array([1.0, 0.6, 0.3]), np.array([0.5, 0.3, 0.4])
 W, W_P, ETA, BETA = np.array([0.6, 0.5, 0.4]), np.array([0.3, 0.25, 0.1]), 0.02, 0.5

@@ -7,10 +7,10 @@ import pytest
 from typer.main import get_command
 
 from stopgrad.cli import app
+from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.report.answer import MEANING, NO_FAULT, accuracies, answer, next_steps
 from stopgrad.run import Run
-from stopgrad.training.settings import resolve
 
 WELL, COLLAPSED = ({"std": std, "effective_rank": 20.0} for std in (0.9, 0.001))
 SETTINGS = {"method": "simsiam-np", "data": {"name": "my photos"}, "recipe": "digits"}

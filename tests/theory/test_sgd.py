@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 import torch
 
+from stopgrad.config.optimizer import OptimizerSettings, PredictorOptimizerSettings
 from stopgrad.errors import UsageError
 from stopgrad.parts.distances import Euclidean
 from stopgrad.parts.predictors import Identity, Linear
@@ -13,7 +14,7 @@ from stopgrad.parts.target import Ema, Same
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.sgd import learner_of, method_of, optimizer_of, train
 from stopgrad.theory.statistics import ViewMoments, gaussian_views
-from stopgrad.training.optimizer import OptimizerSettings, PredictorOptimizerSettings, build_optimizer
+from stopgrad.training.optimizer import build_optimizer
 
 SAMPLES = 2**16
 

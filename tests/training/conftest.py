@@ -5,8 +5,9 @@ import pytest
 import torch
 from PIL import Image
 
-from stopgrad.training import session
-from stopgrad.training.settings import merge, resolve
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
+from stopgrad.training import validation
 
 # two epochs of eight steps on the bundled digits, nothing measured that a test does not ask for
 TINY = {
@@ -41,7 +42,7 @@ def two_folders(tmp_path, draw):
 @pytest.fixture
 def quick(monkeypatch):
     """Leave out the evaluation at the end."""
-    monkeypatch.setattr("stopgrad.training.session.evaluate_run", lambda *a, **k: dict(k))
+    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
 
 
 @pytest.fixture
@@ -49,12 +50,12 @@ def qualities(monkeypatch):
     """Set the quality that each evaluation of a training finds; the last one stays."""
 
     def become(*values: float) -> None:
-        measure, found = session.measure_learner, chain(values, repeat(values[-1]))
+        measure, found = validation.measure_learner, chain(values, repeat(values[-1]))
 
         def measured(*given):
             return measure(*given)._replace(quality=torch.full((64,), next(found)))
 
-        monkeypatch.setattr(session, "measure_learner", measured)
+        monkeypatch.setattr(validation, "measure_learner", measured)
         monkeypatch.setattr("stopgrad.run.SETTLED_AFTER", 0)  # these runs have few steps
 
     return become

@@ -9,16 +9,15 @@ import torch
 from torch._dynamo.backends.common import aot_autograd
 from torch._functorch.aot_autograd import make_boxed_func
 
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.run import RunFolder
-from stopgrad.training import session
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.checkpoint import load_checkpoint
 from stopgrad.training.compiled import Compiled, check_compile
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.progress import Progress
-from stopgrad.training.settings import resolve
 from stopgrad.training.trainer import Trainer
 
 IMAGES = 24
@@ -145,7 +144,9 @@ def test_where_compiling_fails_the_run_is_the_eager_one(
     direction, tiny, tmp_path, compiler, quick, capsys, monkeypatch
 ):
     compiler(refuse if direction == "forth" else aot_autograd(fw_compiler=as_it_is, bw_compiler=refuse))
-    monkeypatch.setattr(session, "runs_side_by_side", lambda *_: False)  # which sums in another order
+    monkeypatch.setattr(
+        "stopgrad.training.setup.runs_side_by_side", lambda *_: False
+    )  # which sums in another order
     settings = tiny(method="byol", epochs=1, threads=1, data={"limit": 128})
     run(settings, tmp_path / "eager", show_progress=False)
     before = capsys.readouterr().err

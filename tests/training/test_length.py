@@ -7,9 +7,9 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
+from stopgrad.config.optimizer import ScheduleSettings
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.length import Length
-from stopgrad.training.optimizer import ScheduleSettings
 from stopgrad.training.plan import Plan, TimeLimit
 from stopgrad.training.plateau import PATIENCE, Plateau
 from stopgrad.training.pretrain import run

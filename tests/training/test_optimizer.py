@@ -7,17 +7,13 @@ from lightning_fabric import Fabric
 from lightning_fabric.plugins import MixedPrecision
 from torch import nn
 
+from stopgrad.config.optimizer import OptimizerSettings, ScheduleSettings
 from stopgrad.method import Method
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.heads import ProjectorSettings
 from stopgrad.parts.pairing import Pair
 from stopgrad.parts.predictors import Linear
-from stopgrad.training.optimizer import (
-    OptimizerSettings,
-    ScheduleSettings,
-    build_optimizer,
-    set_learning_rate,
-)
+from stopgrad.training.optimizer import build_optimizer, set_learning_rate
 
 
 def learner():

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from PIL import Image
 
 from stopgrad import jobs
+from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
@@ -18,7 +19,6 @@ from stopgrad.run import RunFolder
 from stopgrad.training import pretrain
 from stopgrad.training.checkpoint import load_checkpoint
 from stopgrad.training.plan import PAIR, TARGET, Pace, Plan, seconds_of
-from stopgrad.training.settings import resolve
 
 TINY = {"recipe": "digits-smoke", "data": {"name": "digits", "limit": 256}, "evaluation": {"images": 64}}
 

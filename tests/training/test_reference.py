@@ -5,9 +5,10 @@ from pathlib import Path
 import pytest
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.parse import assignment, merge
+from stopgrad.config.reference import groups, page
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
-from stopgrad.training.reference import groups, page
-from stopgrad.training.settings import assignment, merge, resolve
 
 ALL = [(group, setting) for group in groups() for setting in group.settings]
 

@@ -11,18 +11,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.parse import assignment, merge
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import apply_changes, facts_of
 from stopgrad.diagnostics.diagnosis import VERDICTS, Diagnosis
 from stopgrad.diagnostics.remedies import CHANGES, FIXES, fixes_for
 from stopgrad.diagnostics.rules import RULES
 from stopgrad.method import SiameseLearner
 from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.run import Run, RunFolder
-from stopgrad.training import session
+from stopgrad.training import recovery, validation
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.checkpoint import load_checkpoint
 from stopgrad.training.pretrain import run
-from stopgrad.training.rescue import apply_changes, first_fix, read_rescues, transplant
-from stopgrad.training.settings import assignment, facts_of, merge, resolve
+from stopgrad.training.rescue import first_fix, read_rescues, transplant
 from stopgrad.training.state import TrainState
 
 # without its stop-gradient BYOL collapses within an epoch of this length
@@ -247,8 +249,8 @@ def test_a_run_that_learns_nothing_begins_again_more_slowly(tiny, tmp_path, quic
 def in_colour(tiny, two_folders, monkeypatch):
     """Settings of a run with mild views on a few colour images, whose colour share is high in epoch 2."""
     shares = chain((0.5, 0.6, 0.8), repeat(0.5))
-    monkeypatch.setattr(session, "colour_share", lambda *_: next(shares))
-    monkeypatch.setattr(session, "FEWEST_FOR_COLOURS", 2)
+    monkeypatch.setattr(validation, "colour_share", lambda *_: next(shares))
+    monkeypatch.setattr(validation, "FEWEST_FOR_COLOURS", 2)
     monkeypatch.setattr("stopgrad.diagnostics.doctor.RULES", RULES[-2:])  # so few images have a low rank
     data = {"name": str(two_folders(16)), "limit": None}
     return partial(tiny, method="byol", data=data, views="mild", view_size=16, batch_size=4)
@@ -277,7 +279,7 @@ def test_a_colour_shortcut_is_named_after_a_resume_as_it_is_later(
 
 
 def test_what_no_setting_mends_trains_on_with_a_warning(tiny, tmp_path, monkeypatch, quick):
-    monkeypatch.setattr(session, "first_fix", lambda *_: None)
+    monkeypatch.setattr(recovery, "first_fix", lambda *_: None)
     run(tiny(**COLLAPSING), tmp_path, show_progress=False)
     assert rescues_of(tmp_path) == []
     assert "complete-collapse since step" in (tmp_path / "train.log").read_text()
@@ -285,9 +287,9 @@ def test_what_no_setting_mends_trains_on_with_a_warning(tiny, tmp_path, monkeypa
 
 
 def test_rescues_of_a_run_have_an_end(tiny, tmp_path, monkeypatch, quick):
-    monkeypatch.setattr(session, "MOST", 1)
+    monkeypatch.setattr(recovery, "MOST", 1)
     useless = found("complete-collapse").fixes[0], {"checkpoint_minutes": 7.0}
-    monkeypatch.setattr(session, "first_fix", lambda *_: useless)
+    monkeypatch.setattr(recovery, "first_fix", lambda *_: useless)
     run(tiny(**COLLAPSING), tmp_path, show_progress=False)
     assert len(rescues_of(tmp_path)) == 1
     assert "complete-collapse since step" in (tmp_path / "train.log").read_text()

@@ -9,6 +9,8 @@ from dataclasses import replace
 import pytest
 import torch
 
+from stopgrad.config.parse import read_yaml
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.run import Run, RunFolder
@@ -19,7 +21,7 @@ from stopgrad.training.distributed import make_fabric
 from stopgrad.training.folder import MetricsLog
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
-from stopgrad.training.settings import read_yaml, resolve
+from stopgrad.training.setup import build_trainer
 from stopgrad.training.state import TrainState
 
 
@@ -137,7 +139,7 @@ def test_readings_come_back_from_the_log_and_not_from_the_checkpoint(
     checkpoint = load_checkpoint(folder.checkpoint)
     assert checkpoint["monitor"]["readings"] == []  # they would grow as long as the run does
     session = Session.open(settings, make_fabric("cpu", "fp32"))
-    resumed = session.trainer(folder, checkpoint)
+    resumed = build_trainer(session, folder, checkpoint)
     assert [reading.step for reading in resumed.monitor.readings] == [*range(1, checkpoint["step"] + 1)]
     assert resumed.monitor.readings == [*Run(folder.path).monitored]
 
@@ -150,8 +152,8 @@ def test_a_run_that_learns_nothing_is_named_while_it_trains_as_it_is_later(
     with dying_at(13):
         run(settings, tmp_path, show_progress=False)
     assert Run(tmp_path).diagnosis.verdict == "healthy"
-    resumed = Session.open(settings, make_fabric("cpu", "fp32")).trainer(
-        folder, load_checkpoint(folder.checkpoint)
+    resumed = build_trainer(
+        Session.open(settings, make_fabric("cpu", "fp32")), folder, load_checkpoint(folder.checkpoint)
     )
     resumed.fit()
     live, later = resumed.monitor.verdict(), Run(tmp_path).diagnosis
@@ -180,7 +182,7 @@ def test_the_first_evaluation_is_of_the_calibrated_control_and_the_training_stay
         session = Session.open(settings, make_fabric("cpu", settings.precision))
         val = materialise(session.dataset.val, settings.evaluation.images, settings.view_size)
         control = view_quality(session.untrained(), session.embedder, val, session.views)
-        session.trainer(RunFolder(tmp_path / str(calibrated)), None).fit()
+        build_trainer(session, RunFolder(tmp_path / str(calibrated)), None).fit()
         runs.append(Run(tmp_path / str(calibrated)).epochs)
         assert runs[-1][0]["quality"] == pytest.approx(float(control.mean()), abs=1e-4)
     with_it, without = runs

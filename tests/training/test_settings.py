@@ -7,9 +7,11 @@ import torch
 import yaml
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.parse import assignment, merge, read_yaml
+from stopgrad.config.recipes import RECIPES
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import validate
 from stopgrad.errors import UsageError
-from stopgrad.training.recipes import RECIPES
-from stopgrad.training.settings import assignment, merge, read_yaml, resolve, validate
 
 
 @pytest.mark.parametrize("method", CATALOG)

@@ -8,17 +8,17 @@ import pytest
 import torch
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.machine import resolve_threads
+from stopgrad.config.parse import read_yaml
+from stopgrad.config.resolve import resolve
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import preset
 from stopgrad.method import Method
 from stopgrad.run import Run, RunFolder
-from stopgrad.training import session
 from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.distributed import make_fabric
-from stopgrad.training.precision import resolve_threads
 from stopgrad.training.pretrain import run
-from stopgrad.training.settings import read_yaml, resolve
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 from stopgrad.training.trainer import Trainer
 
@@ -261,7 +261,7 @@ def test_a_run_takes_its_threads_and_gives_them_back(threads, at_once, tiny, tmp
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", watching)
-    monkeypatch.setattr("stopgrad.training.session.evaluate_run", lambda *a, **k: dict(k))
+    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
     settings = tiny(method="byol", threads=threads, epochs=1, data={"limit": 128})
     run(settings, tmp_path, show_progress=False)
     count = 1 if threads == "auto" else threads
@@ -274,7 +274,7 @@ def test_a_run_takes_its_threads_and_gives_them_back(threads, at_once, tiny, tmp
 @pytest.mark.parametrize("at_once", [True, False])
 def test_what_a_step_leaves_to_read_is_float32(at_once, tiny, tmp_path, monkeypatch, quick):
     seen = set()
-    monkeypatch.setattr(session, "runs_side_by_side", lambda *_: at_once)
+    monkeypatch.setattr("stopgrad.training.setup.runs_side_by_side", lambda *_: at_once)
     steps = Trainer.steps
 
     def watching(trainer):
@@ -291,7 +291,7 @@ def test_what_a_step_leaves_to_read_is_float32(at_once, tiny, tmp_path, monkeypa
 def test_a_run_at_once_is_the_run_one_after_the_other(tiny, tmp_path, monkeypatch, quick):
     rows = []
     for at_once in (True, False):
-        monkeypatch.setattr(session, "runs_side_by_side", lambda *_, at_once=at_once: at_once)
+        monkeypatch.setattr("stopgrad.training.setup.runs_side_by_side", lambda *_, at_once=at_once: at_once)
         folder = RunFolder(tmp_path / str(at_once))
         run(tiny(method="byol", threads=1, optimizer={"lr": 0.01}), folder.path, show_progress=False)
         rows.append([row["loss"] for row in Run(folder.path).steps])

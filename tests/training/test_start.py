@@ -10,6 +10,7 @@ import torch
 import torchvision
 from PIL import Image
 
+from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import load_dataset, load_folder_part
 from stopgrad.errors import UsageError
 from stopgrad.jobs import export, load_encoder
@@ -18,7 +19,6 @@ from stopgrad.report.answer import answer, next_steps
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.build import load_run
 from stopgrad.training.pretrain import run
-from stopgrad.training.settings import resolve
 from stopgrad.training.trainer import Trainer
 
 pytestmark = pytest.mark.usefixtures("quick_probes")

@@ -7,15 +7,17 @@ import torch
 import yaml
 from PIL import Image
 
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.report.answer import accuracies
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.build import DataFacts, build_learner, load_run
 from stopgrad.training.distributed import make_fabric
+from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.pretrain import run
 from stopgrad.training.probes import probe_teacher
 from stopgrad.training.session import Session
-from stopgrad.training.settings import resolve
+from stopgrad.training.setup import build_trainer
 from stopgrad.training.start import read_start
 from stopgrad.training.teacher import SHRINKAGE, fit_projector
 
@@ -63,7 +65,7 @@ def as_timm_sees(net, pictures, **changes):
 
 def test_targets_are_the_teachers_standardised_features_of_the_clean_images(distil, photographs, teacher):
     session = Session.open(distil(), make_fabric("cpu", "fp32"))
-    session.trainer(None, None)
+    build_trainer(session, None, None)
     train, target = session.dataset.train, session.learner.target
     pictures = [Image.fromarray(np.asarray(x.permute(1, 2, 0))) for x in train.images]
     features = as_timm_sees(teacher, pictures)
@@ -107,7 +109,7 @@ def test_a_teacher_that_does_not_change_is_no_fault(method, tmp_path, photograph
         "batch_size": 4, "epochs": 2, "evaluation": {"images": 8}, "precision": "fp32",
     })  # fmt: skip
     session = Session.open(settings, make_fabric("cpu", "fp32"), read_start(settings))
-    assert session.check_first_batch() == []
+    assert check_first_batch(session) == []
     run(settings, tmp_path / "run", show_progress=False)
     readings = Run(tmp_path / "run").monitored
     moved = [reading.scalars["target_moved"] for reading in readings if "target_moved" in reading.scalars]
@@ -119,7 +121,7 @@ def test_a_teacher_that_does_not_change_is_no_fault(method, tmp_path, photograph
 def test_the_teacher_is_evaluated_without_seeing_a_training_image_again(labelled, distil, teacher):
     own = distil().evaluation.but(labelled=labelled)
     session = Session.open(distil().but(evaluation=own), make_fabric("cpu", "fp32"))
-    session.trainer(None, None)
+    build_trainer(session, None, None)
     target, data, seen = session.learner.target, session.dataset, []
     target.network.register_forward_pre_hook(lambda _, given: seen.append(len(given[0])))
     stored = probe_teacher(target, session.embedder, data, own)
@@ -157,7 +159,7 @@ def test_patterns_of_the_images_teach_an_encoder_to_tell_them_apart(
     with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         summary = run(settings, tmp_path / "whole", show_progress=False)
     assert summary["start"]["knn"] > 0.5  # of ten classes
-    monkeypatch.setattr("stopgrad.training.session.evaluate_run", lambda *a, **k: dict(k))
+    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
     run(settings, tmp_path / "cut", resume=True, show_progress=False)
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("whole", "cut")))
 
@@ -265,7 +267,7 @@ def test_a_method_with_its_start_as_the_teacher_begins_near_the_teachers_targets
         "encoder": {"name": "timm/test_resnet", "weights": str(tmp_path / "teacher.pth")}, "view_size": SIZE,
     })  # fmt: skip
     session = Session.open(settings, make_fabric("cpu", "fp32"), read_start(settings))
-    session.trainer(None, None)
+    build_trainer(session, None, None)
     h = session.embedder.outputs(session.learner.encoder, session.dataset.train)
     assert session.learner.teacher([h], [h], torch.arange(len(h))) < -0.8
 

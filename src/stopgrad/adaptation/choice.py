@@ -9,9 +9,9 @@ from torch import Tensor
 
 from stopgrad.adaptation.head import Candidate, Pairing, Reduced, Sample
 from stopgrad.adaptation.rule import MIXTURES, WEIGHTINGS
+from stopgrad.config.adapt import AdaptSettings, Layers
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.cross_validation import cross_validated
-from stopgrad.training.adapted import AdaptSettings, Layers
 
 COMPARED_RANK = 320
 """Number of principal components with which candidates are compared; fewer than in the end, for speed."""

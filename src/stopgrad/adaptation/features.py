@@ -12,6 +12,7 @@ import torch
 from torch import Tensor
 
 from stopgrad import progress
+from stopgrad.config.adapt import RESIZE, AdaptSettings
 from stopgrad.data.augment import Affine, ColorJitter, RandomResizedCrop
 from stopgrad.data.invariances import ignoring
 from stopgrad.data.sources import Dataset
@@ -20,7 +21,6 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
 from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined
-from stopgrad.training.adapted import RESIZE, AdaptSettings
 from stopgrad.training.checkpoint import load_checkpoint, save_checkpoint
 from stopgrad.training.fabric import Fabric
 

@@ -14,9 +14,9 @@ from torch.nn.functional import normalize
 
 from stopgrad.adaptation.features import Strength, is_mild
 from stopgrad.adaptation.rule import weight_of
+from stopgrad.config.adapt import Layers
 from stopgrad.networks.adapted import Adapted, Source
 from stopgrad.parts.predictors.fixed_point import PairMoments, Solution
-from stopgrad.training.adapted import Layers
 
 RANK = 768
 """R: the number of principal components that the solver gets."""

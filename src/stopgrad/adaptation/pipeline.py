@@ -16,6 +16,7 @@ from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.results import finish
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import PATCH_IMAGES, Found, find_sources, fit_patches, look, small_images
+from stopgrad.config.adapt import RESIZE, AdaptSettings
 from stopgrad.data.sources import Dataset, load_dataset
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
@@ -24,7 +25,6 @@ from stopgrad.networks.adapted import Joined, Source
 from stopgrad.networks.weight_files import locate
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.adapted import RESIZE, AdaptSettings
 from stopgrad.training.distributed import launch, peers
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.folder import run_logger

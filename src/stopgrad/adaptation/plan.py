@@ -10,9 +10,9 @@ from typing import Any
 
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import Found
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.progress import clock
-from stopgrad.training.adapted import AdaptSettings
 from stopgrad.training.plan import TARGET, comparison_time
 
 HALF = 0.5

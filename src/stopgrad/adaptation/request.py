@@ -4,15 +4,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from stopgrad.config.adapt import AdaptSettings, validate_adapt
+from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.invariances import read_ignored
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.weight_files import DESCRIPTIONS, HUB
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.run import ADAPT, RunFolder
-from stopgrad.training.adapted import AdaptSettings, validate_adapt
 from stopgrad.training.pretrain import check_resumed, holds_run
-from stopgrad.training.settings import merge, read_yaml
 
 Names = str | Path | Sequence[str | Path] | None
 

@@ -12,6 +12,7 @@ from torch import Tensor
 from stopgrad.adaptation.features import Features
 from stopgrad.adaptation.fit import Fitted
 from stopgrad.adaptation.plan import REPORT, held_out
+from stopgrad.config.adapt import RESIZE, AdaptSettings, checkpoint_settings
 from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
 from stopgrad.evaluation.measures import Embedding, measure
@@ -22,7 +23,7 @@ from stopgrad.networks.adapted import Source
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.adapted import RESIZE, AdaptSettings, SolvedLearner, checkpoint_settings
+from stopgrad.training.adapted import SolvedLearner
 from stopgrad.training.build import DataFacts
 from stopgrad.training.checkpoint import save_checkpoint
 from stopgrad.training.plan import comparison_time

@@ -11,9 +11,9 @@ import torch
 from torch import Tensor
 from torch.nn.functional import avg_pool2d, interpolate, normalize
 
+from stopgrad.config.adapt import Layers
 from stopgrad.networks.adapted import OUTPUT, Family
 from stopgrad.parts.predictors.fixed_point import POWER, RIDGE
-from stopgrad.training.adapted import Layers
 
 MIXTURES: dict[Layers, dict[Family, dict[str, float]]] = {
     # things that the network knows: its last layers

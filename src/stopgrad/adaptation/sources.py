@@ -8,6 +8,8 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.adaptation import rule
+from stopgrad.config.adapt import RESIZE, SourceSettings
+from stopgrad.config.auto import LARGE
 from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, drawn, read, whole
@@ -17,9 +19,8 @@ from stopgrad.networks.hub import Download, Unreachable, about
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.weight_files import HUB
 from stopgrad.networks.weights import PRETRAINED
-from stopgrad.training.adapted import RESIZE, SourceSettings
 from stopgrad.training.published import USUAL_SIZE, Published
-from stopgrad.training.start import LARGE, read_into
+from stopgrad.training.start import read_into
 
 DEFAULTS = {"hf:facebook/dinov2-small": "apache-2.0", "hf:timm/resnet18.a1_in1k": "apache-2.0"}
 """The default networks, and the licences on their model cards. The patch features are added to them."""

@@ -7,7 +7,7 @@ import typer
 
 from stopgrad.cli.output import Json, at_work, show
 from stopgrad.cli.runs import Data, DataDir, Ignore, summary_lines, with_assignments
-from stopgrad.training import flags
+from stopgrad.config import flags
 
 app = typer.Typer()
 
@@ -54,7 +54,7 @@ def adapt(
     """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""
     changes = flags.settings_of({"data": data, "data_dir": data_dir, "seed": seed, "device": device})
     with at_work(quiet) as jobs:
-        from stopgrad.training.adapted import AdaptSettings
+        from stopgrad.config.adapt import AdaptSettings
 
         changes = with_assignments(changes | {"ignore": ignore}, sets, list(AdaptSettings.model_fields))
         summary = jobs.adapt(

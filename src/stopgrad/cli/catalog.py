@@ -81,7 +81,7 @@ def settings(
     as_json: Json = False,
 ) -> None:
     """Explain the settings of `stopgrad pretrain`. Change them with --set or --config."""
-    from stopgrad.training.reference import groups
+    from stopgrad.config.reference import groups
 
     found = groups(path)
     if as_json:

@@ -6,8 +6,8 @@ from typing import Annotated, Any, Literal
 import typer
 
 from stopgrad.cli.output import Json, at_work, percent, show
+from stopgrad.config import flags
 from stopgrad.errors import UsageError, nearest
-from stopgrad.training import flags
 
 app = typer.Typer()
 
@@ -112,7 +112,7 @@ def pretrain(
     """Train an encoder on images. Then measure how good it is, and write a report."""
     changes = flags.settings_of(locals())
     with at_work(quiet) as jobs:
-        from stopgrad.training.settings import RunSettings
+        from stopgrad.config.schema import RunSettings
 
         changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore"])
         summary = jobs.pretrain(
@@ -198,7 +198,7 @@ def export(
 
 def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: list[str]) -> dict[str, Any]:
     """Return settings with the values of ``--set``; `UsageError` for a name that is not ``known``."""
-    from stopgrad.training.settings import assignment, merge
+    from stopgrad.config.parse import assignment, merge
 
     for text in sets or []:
         changes = merge(changes, assignment(text))

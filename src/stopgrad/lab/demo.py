@@ -52,9 +52,9 @@ def raw_pixels() -> dict[str, Any]:
     import torch
 
     from stopgrad import diagnostics
+    from stopgrad.config.schema import EvaluationSettings
     from stopgrad.data.sources import DataSettings, load_dataset
     from stopgrad.training.probes import Probed, figures_of
-    from stopgrad.training.settings import EvaluationSettings
 
     dataset, own = load_dataset(DataSettings()), EvaluationSettings()
     fit, val, test = (

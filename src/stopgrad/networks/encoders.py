@@ -16,7 +16,8 @@ from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, pars
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.resize import PLAIN, Resize
 
-Stem = Literal["auto", "imagenet", "cifar"]
+Stem = Literal["auto", "imagenet", "cifar", "solo-learn", "lightly"]
+CIFAR_STEMS = ("cifar", "solo-learn", "lightly")
 
 CONVNET_S = "convnet-s"
 RESNETS = ("resnet18", "resnet50")
@@ -44,8 +45,9 @@ class EncoderSettings(Frozen):
     and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
-    table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). auto: cifar for images
-    of up to 48 pixels, otherwise imagenet."""
+    table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). solo-learn, lightly:
+    the cifar stems of these libraries, with a padding of 2 or without activation. auto: that of the starting
+    weights, or else cifar for images of up to 48 pixels and imagenet for larger ones."""
     first_layer: Literal["random", "whitened"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
     patterns of your images, at equal strength. A new network then learns faster."""
@@ -108,8 +110,8 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
     if settings.name in RESNETS:
         settings = with_stem(settings, image_size)
         body = _timm_model(settings.name, channels, image_size)
-        if settings.stem == "cifar":
-            _set_cifar_stem(body, channels)
+        if settings.stem in CIFAR_STEMS:
+            _set_cifar_stem(body, channels, settings.stem)
     elif settings.stem != "auto":
         raise UsageError(
             f"encoder.stem: '{settings.stem}' is for {' and '.join(RESNETS)}, not {settings.name}; "
@@ -197,11 +199,14 @@ def with_stem(settings: EncoderSettings, image_size: int) -> EncoderSettings:
     return settings.but(stem="cifar" if image_size <= SMALL_IMAGE else "imagenet")
 
 
-def _set_cifar_stem(resnet: nn.Module, channels: int) -> None:
-    convolution = nn.Conv2d(channels, 64, kernel_size=3, stride=1, padding=1, bias=False)
+def _set_cifar_stem(resnet: nn.Module, channels: int, stem: Stem) -> None:
+    padding = 2 if stem == "solo-learn" else 1
+    convolution = nn.Conv2d(channels, 64, kernel_size=3, stride=1, padding=padding, bias=False)
     nn.init.kaiming_normal_(convolution.weight, mode="fan_out", nonlinearity="relu")
     resnet.conv1 = convolution
     resnet.maxpool = nn.Identity()
+    if stem == "lightly":
+        resnet.act1 = nn.Identity()
 
 
 def _convnet_s(channels: int, image_size: int) -> nn.Module:

@@ -6,19 +6,26 @@ weight and statistic of the encoder must be found with its shape, and the file m
 that encoder.
 """
 
-import json
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import accumulate
-from pathlib import Path
-from typing import Any, NamedTuple, NoReturn
+from typing import NamedTuple, NoReturn
 
+import torch
 from torch import Tensor, nn
 
 from stopgrad.errors import UsageError, first_line, require
-from stopgrad.networks.encoders import RESNETS, SMALL, TIMM_PREFIX, Encoder, patch_size, timm_call
-from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, locate
+from stopgrad.networks.encoders import (
+    RESNETS,
+    SMALL,
+    Encoder,
+    EncoderSettings,
+    Stem,
+    build_encoder,
+    timm_call,
+)
+from stopgrad.networks.weight_files import file_in, locate, read_weights
 
 PRETRAINED = "pretrained"
 """Name for the weights that timm itself provides for a network."""
@@ -30,23 +37,6 @@ HEADS = {
 SLOW = ("momentum", "teacher", "target", "ema", "encoder_k")
 """Words in the prefix of a target network, which is not the network that learns."""
 COUNTER = "num_batches_tracked"
-BILINEAR = 2
-"""Pillow's number for bilinear interpolation, which transformers stores."""
-VIT_SIZES: dict[tuple[Any, ...], str] = {
-    (192, 12, 3): "tiny",
-    (384, 12, 6): "small",
-    (768, 12, 12): "base",
-    (1024, 24, 16): "large",
-}
-"""timm's names of vision transformers by their width, number of layers and number of attention heads."""
-RESNET_DEPTHS: dict[tuple[Any, ...], int] = {
-    ("basic", 2, 2, 2, 2): 18,
-    ("basic", 3, 4, 6, 3): 34,
-    ("bottleneck", 3, 4, 6, 3): 50,
-    ("bottleneck", 3, 4, 23, 3): 101,
-    ("bottleneck", 3, 8, 36, 3): 152,
-}
-"""Depths of ResNets by their kind of block and the number of blocks in each stage."""
 
 
 class Layout(NamedTuple):
@@ -111,6 +101,20 @@ def find(
         _refuse(source, max(matches, key=lambda m: m.found, default=None), names, weights, model)
     others = {m.prefix for m in complete} - {complete[0].prefix}
     return complete[0], tuple(sorted(others))
+
+
+def recognise(
+    source: object, encoder: Encoder, weights: Mapping[str, Tensor], model: str
+) -> tuple[Mapping[str, Tensor], Match, tuple[str, ...]]:
+    """Do as `find`, also for names that timm can convert; the weights with the matched names come first."""
+    try:
+        return weights, *find(source, encoder, weights, model)
+    except UsageError as misfit:
+        weights = _converted(weights, encoder.body)
+        try:
+            return weights, *find(source, encoder, weights, model)
+        except UsageError:
+            raise misfit from None
 
 
 def needed(encoder: Encoder) -> dict[str, Tensor]:
@@ -214,6 +218,9 @@ def load(
             f"{source}: its encoder has {len(more)} key{'s' * (len(more) > 1)} that {model} does not have, "
             f"such as '{more[0]}'; set --model to the network that was trained"
         )
+    stem = stem_of(weights, match) if encoder.settings.name in RESNETS else None
+    if stem in ("solo-learn", "lightly") and encoder.settings.stem != stem:
+        raise UsageError(f"{source}: its first layers are those of {stem}; set encoder.stem={stem}")
     state = encoder.body.state_dict()
     state |= {key: weights[match.key(key)].to(state[key].dtype) for key in own}
     encoder.body.load_state_dict(state, strict=True)
@@ -234,19 +241,7 @@ def fill(source: object, encoder: Encoder, weights: Mapping[str, Tensor]) -> str
         UsageError: as in `find` and `load`.
     """
     model, size = encoder.settings.name, "encoder.stem or view_size"
-    try:
-        match, others = find(source, encoder, weights, model)
-    except UsageError as misfit:
-        weights = _converted(weights, encoder.body)
-        try:
-            match, others = find(source, encoder, weights, model)
-        except UsageError:
-            raise misfit from None
-    if not match.layout.relu:
-        raise UsageError(
-            f"{source}: a ResNet of lightly's ResNetGenerator, which lacks the first activation of timm's "
-            "ResNet; start from a ResNet of torchvision or timm"
-        )
+    weights, match, others = recognise(source, encoder, weights, model)
     own = needed(encoder)
     fitted = _for_channels({key: weights[match.key(key)] for key in own}, own)
     if any(fitted[key].shape != own[key].shape for key in own):
@@ -304,101 +299,43 @@ def _converted(weights: Mapping[str, Tensor], body: nn.Module) -> Mapping[str, T
         return weights
 
 
-# ---- which input the network of some weights expects
+# ---- details of a network that the shapes of its weights do not show
 
 
-def input_of(source: str, name: str | None) -> dict[str, Any]:
-    """Return what is known about a network without reading its weights.
-
-    Args:
-        source: `PRETRAINED`, a file, a folder, or a model of the hub (see `locate`).
-        name: the encoder's name, as in `EncoderSettings`, if it is already chosen.
-
-    Returns:
-        ``encoder`` (its settings), ``mean`` and ``std`` (one number per channel, for images in [0, 1]),
-        ``size`` (pixels), ``resize`` (the fields of `Resize`), and ``patch``, the side of the patches that a
-        transformer cuts images into. They come from the ``config.json`` next to the weights, or else from
-        timm. A bare file for `RESNETS` counts as torchvision's. What is unknown is left out.
-
-    Raises:
-        UsageError: if ``config.json`` is not valid JSON; see also `locate`.
-    """
-    path = locate(source)
-    folder = path if path.is_dir() else path.parent if path.name in FILES else None
-    config, pictures = (_json(folder, file) for file in DESCRIPTIONS)
-    known: dict[str, Any] = {}
-    if "architecture" in config:
-        ours = config.get("stopgrad", {}).get("encoder")
-        known["encoder"] = ours or {"name": f"{TIMM_PREFIX}{config['architecture']}"}
-    elif (same := _timm_name(config)) is not None:
-        known["encoder"] = {"name": f"{TIMM_PREFIX}{same}"}
-    name = name or known.get("encoder", {}).get("name")
-    published = f"{name}.tv_in1k" if name in RESNETS and source != PRETRAINED else name
-    shown = config.get("pretrained_cfg") or _timm_knows(published)
-    known |= {key: shown[key] for key in ("mean", "std") if shown.get(key)}
-    if shown.get("input_size"):
-        known["size"] = shown["input_size"][-1]
-    if "image_mean" in pictures:
-        known |= {"mean": pictures["image_mean"], "std": pictures["image_std"]}
-    if size := _side(pictures.get("crop_size") or config.get("image_size")):
-        known["size"] = size
-    if name and (patch := patch_size(name)):
-        known["patch"] = patch
-    if resize := _resize_of(shown, pictures):
-        known["resize"] = resize
-    return known
+def library_of(weights: Mapping[str, Tensor], match: Match) -> str:
+    """Guess the library from the keys. This only affects the padding of solo-learn's CIFAR stem."""
+    top = {key.partition(".")[0] for key in weights}
+    if match.prefix == "":
+        return "plain state dict"
+    if top & {"projection_head", "prediction_head", "backbone_momentum"}:
+        return "lightly"
+    if "student" in match.prefix or top & {"callbacks_modules", "callbacks_metrics"}:
+        return "stable-pretraining"
+    # solo-learn always trains a linear classifier too, and calls its EMA network momentum_backbone
+    trains_probe = "momentum_backbone" in top or {"classifier", "projector"} <= top
+    if match.prefix in ("backbone.", "encoder.") and trains_probe:
+        return "solo-learn"
+    if match.prefix == "backbone." and "projector" in top:
+        return "stable-pretraining"
+    return "unknown"
 
 
-def _resize_of(timm: Mapping[str, Any], processor: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of `Resize` from the image processor of transformers, or else from timm's settings.
-
-    Other interpolations, which are rare, become bicubic.
-    """
-    if processor:
-        bilinear, crop = processor.get("resample", BILINEAR) == BILINEAR, processor.get("crop_pct")
-        whole, kept = _side(processor.get("size")), _side(processor.get("crop_size"))
-        if processor.get("do_center_crop") and whole and kept:
-            crop = kept / whole
-    elif "interpolation" in timm:
-        bilinear, crop = timm["interpolation"] == "bilinear", timm.get("crop_pct")
-    else:
-        return {}
-    return {"interpolation": "bilinear" if bilinear else "bicubic", "crop": min(crop or 1.0, 1.0)}
+def stem_of(weights: Mapping[str, Tensor], match: Match) -> Stem:
+    """Return the stem of the ResNet that was matched."""
+    if weights[match.key("conv1.weight")].shape[-1] != 3:
+        return "imagenet"
+    if not match.layout.relu:
+        return "lightly"
+    return "solo-learn" if library_of(weights, match) == "solo-learn" else "cifar"
 
 
-def _side(size: Any) -> int | None:
-    """Return the pixels of a size as transformers writes it: a number, or a dictionary."""
-    side = size.get("shortest_edge", size.get("height")) if isinstance(size, dict) else size
-    return side if isinstance(side, int) else None
-
-
-def _timm_name(config: Mapping[str, Any]) -> str | None:
-    """Return timm's name for a ViT, DINOv2 or ResNet of transformers; None if timm has no equal network."""
-    kind, activation = config.get("model_type"), config.get("hidden_act")
-    if kind in ("vit", "dinov2") and activation == "gelu":
-        shape = tuple(config.get(key) for key in ("hidden_size", "num_hidden_layers", "num_attention_heads"))
-        name = f"vit_{VIT_SIZES.get(shape)}_patch{config.get('patch_size')}_{224 if kind == 'vit' else kind}"
-    elif kind == "resnet" and activation == "relu":
-        if config.get("downsample_in_first_stage") or config.get("downsample_in_bottleneck"):
-            return None  # the weights would fit, but the strides differ
-        name = f"resnet{RESNET_DEPTHS.get((config.get('layer_type'), *config.get('depths', ())))}"
-    else:
-        return None
-    return name if require("timm", "vision").is_model(name) else None
-
-
-def _timm_knows(name: str | None) -> Mapping[str, Any]:
-    if name is None or name in SMALL:
-        return {}
-    found = require("timm", "vision").get_pretrained_cfg(name.removeprefix(TIMM_PREFIX))
-    return {} if found is None else dict(found.to_dict())
-
-
-def _json(folder: Path | None, name: str) -> dict[str, Any]:
-    if folder is None or not (folder / name).is_file():
-        return {}
+def stem_in(source: str, resnet: str) -> Stem:
+    """Return the stem of a ResNet in a file or folder. Faults of the file are reported when it is loaded."""
     try:
-        content = json.loads((folder / name).read_text(encoding="utf-8"))
-    except ValueError as error:
-        raise UsageError(f"{folder / name}: not JSON ({first_line(error)})") from None
-    return content if isinstance(content, dict) else {}
+        path = locate(source)
+        weights = read_weights(file_in(path) if path.is_dir() else path)
+        with torch.device("meta"):
+            encoder = build_encoder(EncoderSettings(name=resnet), 3, 32)
+        return stem_of(weights, find(source, encoder, weights, resnet)[0])
+    except UsageError:
+        return "imagenet"

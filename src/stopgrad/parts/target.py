@@ -7,7 +7,7 @@ Legend: B batch of one process, D width of the projection, V views, M training i
 images of view v, z_v (B, D) their online projections g(f(x_v)), t_v (B, D) their targets.
 """
 
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 from torch import nn
@@ -74,11 +74,18 @@ class Teacher(Frozen):
     size: int | None = Field(None, ge=4)
     """Side in pixels of the images that the teacher gets. null: the size that its weights were trained with
     (on a CPU, 128 instead of 200 and more). If that is unknown: data.image_size, or else view_size."""
+    stem: Literal["imagenet", "cifar", "solo-learn", "lightly"] | None = None
+    """The first layers of a ResNet, as in encoder.stem. null: those of its weights."""
     resize: Resize = PLAIN
     """How whole images are resized for the teacher. By default as its weights were published."""
     sees: Literal["image", "views"] = "image"
     """Input of the teacher. image: each unchanged image, once before training. views: the same augmented
     views as the encoder, at every step, which takes more time."""
+
+    @property
+    def encoder(self) -> dict[str, Any]:
+        """The fields of `EncoderSettings` that build its network."""
+        return self.model_dump(include={"name", "stem", "resize"}, exclude_none=True)
 
     def equation(self, name: str = "t_v") -> str:
         """How the target is made, in one line; ``name`` is its symbol."""

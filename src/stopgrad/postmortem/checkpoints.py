@@ -3,20 +3,23 @@
 Legend: C channels, S image side.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import torch
-from torch import Tensor, nn
 
 from stopgrad.errors import UsageError, require
 from stopgrad.networks.encoders import RESNETS, TIMM_PREFIX, Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.weight_files import read_weights
-from stopgrad.networks.weights import Match, find, ignored, load
+from stopgrad.networks.weights import ignored, library_of, load, recognise, stem_of
 
 CIFAR_SIZE, IMAGENET_SIZE = 32, 224
+_CIFAR = "3x3 stem with padding 1 and no max-pool"
+NOTES = {
+    "cifar": (_CIFAR,),
+    "solo-learn": ("3x3 stem with padding 2, as in solo-learn",),
+    "lightly": (_CIFAR, "no activation after the first batch norm, as in lightly's ResNetGenerator"),
+}
 
 
 @dataclass(frozen=True)
@@ -61,21 +64,21 @@ def load_foreign(path: Path, model: str, image_size: int | None = None) -> Forei
     weights = read_weights(path)
     settings = _settings(model)
     encoder = _build(settings, 3, image_size or _usual_size(settings))
-    match, others = find(path, encoder, weights, model)
+    weights, match, others = recognise(path, encoder, weights, model)
     first = next(name for name, w in encoder.body.state_dict().items() if w.ndim == 4)
     shape = weights[match.key(first)].shape
     if len(shape) != 4 or shape[1] not in (1, 3):
         raise UsageError(
             f"{path}: '{match.key(first)}' has shape {tuple(shape)}; images have 1 or 3 channels"
         )
-    cifar = settings.stem != "auto" and shape[-1] == 3
-    settings = settings.but(stem="cifar") if cifar else settings
+    if settings.name in RESNETS:
+        settings = settings.but(stem=stem_of(weights, match))
+    cifar = settings.stem in NOTES
     size = image_size or (CIFAR_SIZE if cifar else _usual_size(settings))
     if cifar or shape[1] != 3 or size != encoder.image_size:
         encoder = _build(settings, int(shape[1]), size)
     load(path, encoder, weights, match, model, "--image-size")
-    library = _library(weights, match)
-    notes = _adapt(encoder.body, match, library, cifar)
+    library, notes = library_of(weights, match), NOTES.get(settings.stem, ())
     return Foreign(
         encoder.eval(), library, match.prefix, match.layout.name, match.found, others,
         ignored(encoder, weights, match, others), notes,
@@ -101,39 +104,3 @@ def _usual_size(settings: EncoderSettings) -> int:
 def _build(settings: EncoderSettings, channels: int, size: int) -> Encoder:
     with torch.random.fork_rng(devices=[]):  # these random weights are replaced later
         return build_encoder(settings, channels, size)
-
-
-# ---- the source library, and what follows from it
-
-
-def _library(weights: Mapping[str, Tensor], match: Match) -> str:
-    """Guess the library from the keys. This only affects the padding of solo-learn's CIFAR stem."""
-    top = {key.partition(".")[0] for key in weights}
-    if match.prefix == "":
-        return "plain state dict"
-    if top & {"projection_head", "prediction_head", "backbone_momentum"}:
-        return "lightly"
-    if "student" in match.prefix or top & {"callbacks_modules", "callbacks_metrics"}:
-        return "stable-pretraining"
-    # solo-learn always trains a linear classifier too, and calls its EMA network momentum_backbone
-    trains_probe = "momentum_backbone" in top or {"classifier", "projector"} <= top
-    if match.prefix in ("backbone.", "encoder.") and trains_probe:
-        return "solo-learn"
-    if match.prefix == "backbone." and "projector" in top:
-        return "stable-pretraining"
-    return "unknown"
-
-
-def _adapt(body: nn.Module, match: Match, library: str, cifar: bool) -> tuple[str, ...]:
-    """Adapt details of the network that are not visible in the weights; return notes on the changes."""
-    notes = []
-    if cifar and library == "solo-learn":
-        convolution: Any = body.conv1
-        convolution.padding = (2, 2)
-        notes.append("3x3 stem with padding 2, as in solo-learn")
-    elif cifar:
-        notes.append("3x3 stem with padding 1 and no max-pool")
-    if not match.layout.relu:
-        body.act1 = nn.Identity()
-        notes.append("no activation after the first batch norm, as in lightly's ResNetGenerator")
-    return tuple(notes)

@@ -11,6 +11,8 @@ from typing import Any
 
 from torch import Tensor
 
+from stopgrad.config.adapt import stored_settings
+from stopgrad.config.parse import read_yaml
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset, load_folder_part
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
@@ -22,9 +24,7 @@ from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.adapted import stored_settings
 from stopgrad.training.build import load_run
-from stopgrad.training.settings import read_yaml
 
 IMAGES = 1000
 """Maximum number of images that runs are compared on."""

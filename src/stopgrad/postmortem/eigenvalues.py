@@ -34,6 +34,7 @@ from typing import Any, NamedTuple
 import numpy as np
 import torch
 
+from stopgrad.config.schema import RunSettings, validate
 from stopgrad.errors import UsageError
 from stopgrad.parts.predictors import Linear, Spectral
 from stopgrad.postmortem.counterpart import (
@@ -47,7 +48,6 @@ from stopgrad.postmortem.counterpart import (
 from stopgrad.report.figures.eigenvalues import Eigenvalues, Path
 from stopgrad.run import Run
 from stopgrad.theory.predict import DataStatistics, NoClosedForm, course
-from stopgrad.training.settings import RunSettings, validate
 
 ALIGNED = 0.8
 """Smallest share of F in the predictor's eigenbasis at which the prediction starts."""

@@ -10,6 +10,7 @@ from pathlib import Path
 import torch
 from torch import Tensor
 
+from stopgrad.config.machine import resolve_device
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import (
     IMAGENET_MEAN,
@@ -28,7 +29,6 @@ from stopgrad.diagnostics.statistics import VectorStatistics
 from stopgrad.postmortem.checkpoints import Foreign, load_foreign
 from stopgrad.postmortem.diagnosed import Diagnosed, Document
 from stopgrad.postmortem.files import check_size, open_vectors
-from stopgrad.training.precision import resolve_device
 
 
 def of_vectors(path: Path, key: str | None) -> Diagnosed:

@@ -7,6 +7,11 @@ from typing import NamedTuple
 import torch
 from torch import Tensor, nn
 
+from stopgrad.config.adapt import AdaptSettings, stored_settings
+from stopgrad.config.auto import Precision
+from stopgrad.config.machine import resolve_device
+from stopgrad.config.runs import checkpoint_of
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Dataset
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
@@ -16,12 +21,10 @@ from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.parts.target import Ema
 from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.run import RunFolder
-from stopgrad.training.adapted import AdaptSettings, SolvedLearner, stored_settings
+from stopgrad.training.adapted import SolvedLearner
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.fabric import Fabric
-from stopgrad.training.precision import Precision, resolve_device
-from stopgrad.training.settings import RunSettings
-from stopgrad.training.start import Start, checkpoint_of
+from stopgrad.training.start import Start
 from stopgrad.training.teacher import build_teacher
 
 

@@ -13,12 +13,12 @@ from contextlib import contextmanager
 import torch
 from torch import Tensor
 
+from stopgrad.config.flags import Compile
 from stopgrad.errors import UsageError
 from stopgrad.method import Learner
 from stopgrad.progress import note
 from stopgrad.ranks import all_gather_with_grad
 from stopgrad.training.fabric import Fabric
-from stopgrad.training.flags import Compile
 from stopgrad.training.progress import Progress
 
 log = logging.getLogger(__name__)

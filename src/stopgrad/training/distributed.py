@@ -15,12 +15,13 @@ from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 from torch.nn.parallel import DistributedDataParallel
 
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.config.machine import resolve_device
+from stopgrad.config.schema import RunSettings
 from stopgrad.errors import PeerLost, UsageError
-from stopgrad.training.adapted import AdaptSettings
 from stopgrad.training.fabric import DDPStrategy, Fabric, environments
-from stopgrad.training.precision import FABRIC, resolve_device
-from stopgrad.training.settings import RunSettings
 
+FABRIC: dict[str, Any] = {"fp32": "32-true", "bf16": "bf16-mixed", "fp16": "16-mixed"}
 TIMEOUT = timedelta(minutes=30)
 """How long a process waits for the others before it gives up. This limit is for processes that hang: one that
 died is noticed at once, by its closed connection or by torchrun. The longest normal wait is for the first

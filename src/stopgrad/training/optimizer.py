@@ -5,82 +5,16 @@ learning rate divided by alpha, and eta is the weight decay. PyTorch's ``weight_
 multiplies it by the learning rate, so weights shrink by alpha eta per step.
 """
 
-import math
 from collections.abc import Callable, Iterable
-from typing import Any, Literal
+from typing import Any
 
 import torch
-from pydantic import Field
 from torch import nn
 
+from stopgrad.config.optimizer import OptimizerSettings
 from stopgrad.errors import require
-from stopgrad.frozen import Frozen
 from stopgrad.method import Learner
 from stopgrad.training.muon import Muon
-
-
-class PredictorOptimizerSettings(Frozen):
-    """Learning rate and weight decay of the predictor, if they differ from the rest."""
-
-    lr_scale: float = Field(1.0, gt=0)
-    """The predictor's learning rate as a multiple of optimizer.lr (alpha_p in the theory)."""
-    weight_decay: float | None = Field(None, ge=0)
-    """The predictor's weight decay. null uses the same value as for the other weights."""
-    decay: Literal["theory", "group"] = "theory"
-    """How lr_scale affects the weight decay. theory: not at all; weights shrink by lr * weight_decay per
-    step, as Theorem 1 requires. group: lr_scale multiplies the decay too, as PyTorch's parameter groups
-    do."""
-    constant_lr: bool = False
-    """Keep the predictor's learning rate constant instead of following the schedule (Chen and He 2021,
-    section 4.2)."""
-
-
-class OptimizerSettings(Frozen):
-    """The optimiser and its learning rate."""
-
-    name: Literal["sgd", "adamw", "lars", "muon"] = "sgd"
-    """The optimiser. muon learns the most in a short time. lars is made for batches of thousands of
-    images."""
-    lr: float = Field(gt=0)
-    """The learning rate, used exactly as given: it is never scaled by the batch size."""
-    momentum: float = Field(0.9, ge=0, lt=1)
-    """How much of the previous steps' direction each step keeps, from 0 to 1 (sgd, lars and muon)."""
-    weight_decay: float = Field(0.0, ge=0)
-    """How strongly weights are pulled towards zero: they shrink by lr * weight_decay per step."""
-    decay_all: bool = True
-    """Apply the weight decay to biases and normalisation layers too, as the papers do with SGD. lars then
-    also adapts the learning rate of these weights."""
-    clip: float | None = Field(None, gt=0)
-    """Maximum length (norm) of the gradient; longer gradients are scaled down. null sets no maximum."""
-    predictor: PredictorOptimizerSettings = PredictorOptimizerSettings()
-    """A separate learning rate or weight decay for the predictor."""
-
-
-WARMUP_STEPS = 6
-"""Fewest steps of a warm-up. Adam's first step moves every weight by the whole learning rate, however small
-its gradient is. At the highest rate, this one step damages pretrained weights."""
-
-
-class ScheduleSettings(Frozen):
-    """The learning rate over the run, as a share of its highest value."""
-
-    name: Literal["cosine", "constant"] = "cosine"
-    """cosine: the learning rate falls slowly to its final value. constant: it stays the same."""
-    warmup_epochs: float = Field(0, ge=0)
-    """Number of epochs at the start in which the learning rate rises from zero. A warm-up has at least 6
-    steps; 0 turns it off."""
-    final: float = Field(0.0, ge=0, le=1)
-    """Learning rate at the end of the run, as a share of optimizer.lr (cosine only)."""
-
-    def factor(self, step: float, steps: int, steps_per_epoch: int) -> float:
-        """Return the learning rate at ``step`` (from 0) of ``steps``, as a share of its peak."""
-        warmup = max(round(self.warmup_epochs * steps_per_epoch), WARMUP_STEPS) if self.warmup_epochs else 0
-        if step < warmup:
-            return (step + 1) / warmup
-        if self.name == "constant":
-            return 1.0
-        done = (step - warmup) / max(steps - warmup, 1)
-        return self.final + (1 - self.final) * (1 + math.cos(math.pi * done)) / 2
 
 
 def build_optimizer(

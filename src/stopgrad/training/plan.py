@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
+from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError
 from stopgrad.progress import clock
-from stopgrad.training.settings import RunSettings
 
 REST = 8.0
 """Time per encoder that does not depend on the number of images: linear probes, files, the report."""

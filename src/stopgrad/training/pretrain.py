@@ -8,6 +8,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from stopgrad.config.machine import resolve_device, resolve_precision, resolve_threads
+from stopgrad.config.parse import read_yaml
+from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.data.sources import load_dataset, survey
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
@@ -19,13 +22,16 @@ from stopgrad.training.checkpoint import load_checkpoint
 from stopgrad.training.compiled import check_compile
 from stopgrad.training.distributed import launch, peers
 from stopgrad.training.fabric import Fabric
+from stopgrad.training.finish import finish
+from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.memory import freed_memory_kept
+from stopgrad.training.pace import measure_pace
 from stopgrad.training.plan import Plan, TimeLimit, comparison_time
-from stopgrad.training.precision import resolve_device, resolve_precision, resolve_threads
 from stopgrad.training.published import MOST, published_start
-from stopgrad.training.rescue import apply_changes, read_rescues
+from stopgrad.training.recovery import rescued
+from stopgrad.training.rescue import read_rescues
 from stopgrad.training.session import Session
-from stopgrad.training.settings import RunSettings, read_yaml, validate
+from stopgrad.training.setup import build_trainer, introduce
 from stopgrad.training.start import Start, read_start, saved_start
 from stopgrad.training.trainer import Collapsed, Diverged, Trainer
 
@@ -53,7 +59,7 @@ def run(
     """Pretrain, evaluate and export; return the summary that is written to `summary.json`.
 
     Args:
-        settings: complete settings (see `stopgrad.training.settings.resolve`).
+        settings: complete settings (see `stopgrad.config.resolve`).
         out: the run folder; it must not hold a run yet unless ``resume``.
         resume: continue the run in ``out`` from its last checkpoint, with the same result as without a stop.
         show_progress: whether to show the plan and the progress on stderr.
@@ -110,7 +116,7 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
             found = survey(settings.data)
             few = load_dataset(settings.data, most=max(TRIED, 2 * settings.batch_size))
         session = Session.of(settings, fabric, few)
-        pace, weights = session.pace()
+        pace, weights = measure_pace(session)
     with display() as shown:
         loading = LOADING * (found.images + found.held_out)
         spent = fabric.broadcast(time.monotonic() - shown.started + loading)
@@ -135,21 +141,21 @@ def _run(
     limit: TimeLimit | None,
     comparison: float,
 ) -> dict[str, Any]:
-    warnings = session.check_first_batch() if check else []
+    warnings = check_first_batch(session) if check else []
     while True:
-        trainer = session.trainer(folder, checkpoint)
+        trainer = build_trainer(session, folder, checkpoint)
         trainer.limit = limit
-        session.introduce(trainer.state.step)
+        introduce(session, trainer.state.step)
         for warning in warnings:
             log.warning("preflight: %s", warning)
         warnings = []
         loss, diverged_at, failure = _train(trainer)
         if failure is None or not trainer.rescuable(failure):
             compiled = None if trainer.compiled is None else trainer.compiled.mode
-            return session.finish(
-                folder, loss=loss, diverged_at=diverged_at, compiled=compiled, comparison=comparison
+            return finish(
+                session, folder, loss=loss, diverged_at=diverged_at, compiled=compiled, comparison=comparison
             )
-        session, checkpoint = session.rescued(folder, failure, trainer.state.step)
+        session, checkpoint = rescued(session, folder, failure, trainer.state.step)
 
 
 def _train(trainer: Trainer) -> tuple[float, int | None, Diagnosis | None]:

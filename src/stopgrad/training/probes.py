@@ -13,6 +13,7 @@ import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 from torch import Tensor
 
+from stopgrad.config.schema import EvaluationSettings
 from stopgrad.data.sources import Dataset
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.evaluation.knn import knn_hits
@@ -23,7 +24,6 @@ from stopgrad.method import Learner
 from stopgrad.networks.encoders import Encoder
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
-from stopgrad.training.settings import EvaluationSettings
 
 LABELS_A_CLASS = 20
 PIXELS_TRIED = 2000

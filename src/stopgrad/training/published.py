@@ -13,6 +13,9 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad.config.inspection import inspect_weights
+from stopgrad.config.runs import of_run
+from stopgrad.config.schema import EvaluationSettings, RunSettings
 from stopgrad.data.sources import IMAGENET_MEAN, IMAGENET_STD, Dataset, for_channels
 from stopgrad.data.views import preset
 from stopgrad.diagnostics import quality_by_image
@@ -20,11 +23,18 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.intervals import gain, interval_of_mean
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
-from stopgrad.networks.encoders import CONVNET_S, SMALL, Encoder, EncoderSettings, build_encoder, with_stem
+from stopgrad.networks.encoders import (
+    CIFAR_STEMS,
+    CONVNET_S,
+    SMALL,
+    Encoder,
+    EncoderSettings,
+    build_encoder,
+    with_stem,
+)
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.progress import phase
-from stopgrad.training.settings import EvaluationSettings, RunSettings
-from stopgrad.training.start import defaults_with, of_run, read_into
+from stopgrad.training.start import read_into
 
 USUAL_SIZE = 224
 """Image size in pixels of weights that do not name theirs."""
@@ -52,14 +62,12 @@ class Published(NamedTuple):
             UsageError: if they cannot be found, or their network is unknown.
         """
         place = str(folder or weights)
-        known = defaults_with(place, model, "cuda")  # sizes are reduced only for a CPU
-        encoder = known["encoder"] | ({} if model is None else {"name": model})
+        known = inspect_weights(place, model)
+        encoder = {**known.encoder, **({} if model is None else {"name": model})}
         if "name" not in encoder:
             raise UsageError(f"--weights {weights}: its network is unknown; name it with --model timm/NAME")
-        statistics = {key: tuple(value) for key, value in known["data"].items()}
-        return cls(
-            weights, place, EncoderSettings(**encoder), known.get("view_size", USUAL_SIZE), **statistics
-        )
+        statistics = {key: tuple(value) for key, value in known.data.items()}
+        return cls(weights, place, EncoderSettings(**encoder), known.size or USUAL_SIZE, **statistics)
 
     def frozen(self) -> "Prepared":
         """Load the network; `UsageError` if the weights do not fit."""
@@ -78,7 +86,7 @@ def published_start(settings: RunSettings) -> Published | None:
     except UsageError:  # a resumed run does not need the original file
         return None
     own = with_stem(settings.encoder, settings.view_size)
-    if own.stem == "cifar" or own.name in (CONVNET_S, *SMALL):  # made for small images
+    if own.stem in CIFAR_STEMS or own.name in (CONVNET_S, *SMALL):  # made for small images
         return published._replace(encoder=own, size=settings.view_size)
     return published
 

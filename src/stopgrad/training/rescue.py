@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from stopgrad.config.schema import RunSettings, apply_changes
 from stopgrad.diagnostics.diagnosis import Diagnosis, Fix
 from stopgrad.diagnostics.remedies import changes_of
 from stopgrad.errors import UsageError
@@ -13,7 +14,6 @@ from stopgrad.files import to_json, write_text
 from stopgrad.method import Learner
 from stopgrad.run import RunFolder
 from stopgrad.training.build import follow_online
-from stopgrad.training.settings import RunSettings, merge, validate
 
 MOST = 5
 """Maximum number of rescues in a run; after that it continues without changes."""
@@ -46,15 +46,6 @@ def first_fix(diagnosis: Diagnosis, settings: RunSettings) -> tuple[Fix, dict[st
                 apply_changes(settings, change)
                 return fix, change
     return None
-
-
-def apply_changes(settings: RunSettings, changes: Mapping[str, Any]) -> RunSettings:
-    """Return the settings with the given changes.
-
-    Raises:
-        UsageError: if the changed settings cannot be combined.
-    """
-    return validate(merge(settings.model_dump(mode="json"), changes))
 
 
 def read_rescues(folder: RunFolder) -> tuple[list[Rescue], dict[str, Any] | None]:

@@ -17,6 +17,7 @@ import torch
 from torch import Tensor
 
 from stopgrad import diagnostics
+from stopgrad.config.schema import EvaluationSettings, RunSettings
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.sources.parts import fixed_permutation
@@ -39,7 +40,6 @@ from stopgrad.training.plan import SHOWN, comparison_time
 from stopgrad.training.probes import ACCURACIES, Probed, figures_of, probe_learners, probe_teacher
 from stopgrad.training.published import Prepared, compare_with_published, published_start
 from stopgrad.training.rescue import read_rescues
-from stopgrad.training.settings import EvaluationSettings, RunSettings
 
 log = logging.getLogger(__name__)
 

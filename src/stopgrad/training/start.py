@@ -3,29 +3,20 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 import torch
 from safetensors.torch import load_file, save
 from torch import Tensor, nn
 
+from stopgrad.config.runs import of_run
+from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError
 from stopgrad.files import whole_file
 from stopgrad.method import Learner
-from stopgrad.networks.encoders import RESNETS, Encoder, EncoderSettings, build_encoder, with_stem
+from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.networks.heads import build_projector
-from stopgrad.networks.weight_files import file_in, locate, read_torch, read_weights
-from stopgrad.networks.weights import PRETRAINED, fill, input_of, timm_weights
-from stopgrad.run import Run, RunFolder
-from stopgrad.training.checkpoint import load_checkpoint
-
-if TYPE_CHECKING:
-    from stopgrad.training.settings import RunSettings
-
-LARGE = 200
-"""Image size in pixels from which training on a CPU is too slow."""
-ENOUGH = 64
-"""Image size in pixels that replaces such large sizes, for an encoder that is trained."""
+from stopgrad.networks.weight_files import file_in, locate, read_weights
+from stopgrad.networks.weights import PRETRAINED, fill, timm_weights
 
 
 @dataclass(frozen=True)
@@ -65,28 +56,7 @@ def saved_start(file: Path) -> Start:
     return Start(str(file), _part(weights, "encoder.body"), _part(weights, "projector"), says)
 
 
-def checkpoint_of(folder: RunFolder, file: Path | None = None) -> dict[str, Any]:
-    """Load a checkpoint of a run.
-
-    ``file`` is one of its checkpoints, or its weights at the start or after the best epoch. By default it is
-    the last checkpoint, but with the weights of an earlier encoder if that was exported.
-
-    Raises:
-        UsageError: if there is no checkpoint, or if it is damaged.
-    """
-    earlier = {"start": folder.start, "best": folder.best}
-    if file is None:
-        file = earlier.get(Run(folder.path).summary.get("exported", ""), folder.checkpoint)
-    if file not in earlier.values():
-        return load_checkpoint(file)
-    content = load_checkpoint(folder.checkpoint)
-    last: dict[str, Tensor] = content["learner"]
-    weights = {key: w for key, w in load_file(file).items() if w.shape == last[key].shape}
-    step = 0 if file == folder.start else (Run(folder.path).best_epoch or content)["step"]
-    return {**content, "learner": {**last, **weights}, "step": step}
-
-
-def read_start(settings: "RunSettings") -> Start | None:
+def read_start(settings: RunSettings) -> Start | None:
     """Load the weights named in the settings and check that they fit the networks; None if none are named.
 
     Raises:
@@ -123,57 +93,6 @@ def read_into(encoder: Encoder, source: str) -> Start:
     else:
         weights, projector = (_part(checkpoint["learner"], name) for name in ("encoder.body", "projector"))
     return Start(source, weights, projector, fill(source, encoder, weights))
-
-
-def defaults_with(source: str, name: str | None, device: str, enough: int = ENOUGH) -> dict[str, Any]:
-    """Return the defaults of a run that starts from weights, with the structure of `RunSettings`.
-
-    Mean, standard deviation, size and resizing of the images are those that the network was published with.
-    On a CPU, large sizes are reduced, because smaller images take much less time. A run of this package also
-    provides its encoder and projector, and continues with IsoLoss. Other weights are their own teacher (see
-    `Teacher`).
-
-    Args:
-        source: see `EncoderSettings.weights`.
-        name: the encoder, if the user has chosen one.
-        device: "cpu", "cuda" or "mps".
-        enough: image size in pixels that replaces `LARGE` and more on a CPU.
-    """
-    checkpoint = of_run(source)
-    if checkpoint is not None:
-        own = checkpoint["settings"]
-        encoder = with_stem(EncoderSettings(**own["encoder"]), own["view_size"])
-        _, mean, std, *_ = checkpoint["data"]
-        kept = ("name", "stem", "batch_norm", "resize")
-        projector = {"projector": own["projector"]} if own.get("projector", {}).get("kind") == "mlp" else {}
-        return {
-            "method": "isoloss",
-            "data": {"mean": mean, "std": std},
-            "view_size": own["view_size"],
-            "encoder": encoder.model_dump(include=set(kept)) if name in (None, encoder.name) else {},
-            **projector,
-        }
-    known = input_of(source, name)
-    data = {key: known[key] for key in ("mean", "std") if key in known}
-    defaults: dict[str, Any] = {"method": "distil", "data": data}
-    if "size" in known:
-        size = enough if device == "cpu" and known["size"] >= LARGE else known["size"]
-        patch = known.get("patch", 1)  # a transformer would not see the pixels after its last whole patch
-        defaults["view_size"] = patch * round(size / patch)
-    own = known.get("encoder", {}) if name is None else {"stem": "imagenet"} if name in RESNETS else {}
-    return {**defaults, "encoder": {**own, "batch_norm": "fixed", "resize": known.get("resize", {})}}
-
-
-def of_run(source: str) -> dict[str, Any] | None:
-    """Load the checkpoint of a run of this package from its folder or file; None for anything else."""
-    path = Path(source)
-    if path.is_dir():
-        folder = RunFolder(path)
-        return checkpoint_of(folder) if folder.config.is_file() else None
-    if path.suffix != ".ckpt" or not path.is_file():
-        return None
-    content = read_torch(path)
-    return load_checkpoint(path) if isinstance(content, Mapping) and "learner" in content else None
 
 
 def _part(weights: Mapping[str, Tensor], name: str) -> dict[str, Tensor]:

@@ -1,24 +1,27 @@
-"""The teacher, a network that the encoder learns from: its settings, its weights and its features."""
+"""The teacher, a network that the encoder learns from: its network, its weights and its features."""
 
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 import torch
 from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
+from stopgrad.config.inspection import inspect_weights
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import for_channels
-from stopgrad.networks.encoders import CONVNET_S, Encoder, EncoderSettings, build_encoder
+from stopgrad.data.sources.parts import Part, fixed_permutation
+from stopgrad.evaluation.measures import Embedder, materialise
+from stopgrad.method import Learner, SiameseLearner
+from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.parts.target import Teacher
-from stopgrad.training.precision import resolve_device
-from stopgrad.training.recipes import TEACHER_SIZE
-from stopgrad.training.start import defaults_with, read_into
+from stopgrad.parts.target_modules import TeacherTarget
+from stopgrad.progress import phase
+from stopgrad.training.start import read_into
 
-if TYPE_CHECKING:
-    from stopgrad.training.settings import RunSettings
-
-
+LOOKED_AT = 2000
+"""Number of images used to compute a teacher, a first layer, or the mean of the teacher's features."""
 SHRINKAGE = 0.1
 """Penalty on the weights of `fit_projector`, as a share of the mean variance of the features."""
 
@@ -57,34 +60,61 @@ class TeacherEncoder(Encoder):
         return super().forward(images)
 
 
-def with_teacher(settings: "RunSettings", changes: Mapping[str, Any]) -> "RunSettings":
-    """Complete the settings that depend on a teacher: its network, its image size, the projector's width.
+@dataclass(frozen=True)
+class Teaching:
+    """How a learner learns from its teacher, whether that is the method's target or an addition to it.
 
-    Args:
-        settings: settings for any method.
-        changes: the user's choices, which are kept.
+    ``target`` holds the ``network`` and its features. ``projector`` maps the ``student``'s vectors to them.
     """
-    teacher, projector = settings.any_teacher, changes.get("projector")
-    if teacher is None:
-        return settings
-    if settings.has_start and teacher.name is None and teacher.weights is None:
-        teacher = teacher.but(name=settings.encoder.name, weights=settings.encoder.weights)
-    chosen = isinstance(projector, Mapping) and "out" in projector
-    given = changes.get("target" if settings.teacher is None else "teacher")
-    resize = dict(given.get("resize", {})) if isinstance(given, Mapping) else {}
-    if chosen and None not in (teacher.name, teacher.size) and resize == teacher.resize.model_dump():
-        return settings
-    known = _known(teacher, settings.device)
-    teacher = teacher.but(
-        name=teacher.name or known.get("encoder", {}).get("name", CONVNET_S),
-        size=teacher.size or known.get("view_size", settings.data.image_size or settings.view_size),
-        resize=known.get("encoder", {}).get("resize", {}) | resize,
-    )
-    settings = settings.with_teacher(teacher)
-    if chosen or settings.teacher is not None or teacher.name == PATCHES:
-        return settings
-    width = build_teacher(teacher, settings.data.channels or 3, settings.projector.out).width
-    return settings.but(projector=settings.projector.but(out=width))
+
+    settings: Teacher
+    network: TeacherEncoder
+    target: TeacherTarget
+    student: Encoder
+    projector: nn.Module
+
+    @classmethod
+    def of(cls, learner: Learner) -> "Teaching | None":
+        """Return the teaching of a learner; None if it has no teacher."""
+        if not isinstance(learner, SiameseLearner):
+            return None
+        holder = learner if learner.teacher is None else learner.teacher
+        settings, target = learner.method.teacher or learner.method.target, holder.target
+        if not isinstance(settings, Teacher) or not isinstance(target, TeacherTarget):
+            return None
+        assert isinstance(target.network, TeacherEncoder)
+        return cls(settings, target.network, target, learner.encoder, holder.projector)
+
+    def features(self, embedder: Embedder, images: Part) -> Tensor:
+        """Return the teacher's features (N, D) of images without augmentation."""
+        return embedder.for_encoder(self.network).outputs(self.network, images)
+
+    def begin(self, embedder: Embedder, train: Part, pretrained: bool) -> None:
+        """Fit the teacher to the training images, and the projector too if the student is ``pretrained``."""
+        if isinstance(self.network.body, PatchEncoder):
+            with phase("Finding small patterns in the images"):
+                few = materialise(train, LOOKED_AT, self.network.image_size)
+                self.network.body.fit(embedder.for_encoder(self.network).pixels(few))
+        once = self.settings.sees == "image"
+        features = self._asked(
+            embedder, train if once else materialise(train, LOOKED_AT, self.network.image_size)
+        )
+        self.target.standardise(features)
+        if pretrained:
+            rows = fixed_permutation(len(train))[:LOOKED_AT]
+            own = embedder.outputs(self.student, train.take(rows))
+            fit_projector(self.projector, own, self.target.standardised(features[rows] if once else features))
+        if once:
+            self.target.remember(features)
+
+    def resume(self, embedder: Embedder, train: Part) -> None:
+        """Compute the features of the training images, which a checkpoint does not hold."""
+        if self.settings.sees == "image":
+            self.target.remember(self._asked(embedder, train))
+
+    def _asked(self, embedder: Embedder, images: Part) -> Tensor:
+        with phase("Computing the teacher's vectors", len(images)):
+            return self.features(embedder, images)
 
 
 def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherEncoder:
@@ -97,7 +127,7 @@ def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherE
     """
     assert teacher.name is not None
     assert teacher.size is not None
-    settings = EncoderSettings(name=teacher.name, resize=teacher.resize)
+    settings = EncoderSettings(**teacher.encoder)
     if teacher.name != PATCHES:
         return TeacherEncoder(build_encoder(settings, channels, teacher.size))
     body = PatchEncoder(channels, teacher.size, width=width)
@@ -105,7 +135,7 @@ def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherE
 
 
 def fill_teacher(
-    teacher: TeacherEncoder, settings: "RunSettings", mean: Sequence[float], std: Sequence[float]
+    teacher: TeacherEncoder, settings: RunSettings, mean: Sequence[float], std: Sequence[float]
 ) -> str:
     """Load the weights named in the settings into a teacher.
 
@@ -125,9 +155,9 @@ def fill_teacher(
     if chosen.name == PATCHES:
         return ""
     if chosen.weights is None:
-        place = "target" if settings.teacher is None else "teacher"
+        place = settings.teacher_key
         return f"the teacher has random weights, so there is nothing to learn from it: set {place}.weights"
-    data = _known(chosen, settings.device).get("data", {})
+    data = inspect_weights(chosen.weights, chosen.name).data
     own = [for_channels(data.get(key, given), len(given)) for key, given in (("mean", mean), ("std", std))]
     teacher.normalise(own, (mean, std))
     return f"the teacher: {read_into(teacher, chosen.weights).says}"
@@ -153,10 +183,3 @@ def fit_projector(projector: nn.Module, features: Tensor, targets: Tensor) -> No
     with torch.no_grad():
         linear.weight.copy_(torch.from_numpy(ridge.coef_))
         linear.bias.copy_(torch.from_numpy(ridge.intercept_))
-
-
-def _known(teacher: Teacher, device: str) -> dict[str, Any]:
-    """Return the settings that follow from the teacher's weights, with the structure of `RunSettings`."""
-    if teacher.weights is None:
-        return {}
-    return defaults_with(teacher.weights, teacher.name, resolve_device(device), TEACHER_SIZE)

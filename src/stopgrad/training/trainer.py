@@ -16,6 +16,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batch, Batches
 from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
@@ -36,7 +37,6 @@ from stopgrad.training.memory import trim_heap
 from stopgrad.training.optimizer import set_learning_rate
 from stopgrad.training.plan import TimeLimit
 from stopgrad.training.progress import Progress
-from stopgrad.training.settings import RunSettings
 from stopgrad.training.side_by_side import SideBySide
 from stopgrad.training.start import save_start
 from stopgrad.training.state import TrainState
@@ -78,7 +78,7 @@ class Interrupted(RuntimeError):
         self.signal_number = signal_number
 
 
-@dataclass
+@dataclass(kw_only=True)
 class Trainer:
     """The training loop of one run.
 
@@ -94,7 +94,7 @@ class Trainer:
     batches: Batches
     normalise: Callable[[Tensor], Tensor]
     evaluate: Callable[[], dict[str, Any]]
-    metrics: MetricsLog | None
+    metrics: MetricsLog | None = None
     progress: Progress
     monitor: Monitor
     side_by_side: SideBySide | None = None

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 import numpy as np
 
+from stopgrad.config.schema import RunSettings, validate
 from stopgrad.lab.ledger.control import is_still
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import Result, canonical
@@ -15,7 +16,6 @@ from stopgrad.lab.ledger.store import Record
 from stopgrad.method import Method
 from stopgrad.parts.target import Same
 from stopgrad.postmortem.counterpart import Counterpart, Grade, NoCounterpart, counterpart
-from stopgrad.training.settings import RunSettings, validate
 
 Fate = Literal["collapsed", "not collapsed", "diverged"]
 FATES: tuple[Fate, ...] = ("collapsed", "not collapsed", "diverged")

@@ -30,7 +30,7 @@ def circle(changes: Mapping[str, Any], seed: int, arcs: int = 36) -> Result:
 
     Series: ``angle`` and ``angle_origin``, the directions as angles in [-pi, pi].
     """
-    from stopgrad.training.settings import merge
+    from stopgrad.config.parse import merge
 
     z = torch.nn.functional.normalize(torch.from_numpy(_projections(merge(changes, {"seed": seed}))), dim=-1)
     angles = _angles((z - z.mean(dim=0)).double().numpy())
@@ -41,9 +41,9 @@ def circle(changes: Mapping[str, Any], seed: int, arcs: int = 36) -> Result:
 
 def _projections(changes: Mapping[str, Any]) -> np.ndarray:
     """Train a network and return the projections of the N test images. (N, D)"""
+    from stopgrad.config.resolve import resolve
     from stopgrad.run import RunFolder
     from stopgrad.training.pretrain import run
-    from stopgrad.training.settings import resolve
 
     with temporary_run() as folder:
         run(resolve(changes), folder, show_progress=False)

@@ -25,7 +25,7 @@ def identity_start(changes: Mapping[str, Any], untrained: Mapping[str, Any], see
 
     Lower is more uniform.
 
-    ``changes`` are settings of a run, as in `stopgrad.training.settings.resolve`. ``untrained`` are more
+    ``changes`` are settings of a run, as in `stopgrad.config.resolve`. ``untrained`` are more
     settings, for a second run that leaves the weights at their initial values. Raises ValueError if the run
     diverged.
 
@@ -38,7 +38,7 @@ def identity_start(changes: Mapping[str, Any], untrained: Mapping[str, Any], see
 
     Series, from epoch 0 on: ``h.uniformity`` and ``loss``.
     """
-    from stopgrad.training.settings import merge
+    from stopgrad.config.parse import merge
 
     changes = merge(changes, {"seed": seed})
     start = run_trial(Trial("training", merge(changes, untrained))).series[UNIFORMITY][-1]

@@ -39,8 +39,9 @@ def figure2(
     0), and ``alignment_gain``, end minus start. Series, before training and after every epoch: the three
     measures, the eigenvalues ``p`` of W_p and ``s`` of F, and the ``cosine`` of each u.
     """
+    from stopgrad.config.parse import merge
+    from stopgrad.config.resolve import resolve
     from stopgrad.lab.ledger.training import Training
-    from stopgrad.training.settings import merge, resolve
 
     own = {
         "method": "byol-slp" if symmetric else "byol-lp",

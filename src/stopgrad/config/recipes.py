@@ -3,21 +3,14 @@
 A recipe is a nested dictionary with the structure of `RunSettings`. For target and predictor, it holds the
 defaults of each kind under the name of the kind. ``methods`` holds additional settings of single methods, and
 ``datasets`` those of single data sets. ``recipe: paper`` selects the recipe of the method's paper.
-`photographs` makes one for users' own images.
+`stopgrad.config.auto.photographs` makes one for users' own images.
 
 The papers multiply the learning rate by batch / 256. The recipes hold the product, because
 `OptimizerSettings.lr` is never scaled. SGD on a loss that is c times ours is SGD on ours with c times the
 learning rate and 1 / c of the weight decay, and the recipes hold these.
 """
 
-import math
 from typing import Any
-
-from stopgrad.catalog import lookup
-from stopgrad.data.sources import DataSettings, survey
-from stopgrad.errors import unknown
-from stopgrad.networks.encoders import SMALL, patch_size
-from stopgrad.networks.patches import PATCHES
 
 # Learning rate chosen on the validation images for BYOL and SimSiam; the others were not tuned.
 DIGITS: dict[str, Any] = {
@@ -73,99 +66,6 @@ STL: dict[str, Any] = {
 }
 
 TINY_IMAGENET: dict[str, Any] = {**CIFAR, "views": "simclr-96", "view_size": 64}
-
-
-TEACHER_SIZE = 128
-"""Image size in pixels, on a CPU, for teachers that were trained on larger images. It can be larger than the
-encoder's, because a teacher sees each image only once."""
-
-
-TAUGHT_IMAGES = 30_000
-"""From how many images IsoLoss learns only `PATCHES` at first, at least; an image counts once per epoch."""
-
-
-WITH_OWN_TEACHER = ("byol", "simsiam", "directpred", "isoloss")
-"""Methods that get published starting weights as an additional teacher."""
-
-
-def photographs(
-    data: DataSettings,
-    device: str,
-    view_size: int | None = None,
-    epochs: int | None = None,
-    batch_size: int | None = None,
-    encoder: str | None = None,
-    started: bool = False,
-    own_teacher: bool = False,
-    stop_when_flat: bool = False,
-) -> dict[str, Any]:
-    """Return default settings for users' own images, based on their number, their size, and the device.
-
-    Method and encoder were chosen with `benchmarks/photographs.py`, or with `benchmarks/starts.py` for an
-    encoder with pretrained weights. Images are enlarged only for such weights. On a CPU, images are shrunk
-    once, when they are loaded.
-
-    Args:
-        data: which images.
-        device: "cpu", "cuda" or "mps".
-        view_size, epochs, batch_size, encoder: values chosen by the user, the last one by its name; the other
-            settings are adapted to them.
-        started: whether the encoder starts from pretrained weights.
-        own_teacher: whether these weights are also its teacher.
-        stop_when_flat: whether the run may end early. It is then evaluated more often.
-    """
-    found, cpu = survey(data), device == "cpu"
-    side = min(found.height or 224, found.width or 224)
-    size = view_size or min(side, 64 if cpu else 96)
-    batch = batch_size or min(128 if cpu else 256, 2 ** int(math.log2(max(found.images // 2, 2))))
-    passes = epochs or round(min(200, max(5, (3e5 if cpu else 2e7) / found.images)))
-    steps = passes * max(1, found.images // batch)
-    evaluations = 10 if stop_when_flat else 4
-    shrinks = cpu and side > size
-    seen = max(size * 3 // 2, TEACHER_SIZE)  # the teacher needs details that the encoder does not see
-    taught: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
-    optimizer = {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05}
-    encoder = encoder or ("resnet-s" if cpu else "resnet18")
-    if started:
-        # a pretrained transformer collapses at the rates that suit convolutional networks
-        lr, taught_lr = (1e-5, 1e-5) if patch_size(encoder) else (1e-4, 1e-3)
-        optimizer = {"name": "adamw", "lr": lr, "weight_decay": 0.05}
-        # on a CPU, small batches give more steps in about the same time
-        taught |= {"optimizer": {"lr": taught_lr}, "batch_size": min(batch, 32) if cpu else batch}
-    projector = {"kind": "none", "out": 256} if encoder in SMALL else {"hidden": ()}
-    methods = {PATCHES: {"views": "mild", "projector": projector}, "distil": taught}
-    if started:
-        methods["distil"] = {**taught, "projector": {"hidden": ()}}
-    if own_teacher:
-        methods |= {name: {**taught, "teacher": {}} for name in WITH_OWN_TEACHER}
-    if cpu and not started:
-        alone = min(0.9, max(0.4, TAUGHT_IMAGES / (passes * found.images)))
-        teacher = {"name": PATCHES, "alone": round(alone, 2)}
-        # with a teacher, a slow copy as the target makes each step slower and the encoder no better
-        methods["isoloss"] = {"views": "mild", "target": {"kind": "same"}, "teacher": teacher}
-    return {
-        "data": {"image_size": min(side, size * 3 // 2) if shrinks else None},
-        "views": "simclr-32" if size <= 64 else "simclr-96",
-        "view_size": size,
-        "encoder": {"name": encoder, "first_layer": "whitened" if cpu else "random"},
-        "projector": {"hidden": (512,), "out": 128},
-        "predictor": {"mlp": {"hidden": 512}},
-        # the target network forgets its initial weights within a tenth of the run
-        "target": {"ema": {"tau": min(0.99, max(0.9, 1 - 10 / steps))}},
-        "optimizer": optimizer,
-        "schedule": {"warmup_epochs": passes / 10},
-        "epochs": passes,
-        "batch_size": batch,
-        "evaluation": {
-            "every": -(-passes // evaluations),
-            # more images where they choose the best epoch or end the training
-            "images": 512 if cpu and not (started or stop_when_flat) else 1024,
-            "labelled": 10_000,
-            "calibrated": True,
-            "raw": False,
-        },
-        "methods": methods,
-    }
 
 
 # Tian et al. 2021, appendix C: STL-10 and CIFAR-10, SGD 0.03, weight decay 4e-4. What the paper leaves open
@@ -330,40 +230,8 @@ OF_DATA: dict[str, str] = {
     "tiny-imagenet": "tiny-imagenet",
 }
 
-PHOTOGRAPHS, CONTINUE = "photographs", "continue"
-"""Recipes that depend on the images, for random and for pretrained starting weights; see `photographs`."""
-
 
 def recipe_on(name: str, data: str) -> dict[str, Any]:
     """Return one of the `RECIPES` as it is for a data set."""
     recipe = dict(RECIPES[name])
     return recipe | recipe.pop("datasets", {}).get(data, {})
-
-
-def usual_method(data: str, device: str) -> str:
-    """Return the default method for an encoder that starts from random weights.
-
-    Args:
-        data: the name of a data set or a folder.
-        device: "cpu", "cuda" or "mps".
-    """
-    return "isoloss" if data not in OF_DATA and device == "cpu" else "directpred"
-
-
-def recipe_for(name: str, method: str, data: str, started: bool) -> str:
-    """Resolve the name of a recipe to one of `RECIPES`, `PHOTOGRAPHS` or `CONTINUE`.
-
-    "paper" is the recipe that the method was published with. "auto" is `CONTINUE` for an encoder with
-    pretrained weights, otherwise the recipe of a known data set, and `PHOTOGRAPHS` for all other images.
-
-    Raises:
-        UsageError: for an unknown name or method.
-    """
-    if name == "paper":
-        name = lookup(method).recipe
-    if name == "auto":
-        name = CONTINUE if started else OF_DATA.get(data, PHOTOGRAPHS)
-    known = [PHOTOGRAPHS, CONTINUE, *RECIPES]
-    if name not in known:
-        raise unknown("recipe", name, ["auto", "paper", *known])
-    return name

@@ -14,11 +14,15 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from stopgrad.catalog import CATALOG
-from stopgrad.data.sources import DataSettings
+from stopgrad.config.auto import photographs
+from stopgrad.config.facts import Machine
+from stopgrad.config.layers import KINDS
+from stopgrad.config.messages import models_in, tag_field
+from stopgrad.config.recipes import RECIPES
+from stopgrad.config.schema import OPTIONS, RunSettings
+from stopgrad.data.sources import Survey
 from stopgrad.errors import unknown
 from stopgrad.files import write_text
-from stopgrad.training.recipes import RECIPES, photographs
-from stopgrad.training.settings import KINDS, OPTIONS, RunSettings, models_in, tag_field
 
 BOUNDS = {"ge": "at least", "gt": "above", "le": "at most", "lt": "below"}
 NAMES = {str: "text", int: "whole number", float: "number", bool: "true or false", Path: "path"}
@@ -140,7 +144,8 @@ def _setting(path: str, field: FieldInfo) -> Setting:
 def _set_by_recipes() -> set[str]:
     """Return the paths of the settings whose defaults depend on the images or the method."""
     found = {f"projector.{name}" for entry in CATALOG.values() for name in entry.projector.model_fields_set}
-    for recipe in (*RECIPES.values(), photographs(DataSettings(), "cpu")):
+    found.add("method")
+    for recipe in (*RECIPES.values(), photographs(Survey(1000, 100, 32, 32, None), Machine("cpu"))):
         found |= {name for name, value in recipe.items() if not isinstance(value, dict)}
         for name, value in recipe.items():
             inner = value.values() if name in KINDS else [value]

@@ -1,0 +1,5 @@
+"""The settings of a run, and how the few that a user gives become complete.
+
+`inspection` looks at the machine, the images and the weights once, and returns `facts`. From these, `layers`
+computes the settings without reading anything. `resolve` does both.
+"""

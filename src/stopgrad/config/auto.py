@@ -1,0 +1,192 @@
+"""Every automatic choice of a training, as a function of the facts. Nothing here reads a file or a device."""
+
+import math
+from typing import Any, Literal, cast
+
+from stopgrad.catalog import lookup
+from stopgrad.config.facts import Facts, Machine, Weights
+from stopgrad.config.recipes import OF_DATA, RECIPES
+from stopgrad.data.sources import Survey
+from stopgrad.errors import UsageError, unknown
+from stopgrad.networks.encoders import CONVNET_S, SMALL, EncoderSettings, patch_size, with_stem
+from stopgrad.networks.patches import PATCHES
+from stopgrad.parts.target import Teacher
+
+Precision = Literal["fp32", "bf16", "fp16"]
+USUAL_METHOD = "directpred"
+"""The method for a named data set, such as the bundled digits."""
+PHOTOGRAPHS, CONTINUE = "photographs", "continue"
+"""Recipes that depend on the images, for random and for pretrained starting weights; see `photographs`."""
+TEACHER_SIZE = 128
+"""Image size in pixels, on a CPU, for teachers that were trained on larger images. It can be larger than the
+encoder's, because a teacher sees each image only once."""
+TAUGHT_IMAGES = 30_000
+"""From how many images IsoLoss learns only `PATCHES` at first, at least; an image counts once per epoch."""
+WITH_OWN_TEACHER = ("byol", "simsiam", "directpred", "isoloss")
+"""Methods that get published starting weights as an additional teacher."""
+LARGE = 200
+"""Image size in pixels from which training on a CPU is too slow."""
+ENOUGH = 64
+"""Image size in pixels that replaces such large sizes, for an encoder that is trained."""
+
+
+def method(data: str, facts: Facts) -> str:
+    """Return the default method for a data set or a folder.
+
+    Published weights are their own teacher. A run of this package continues with IsoLoss.
+    """
+    if facts.start is not None:
+        return "isoloss" if facts.start.of_run else "distil"
+    return "isoloss" if data not in OF_DATA and facts.machine.device == "cpu" else USUAL_METHOD
+
+
+def recipe_for(name: str, method: str, data: str, started: bool) -> str:
+    """Resolve the name of a recipe to one of `RECIPES`, `PHOTOGRAPHS` or `CONTINUE`.
+
+    "paper" is the recipe that the method was published with. "auto" is `CONTINUE` for an encoder with
+    pretrained weights, otherwise the recipe of a known data set, and `PHOTOGRAPHS` for all other images.
+
+    Raises:
+        UsageError: for an unknown name or method.
+    """
+    if name == "paper":
+        name = lookup(method).recipe
+    if name == "auto":
+        name = CONTINUE if started else OF_DATA.get(data, PHOTOGRAPHS)
+    known = [PHOTOGRAPHS, CONTINUE, *RECIPES]
+    if name not in known:
+        raise unknown("recipe", name, ["auto", "paper", *known])
+    return name
+
+
+def image_size(weights: Weights, machine: Machine, enough: int = ENOUGH) -> int | None:
+    """Return the image size for trained weights: their own, but ``enough`` instead of `LARGE` on a CPU."""
+    if weights.size is None or weights.of_run:
+        return weights.size
+    size = enough if machine.device == "cpu" and weights.size >= LARGE else weights.size
+    return weights.patch * round(size / weights.patch)  # a transformer sees only whole patches
+
+
+def of_weights(weights: Weights, machine: Machine) -> dict[str, Any]:
+    """Return the defaults of a run that starts from weights: their network and their preprocessing."""
+    encoder = {**weights.encoder, **({} if weights.of_run else {"batch_norm": "fixed"})}
+    known = {"view_size": image_size(weights, machine), "projector": weights.projector}
+    return {"data": weights.data, "encoder": encoder, **{key: value for key, value in known.items() if value}}
+
+
+def teacher(given: Teacher, resize: dict[str, Any], size: int, facts: Facts) -> Teacher:
+    """Complete a teacher from its weights. ``resize`` has the user's choices, ``size`` is the run's own."""
+    weights = facts.teacher or Weights()
+    name = given.name or weights.encoder.get("name", CONVNET_S)
+    size = given.size or image_size(weights, facts.machine, TEACHER_SIZE) or size
+    stem, usual = weights.encoder.get("stem"), with_stem(EncoderSettings(name=name), size).stem
+    stem = given.stem or (None if stem in (usual, "auto") else stem)
+    return given.but(name=name, size=size, stem=stem, resize={**weights.encoder.get("resize", {}), **resize})
+
+
+def photographs(
+    found: Survey,
+    machine: Machine,
+    view_size: int | None = None,
+    epochs: int | None = None,
+    batch_size: int | None = None,
+    encoder: str | None = None,
+    started: bool = False,
+    own_teacher: bool = False,
+    stop_when_flat: bool = False,
+) -> dict[str, Any]:
+    """Return default settings for users' own images, based on their number, their size, and the device.
+
+    Images are enlarged only for pretrained weights. On a CPU, they are shrunk once, when they are loaded.
+
+    Args:
+        found: the images.
+        machine: what computes.
+        view_size, epochs, batch_size, encoder: values chosen by the user, the last one by its name; the other
+            settings are adapted to them.
+        started: whether the encoder starts from pretrained weights.
+        own_teacher: whether these weights are also its teacher.
+        stop_when_flat: whether the run may end early. It is then evaluated more often.
+    """
+    cpu = machine.device == "cpu"
+    side = min(found.height or 224, found.width or 224)
+    size = view_size or min(side, 64 if cpu else 96)
+    batch = batch_size or min(128 if cpu else 256, 2 ** int(math.log2(max(found.images // 2, 2))))
+    passes = epochs or round(min(200, max(5, (3e5 if cpu else 2e7) / found.images)))
+    steps = passes * max(1, found.images // batch)
+    evaluations = 10 if stop_when_flat else 4
+    shrinks = cpu and side > size
+    seen = max(size * 3 // 2, TEACHER_SIZE)  # the teacher needs details that the encoder does not see
+    taught: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
+    optimizer = {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05}
+    encoder = encoder or ("resnet-s" if cpu else "resnet18")
+    if started:
+        # a pretrained transformer collapses at the rates that suit convolutional networks
+        lr, taught_lr = (1e-5, 1e-5) if patch_size(encoder) else (1e-4, 1e-3)
+        optimizer = {"name": "adamw", "lr": lr, "weight_decay": 0.05}
+        # on a CPU, small batches give more steps in about the same time
+        taught |= {"optimizer": {"lr": taught_lr}, "batch_size": min(batch, 32) if cpu else batch}
+    projector = {"kind": "none", "out": 256} if encoder in SMALL else {"hidden": ()}
+    methods = {PATCHES: {"views": "mild", "projector": projector}, "distil": taught}
+    if started:
+        methods["distil"] = {**taught, "projector": {"hidden": ()}}
+    if own_teacher:
+        methods |= {name: {**taught, "teacher": {}} for name in WITH_OWN_TEACHER}
+    if cpu and not started:
+        alone = min(0.9, max(0.4, TAUGHT_IMAGES / (passes * found.images)))
+        teacher = {"name": PATCHES, "alone": round(alone, 2)}
+        # with a teacher, a slow copy as the target makes each step slower and the encoder no better
+        methods["isoloss"] = {"views": "mild", "target": {"kind": "same"}, "teacher": teacher}
+    return {
+        "data": {"image_size": min(side, size * 3 // 2) if shrinks else None},
+        "views": "simclr-32" if size <= 64 else "simclr-96",
+        "view_size": size,
+        "encoder": {"name": encoder, "first_layer": "whitened" if cpu else "random"},
+        "projector": {"hidden": (512,), "out": 128},
+        "predictor": {"mlp": {"hidden": 512}},
+        # the target network forgets its initial weights within a tenth of the run
+        "target": {"ema": {"tau": min(0.99, max(0.9, 1 - 10 / steps))}},
+        "optimizer": optimizer,
+        "schedule": {"warmup_epochs": passes / 10},
+        "epochs": passes,
+        "batch_size": batch,
+        "evaluation": {
+            "every": -(-passes // evaluations),
+            # more images where they choose the best epoch or end the training
+            "images": 512 if cpu and not (started or stop_when_flat) else 1024,
+            "labelled": 10_000,
+            "calibrated": True,
+            "raw": False,
+        },
+        "methods": methods,
+    }
+
+
+def warmup_epochs(usual: float, epochs: int) -> float:
+    """Return the recipe's warm-up, but at most a quarter of the run."""
+    return min(usual, epochs / 4)
+
+
+def precision(name: str, machine: Machine) -> Precision:
+    """Return the precision. "auto" is bfloat16 if the hardware multiplies matrices in it, else float32.
+
+    Raises:
+        UsageError: for fp16 without CUDA, because only there the loss can be scaled.
+    """
+    if name == "auto":
+        return "bf16" if machine.bf16 else "fp32"
+    if name == "fp16" and machine.device != "cuda":
+        raise UsageError(f"precision: fp16 needs CUDA, but the device is {machine.device}; use bf16 or fp32")
+    return cast(Precision, name)
+
+
+def threads(given: int | Literal["auto"], machine: Machine, encoder: str) -> int:
+    """Return the number of threads. "auto" is 1 for a small encoder on the CPU, else PyTorch's default.
+
+    With 1, each view has its own thread. For resnet-s, "auto" is PyTorch's default if that is above 2,
+    because this encoder can use more threads.
+    """
+    if given != "auto":
+        return given
+    alone = encoder == CONVNET_S or (encoder in SMALL and machine.threads <= 2)
+    return 1 if machine.device == "cpu" and alone else machine.threads

@@ -1,0 +1,78 @@
+"""Look at the machine, the images and the weights of a run: all reading that its defaults need."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, get_args
+
+from stopgrad.config.facts import Facts, Weights
+from stopgrad.config.flags import Device
+from stopgrad.config.layers import Request, layered, open_teacher, section, settings_from
+from stopgrad.config.machine import inspect_machine, resolve_device
+from stopgrad.config.runs import of_run
+from stopgrad.data.sources import survey
+from stopgrad.networks.descriptions import input_of
+from stopgrad.networks.encoders import RESNETS, EncoderSettings, build_encoder, with_stem
+from stopgrad.networks.patches import PATCHES
+from stopgrad.networks.weights import stem_in
+
+
+def inspect(changes: Mapping[str, Any]) -> Facts:
+    """Return the facts that are needed to complete the user's settings. Weights may be downloaded.
+
+    Raises:
+        UsageError: for wrong settings, before any image is read; for missing images, weights or devices.
+    """
+    device, encoder = changes.get("device"), section(changes, "encoder")
+    facts = Facts(inspect_machine(str(device) if device in get_args(Device) else "auto"))
+    source, name = encoder.get("weights"), encoder.get("name")
+    if isinstance(source, str) and isinstance(name, str | None):
+        facts = replace(facts, start=inspect_weights(source, None if name == "auto" else name))
+    if (request := Request.of(changes, facts)).needs_images:
+        checked = settings_from(changes, facts)
+        resolve_device(checked.device)
+        facts = replace(facts, images=survey(checked.data))
+    return _with_teacher(replace(request, facts=facts))
+
+
+def inspect_weights(source: str, name: str | None) -> Weights:
+    """Describe weights; see `EncoderSettings.weights`. ``name`` is the encoder that the user chose."""
+    if (checkpoint := of_run(source)) is not None:
+        own, (_, mean, std, *_) = checkpoint["settings"], checkpoint["data"]
+        built = with_stem(EncoderSettings(**own["encoder"]), own["view_size"])
+        kept = {"name", "stem", "batch_norm", "resize"} if name in (None, built.name) else set()
+        projector = own["projector"] if own.get("projector", {}).get("kind") == "mlp" else None
+        return Weights(
+            of_run=True,
+            encoder=built.model_dump(include=kept),
+            data={"mean": mean, "std": std},
+            size=own["view_size"],
+            projector=projector,
+        )
+    known = input_of(source, name)
+    encoder = known.get("encoder", {})
+    if name in RESNETS:
+        encoder = {"stem": encoder["stem"] if encoder.get("name") == name else stem_in(source, name)}
+    elif name is not None:
+        encoder = {}
+    return Weights(
+        encoder={**encoder, "resize": known.get("resize", {})},
+        data={key: known[key] for key in ("mean", "std") if key in known},
+        size=known.get("size"),
+        patch=known.get("patch", 1),
+    )
+
+
+def _with_teacher(request: Request) -> Facts:
+    facts, settings = request.facts, layered(request)
+    if (teacher := open_teacher(settings, request)) is None:
+        return facts
+    if teacher.weights is not None:
+        own = settings.with_teacher(teacher).is_own_teacher
+        facts = replace(facts, teacher=facts.start if own else inspect_weights(teacher.weights, teacher.name))
+    if request.chose_width or settings.teacher_key != "target" or teacher.name == PATCHES:
+        return facts
+    whole = settings_from(request.changes, facts).any_teacher
+    assert whole is not None
+    network = EncoderSettings(**whole.encoder)
+    built = build_encoder(network, settings.data.channels or 3, whole.size or settings.view_size)
+    return replace(facts, teacher_width=built.width)

@@ -1,0 +1,191 @@
+"""Complete the user's settings with defaults, layer by layer. Nothing here reads a file or a device."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from stopgrad.catalog import CATALOG, lookup
+from stopgrad.config import auto
+from stopgrad.config.facts import Facts
+from stopgrad.config.messages import shortened
+from stopgrad.config.parse import merge
+from stopgrad.config.recipes import RECIPES, STL, recipe_on
+from stopgrad.config.schema import RunSettings, validate
+from stopgrad.data.invariances import ignoring, read_ignored
+from stopgrad.errors import UsageError
+from stopgrad.frozen import named
+from stopgrad.method import Supervised
+from stopgrad.networks.encoders import CIFAR_STEMS
+from stopgrad.parts.target import Teacher
+
+KINDS = ("target", "predictor")
+"""Settings for which a recipe has the defaults of each kind."""
+Nested = Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class Request:
+    """The user's ``changes`` with the facts, and the method and the recipe that follow from both.
+
+    ``given`` has the changes on top of what the starting weights bring along.
+    """
+
+    changes: Nested
+    facts: Facts
+    given: Nested
+    method: str
+    recipe: str
+
+    @classmethod
+    def of(cls, changes: Nested, facts: Facts) -> "Request":
+        """Choose the method and the recipe; `UsageError` for unknown ones."""
+        given = {key: value for key, value in changes.items() if key != "ignore"}
+        if (encoder := section(changes, "encoder")).get("name") == "auto":
+            given["encoder"] = {key: value for key, value in encoder.items() if key != "name"}
+        if facts.start is not None:
+            given = merge(auto.of_weights(facts.start, facts.machine), given)
+            stem = facts.start.encoder.get("stem")
+            if encoder.get("stem") in ("auto", "cifar") and stem in CIFAR_STEMS and not _complete(changes):
+                given = merge(given, {"encoder": {"stem": stem}})  # the weights know which CIFAR stem
+        method = changes.get("method", auto.method(_data(changes), facts))
+        if not isinstance(method, str):
+            raise UsageError(
+                f"method: a name is needed, got {shortened(method)}. Known: {', '.join(CATALOG)}"
+            )
+        started = encoder.get("weights") is not None
+        recipe = auto.recipe_for(str(changes.get("recipe", "auto")), method, _data(changes), started)
+        return cls(changes, facts, given, method, recipe)
+
+    @property
+    def needs_images(self) -> bool:
+        """Whether a default depends on the images. None does in the `config.yaml` of a run."""
+        return self.recipe not in RECIPES and not _complete(self.given)
+
+    @property
+    def chose_width(self) -> bool:
+        """Whether the user has set the width of the projector."""
+        return "out" in section(self.changes, "projector")
+
+
+def settings_from(changes: Nested, facts: Facts) -> RunSettings:
+    """Return complete settings; see `stopgrad.config.resolve.resolve`."""
+    ignored, request = read_ignored(changes.get("ignore") or ()), Request.of(changes, facts)
+    settings = _with_teacher(layered(request), request)
+    return settings.but(views=ignoring(settings.make_views(), ignored)) if ignored else settings
+
+
+def layered(request: Request) -> RunSettings:
+    """Return the settings of all `LAYERS`, with the defaults of the fields for what they leave open."""
+    recipe = _recipe(request)
+    merged: Nested = {}
+    for layer in LAYERS:
+        merged = merge(merged, layer(request, recipe, merged))
+    return validate(merged)
+
+
+def _of_catalogue(request: Request, recipe: Nested, below: Nested) -> Nested:
+    entry = lookup(request.method)
+    parts = {} if isinstance(entry.method, Supervised) else entry.method.model_dump()
+    return {"method": request.method, **parts, "projector": entry.projector.model_dump()}
+
+
+def _of_recipe(request: Request, recipe: Nested, below: Nested) -> Nested:
+    return {key: value for key, value in recipe.items() if key not in ("methods", *KINDS)}
+
+
+def _of_recipe_for_kinds(request: Request, recipe: Nested, below: Nested) -> Nested:
+    kinds = {axis: _kind(request.given, below, axis) for axis in KINDS if axis in recipe}
+    return {
+        axis: {"kind": kind, **recipe[axis][kind]} for axis, kind in kinds.items() if kind in recipe[axis]
+    }
+
+
+def _of_recipe_for_method(request: Request, recipe: Nested, below: Nested) -> Nested:
+    own: Nested = recipe.get("methods", {}).get(request.method, {})
+    # the user's teacher replaces that of the recipe
+    return {**own, "teacher": None} if _kind(request.given, {}, "target") == "teacher" else own
+
+
+def _of_length(request: Request, recipe: Nested, below: Nested) -> Nested:
+    epochs = request.given.get("epochs", below["epochs"])
+    if not isinstance(epochs, int) or not 0 < epochs < 2**63:
+        return {}
+    return {"schedule": {"warmup_epochs": auto.warmup_epochs(below["schedule"]["warmup_epochs"], epochs)}}
+
+
+def _of_weights_and_user(request: Request, recipe: Nested, below: Nested) -> Nested:
+    return request.given
+
+
+LAYERS = (
+    _of_catalogue,
+    _of_recipe,
+    _of_recipe_for_kinds,
+    _of_recipe_for_method,
+    _of_length,
+    _of_weights_and_user,
+)
+"""Where values come from. Later layers override earlier ones."""
+
+
+def open_teacher(settings: RunSettings, request: Request) -> Teacher | None:
+    """Return the teacher of the `layered` settings, if it still needs defaults."""
+    teacher = settings.any_teacher
+    if teacher is None:
+        return None
+    if settings.has_start and teacher.name is None and teacher.weights is None:
+        return teacher.but(name=settings.encoder.name, weights=settings.encoder.weights)
+    whole = (
+        None not in (teacher.name, teacher.size) and _resize(settings, request) == teacher.resize.model_dump()
+    )
+    return None if whole and request.chose_width else teacher
+
+
+def section(changes: Nested, name: str) -> Nested:
+    """Return the settings below a name; none if its value is not a mapping, which validation reports."""
+    found = changes.get(name)
+    return found if isinstance(found, Mapping) else {}
+
+
+def _recipe(request: Request) -> Nested:
+    facts, given = request.facts, request.given
+    if request.recipe in RECIPES:
+        return recipe_on(request.recipe, _data(given))
+    if facts.images is None or not request.needs_images:
+        return STL  # any recipe serves to check the user's values
+    checked = layered(replace(request, facts=replace(facts, images=None)))
+    sizes = ("view_size", "epochs", "batch_size", "stop_when_flat")
+    chosen: dict[str, Any] = {key: getattr(checked, key) for key in sizes if key in given}
+    if "name" in section(given, "encoder"):
+        chosen["encoder"] = checked.encoder.name
+    if request.recipe == auto.CONTINUE:
+        published = facts.start is not None and not facts.start.of_run
+        chosen |= {"started": True, "own_teacher": published and given.get("teacher", {}) is not None}
+    count = min(facts.images.images, checked.data.limit or facts.images.images)
+    return auto.photographs(replace(facts.images, images=count), facts.machine, **chosen)
+
+
+def _with_teacher(settings: RunSettings, request: Request) -> RunSettings:
+    if (teacher := open_teacher(settings, request)) is None:
+        return settings
+    size, width = settings.data.image_size or settings.view_size, request.facts.teacher_width
+    settings = settings.with_teacher(auto.teacher(teacher, _resize(settings, request), size, request.facts))
+    return settings if width is None else settings.but(projector=settings.projector.but(out=width))
+
+
+def _resize(settings: RunSettings, request: Request) -> dict[str, Any]:
+    return dict(section(request.changes, settings.teacher_key).get("resize", {}))
+
+
+def _data(changes: Nested) -> str:
+    return str(section(changes, "data").get("name", "digits"))
+
+
+def _complete(changes: Nested) -> bool:
+    return all(name in changes for name, field in RunSettings.model_fields.items() if field.is_required())
+
+
+def _kind(changes: Mapping[str, Any], merged: Mapping[str, Any], axis: str) -> str | None:
+    changed = named(changes.get(axis))
+    chosen = changed.get("kind") if isinstance(changed, Mapping) else None
+    return chosen if isinstance(chosen, str) else merged.get(axis, {}).get("kind")

@@ -1,0 +1,242 @@
+"""All settings of a run in one object. `config.yaml` stores them and `--set` changes them."""
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal, Self
+
+import yaml
+from pydantic import Field, ValidationError, model_validator
+
+from stopgrad.catalog import lookup
+from stopgrad.config.auto import USUAL_METHOD
+from stopgrad.config.flags import Compile, Device, OnCollapse, Precision
+from stopgrad.config.messages import describe
+from stopgrad.config.optimizer import OptimizerSettings, ScheduleSettings
+from stopgrad.config.parse import merge
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.views import Views, preset
+from stopgrad.errors import UsageError
+from stopgrad.frozen import Frozen
+from stopgrad.method import Method, Supervised
+from stopgrad.networks.encoders import EncoderSettings
+from stopgrad.networks.heads import ProjectorSettings
+from stopgrad.parts.distances import DistanceSettings
+from stopgrad.parts.gradient import GradientSettings
+from stopgrad.parts.pairing import Pair
+from stopgrad.parts.predictors import PredictorSettings
+from stopgrad.parts.target import Ema, ExtraTeacher, Target, Teacher
+
+AXES = ("target", "predictor", "gradient", "pairing", "distance")
+OPTIONS = (*AXES, "teacher")
+"""The options of a method. Only the teacher may be missing."""
+
+
+class EvaluationSettings(Frozen):
+    """What is measured during and after training, and on which images."""
+
+    every: int = Field(1, ge=1)
+    """Number of epochs between two evaluations."""
+    images: int = Field(1024, ge=8)
+    """Number of images in each evaluation during training. More images are slower but more exact."""
+    knn_k: int = Field(20, ge=1)
+    """How many of the nearest training images vote on the class of a test image."""
+    knn_temperature: float = Field(0.07, gt=0)
+    """How much more the votes of nearer images count. Smaller values favour the nearest images."""
+    control: bool = True
+    """Also evaluate the untrained encoder, to show whether training improved it."""
+    calibrated: bool = False
+    """Give the untrained encoder what the run takes from the images without training: the whitened first
+    layer, and the statistics of batch normalisation. These alone can add some points of accuracy."""
+    labelled: int | None = Field(None, ge=8)
+    """Maximum number of training images for the search for neighbours and for fitting the linear classifiers.
+    null uses all."""
+    raw: bool = True
+    """Fit the linear classifier with all labels a second time, on features that are not standardised. The
+    second fit takes six times as long."""
+
+
+class RunSettings(Frozen):
+    """All settings of a run. The same settings and the same data give the same run.
+
+    The five parts of the method (target, predictor, gradient, pairing, distance) are None for ``supervised``.
+    """
+
+    method: str = USUAL_METHOD
+    """Name of the training method; `stopgrad methods` lists them. The method sets the defaults of target,
+    predictor, gradient, pairing and distance. For your own images on a CPU the default is isoloss. From
+    published weights it is distil, and from a run isoloss."""
+    target: Target | None = None
+    """What computes the vectors that the encoder learns to predict: the encoder itself, a slowly changing
+    copy of it, or another network, the teacher."""
+    predictor: PredictorSettings | None = None
+    """The small network after the projector. It predicts the vector of the other view."""
+    gradient: GradientSettings | None = None
+    """Which part of the gradient of the loss is used. Most methods use all of it."""
+    pairing: tuple[Pair, ...] | None = None
+    """Which vectors the loss compares, as a list of weighted pairs."""
+    distance: DistanceSettings | None = None
+    """How two vectors are compared: the loss of one pair."""
+    teacher: ExtraTeacher | None = None
+    """A network that the encoder also learns from, in addition to the method. null: none."""
+    recipe: str = "auto"
+    """Which default settings to use. auto chooses them to fit the images and the starting weights. paper uses
+    the settings the method was published with. Other recipes have names, such as continue or digits-smoke."""
+    data: DataSettings = DataSettings()
+    """Which images to learn from."""
+    views: str | Views
+    """How training images are changed at random: digits, mild, simclr-32, simclr-96, simclr-96-strong,
+    byol-224, or a full list of operations."""
+    view_size: int = Field(ge=4)
+    """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
+    encoder: EncoderSettings
+    """The network that turns an image into a vector. You keep this network after training."""
+    projector: ProjectorSettings
+    """The small network after the encoder. It is used only during training."""
+    optimizer: OptimizerSettings
+    """How the weights are changed at each step."""
+    schedule: ScheduleSettings
+    """How the learning rate changes over the run."""
+    epochs: int = Field(ge=1)
+    """Number of passes through all training images."""
+    batch_size: int = Field(ge=2)
+    """Number of images in each training step, summed over all processes and accumulated parts."""
+    accumulate: int = Field(1, ge=1)
+    """Number of parts in which each batch is computed. More parts need less memory. The batch size must be a
+    multiple of this number."""
+    seed: int = Field(0, ge=0, lt=2**63)
+    """Seed of all random numbers. Another seed gives another run."""
+    device: Device = "auto"
+    """Device to compute on. auto uses a GPU if there is one."""
+    precision: Precision = "auto"
+    """Number format of the training steps. auto uses bf16 if the hardware computes fast with it."""
+    threads: Annotated[int, Field(ge=1)] | Literal["auto"] = "auto"
+    """Number of CPU threads for each operation. auto uses 1 for convnet-s, whose operations are too small to
+    split, and PyTorch's default for larger encoders."""
+    compile: Compile = "none"
+    """Mode of `torch.compile` for the training steps. Compiling takes some minutes at the start; then
+    training is faster on GPUs. If compiling fails, the run continues without it. reduce-overhead needs
+    CUDA."""
+    on_collapse: OnCollapse = "warn"
+    """What to do when the training fails. warn writes the cause and the first thing to change to train.log.
+    stop also ends the training if it collapses. rescue goes back to the last healthy checkpoint and continues
+    with the first remedy that fits the settings."""
+    stop_when_flat: bool = False
+    """End the training early once the encoder stops improving: when its quality, measured without labels, has
+    not risen for three evaluations. The learning rate then falls to its final value within a few epochs."""
+    evaluation: EvaluationSettings = EvaluationSettings()
+    """What is measured, and on which images."""
+    checkpoint_minutes: float = Field(10, gt=0)
+    """Longest time between two checkpoints, in minutes. A checkpoint is also saved after each epoch."""
+
+    @model_validator(mode="after")
+    def _whole(self) -> Self:
+        parts = {axis: getattr(self, axis) for axis in AXES}
+        if isinstance(lookup(self.method).method, Supervised):
+            given = [axis for axis, part in parts.items() if part is not None]
+            if given:
+                raise ValueError(f"{given[0]}: method 'supervised' has no {given[0]}, remove it")
+            if self.teacher is not None:
+                raise ValueError("teacher: method 'supervised' has no teacher, remove it")
+        elif missing := [axis for axis, part in parts.items() if part is None]:
+            raise ValueError(f"{missing[0]}: method '{self.method}' needs a {missing[0]}, it cannot be null")
+        try:
+            _ = self.full_method
+        except ValidationError as error:  # parts that cannot be combined
+            raise ValueError(describe(error, Method)) from None
+        if self.batch_size % self.accumulate:
+            raise ValueError(
+                f"accumulate: batch_size {self.batch_size} is not a multiple of {self.accumulate}"
+            )
+        if self.schedule.warmup_epochs > self.epochs:
+            raise ValueError(
+                f"schedule.warmup_epochs: {self.schedule.warmup_epochs:g} is more than epochs {self.epochs}"
+            )
+        return self
+
+    @property
+    def full_method(self) -> Method | Supervised:
+        """The method with all its options: those of the catalogue, changed by these settings."""
+        if self.target is None:
+            return Supervised()
+        return Method.model_validate({name: getattr(self, name) for name in OPTIONS})
+
+    @property
+    def has_start(self) -> bool:
+        """Whether training starts from pretrained weights."""
+        return self.encoder.weights is not None
+
+    @property
+    def any_teacher(self) -> Teacher | None:
+        """The network to learn from, as the target or in addition to it."""
+        return self.target if isinstance(self.target, Teacher) else self.teacher
+
+    @property
+    def teacher_key(self) -> Literal["target", "teacher"]:
+        """The name of the setting that holds `any_teacher`."""
+        return "target" if self.teacher is None else "teacher"
+
+    def with_teacher(self, teacher: Teacher) -> Self:
+        """Return the settings with other settings of `any_teacher`."""
+        return self.but(**{self.teacher_key: teacher})
+
+    @property
+    def is_own_teacher(self) -> bool:
+        """Whether the teacher is the encoder itself with its starting weights."""
+        own, teacher = self.encoder, self.any_teacher
+        same = teacher is not None and (teacher.name, teacher.weights) == (own.name, own.weights)
+        return self.has_start and same
+
+    @property
+    def has_control(self) -> bool:
+        """Whether to evaluate an encoder with random weights too; never for a run from pretrained weights."""
+        return self.evaluation.control and not self.has_start
+
+    def make_views(self) -> Views:
+        """The augmentations of both views."""
+        return preset(self.views, self.view_size) if isinstance(self.views, str) else self.views
+
+    def to_yaml(self) -> str:
+        """Return the complete settings as YAML, as in `config.yaml`."""
+        return yaml.safe_dump(self.model_dump(mode="json", exclude_none=True), sort_keys=False)
+
+
+def validate(settings: Mapping[str, Any]) -> RunSettings:
+    """Create `RunSettings` from a complete nested dictionary.
+
+    Raises:
+        UsageError: one line that names the first wrong setting by its path.
+    """
+    try:
+        return RunSettings.model_validate(settings)
+    except ValidationError as error:
+        raise UsageError(describe(error, RunSettings)) from None
+
+
+def apply_changes(settings: RunSettings, changes: Mapping[str, Any]) -> RunSettings:
+    """Return the settings with the given changes.
+
+    Raises:
+        UsageError: if the changed settings cannot be combined.
+    """
+    return validate(merge(settings.model_dump(mode="json"), changes))
+
+
+def facts_of(settings: RunSettings) -> dict[str, Any]:
+    """Return the facts that explain a collapse (see `stopgrad.diagnostics.doctor.examine`).
+
+    The result is empty for methods with negatives, with loss terms over the whole batch, or with a teacher.
+    By design, they need no stop-gradient, no predictor and no moving target. It is also empty if the target
+    is centred, as in DINO: centring replaces the predictor.
+    """
+    method = settings.full_method
+    if not isinstance(method, Method) or method.distance.of_batch or isinstance(method.target, Teacher):
+        return {}
+    if isinstance(method.target, Ema) and method.target.centring is not None:
+        return {}
+    return {
+        "stops_gradient": method.stops_gradient,
+        "predictor": method.predictor.kind,
+        "symmetric": bool(getattr(method.predictor, "symmetric", False)),
+        "ema": method.target.tau if isinstance(method.target, Ema) else None,
+        "weight_decay": settings.optimizer.weight_decay,
+        "lr_scale": settings.optimizer.predictor.lr_scale,
+    }

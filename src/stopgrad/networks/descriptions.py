@@ -1,0 +1,126 @@
+"""What the files beside some weights, and timm, say about their network and the images that it expects."""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from stopgrad.errors import UsageError, first_line, require
+from stopgrad.networks.encoders import RESNETS, SMALL, TIMM_PREFIX, patch_size
+from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, locate
+from stopgrad.networks.weights import PRETRAINED
+
+BILINEAR = 2
+"""Pillow's number for bilinear interpolation, which transformers stores."""
+VIT_SIZES: dict[tuple[Any, ...], str] = {
+    (192, 12, 3): "tiny",
+    (384, 12, 6): "small",
+    (768, 12, 12): "base",
+    (1024, 24, 16): "large",
+}
+"""timm's names of vision transformers by their width, number of layers and number of attention heads."""
+RESNET_DEPTHS: dict[tuple[Any, ...], int] = {
+    ("basic", 2, 2, 2, 2): 18,
+    ("basic", 3, 4, 6, 3): 34,
+    ("bottleneck", 3, 4, 6, 3): 50,
+    ("bottleneck", 3, 4, 23, 3): 101,
+    ("bottleneck", 3, 8, 36, 3): 152,
+}
+"""Depths of ResNets by their kind of block and the number of blocks in each stage."""
+
+
+def input_of(source: str, name: str | None) -> dict[str, Any]:
+    """Return what is known about a network without reading its weights.
+
+    Args:
+        source: `PRETRAINED`, a file, a folder, or a model of the hub (see `locate`).
+        name: the encoder's name, as in `EncoderSettings`, if it is already chosen.
+
+    Returns:
+        ``encoder`` (its settings), ``mean`` and ``std`` (one number per channel, for images in [0, 1]),
+        ``size`` (pixels), ``resize`` (the fields of `Resize`), and ``patch``, the side of the patches that a
+        transformer cuts images into. They come from the ``config.json`` next to the weights, or else from
+        timm. A bare file for `RESNETS` counts as torchvision's. What is unknown is left out.
+
+    Raises:
+        UsageError: if ``config.json`` is not valid JSON; see also `locate`.
+    """
+    path = locate(source)
+    folder = path if path.is_dir() else path.parent if path.name in FILES else None
+    config, pictures = (_json(folder, file) for file in DESCRIPTIONS)
+    known: dict[str, Any] = {}
+    if "architecture" in config:
+        ours = config.get("stopgrad", {}).get("encoder")
+        known["encoder"] = ours or {"name": f"{TIMM_PREFIX}{config['architecture']}"}
+    elif (same := _timm_name(config)) is not None:
+        known["encoder"] = {"name": f"{TIMM_PREFIX}{same}"}
+    name = name or known.get("encoder", {}).get("name")
+    published = f"{name}.tv_in1k" if name in RESNETS and source != PRETRAINED else name
+    shown = config.get("pretrained_cfg") or _timm_knows(published)
+    known |= {key: shown[key] for key in ("mean", "std") if shown.get(key)}
+    if shown.get("input_size"):
+        known["size"] = shown["input_size"][-1]
+    if "image_mean" in pictures:
+        known |= {"mean": pictures["image_mean"], "std": pictures["image_std"]}
+    if size := _side(pictures.get("crop_size") or config.get("image_size")):
+        known["size"] = size
+    if name and (patch := patch_size(name)):
+        known["patch"] = patch
+    if resize := _resize_of(shown, pictures):
+        known["resize"] = resize
+    return known
+
+
+def _resize_of(timm: Mapping[str, Any], processor: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of `Resize` from the image processor of transformers, or else from timm's settings.
+
+    Other interpolations, which are rare, become bicubic.
+    """
+    if processor:
+        bilinear, crop = processor.get("resample", BILINEAR) == BILINEAR, processor.get("crop_pct")
+        whole, kept = _side(processor.get("size")), _side(processor.get("crop_size"))
+        if processor.get("do_center_crop") and whole and kept:
+            crop = kept / whole
+    elif "interpolation" in timm:
+        bilinear, crop = timm["interpolation"] == "bilinear", timm.get("crop_pct")
+    else:
+        return {}
+    return {"interpolation": "bilinear" if bilinear else "bicubic", "crop": min(crop or 1.0, 1.0)}
+
+
+def _side(size: Any) -> int | None:
+    """Return the pixels of a size as transformers writes it: a number, or a dictionary."""
+    side = size.get("shortest_edge", size.get("height")) if isinstance(size, dict) else size
+    return side if isinstance(side, int) else None
+
+
+def _timm_name(config: Mapping[str, Any]) -> str | None:
+    """Return timm's name for a ViT, DINOv2 or ResNet of transformers; None if timm has no equal network."""
+    kind, activation = config.get("model_type"), config.get("hidden_act")
+    if kind in ("vit", "dinov2") and activation == "gelu":
+        shape = tuple(config.get(key) for key in ("hidden_size", "num_hidden_layers", "num_attention_heads"))
+        name = f"vit_{VIT_SIZES.get(shape)}_patch{config.get('patch_size')}_{224 if kind == 'vit' else kind}"
+    elif kind == "resnet" and activation == "relu":
+        if config.get("downsample_in_first_stage") or config.get("downsample_in_bottleneck"):
+            return None  # the weights would fit, but the strides differ
+        name = f"resnet{RESNET_DEPTHS.get((config.get('layer_type'), *config.get('depths', ())))}"
+    else:
+        return None
+    return name if require("timm", "vision").is_model(name) else None
+
+
+def _timm_knows(name: str | None) -> Mapping[str, Any]:
+    if name is None or name in SMALL:
+        return {}
+    found = require("timm", "vision").get_pretrained_cfg(name.removeprefix(TIMM_PREFIX))
+    return {} if found is None else dict(found.to_dict())
+
+
+def _json(folder: Path | None, name: str) -> dict[str, Any]:
+    if folder is None or not (folder / name).is_file():
+        return {}
+    try:
+        content = json.loads((folder / name).read_text(encoding="utf-8"))
+    except ValueError as error:
+        raise UsageError(f"{folder / name}: not JSON ({first_line(error)})") from None
+    return content if isinstance(content, dict) else {}

@@ -1,0 +1,33 @@
+"""The end of a training: which encoders are evaluated and compared."""
+
+from typing import Any
+
+from stopgrad.method import Learner
+from stopgrad.progress import phase
+from stopgrad.run import Run, RunFolder
+from stopgrad.training.results import Candidate, evaluate_run
+from stopgrad.training.session import Session
+from stopgrad.training.start import saved_start
+from stopgrad.training.teacher import Teaching
+
+
+def finish(session: Session, folder: RunFolder, **training: Any) -> dict[str, Any]:
+    """Evaluate on all parts and write summary, embedding and exported encoder.
+
+    Only the first process returns the summary. The others return an empty dictionary without waiting.
+    """
+    others: dict[Candidate, Learner] = {}
+    if session.settings.has_start:
+        run = Run(folder.path)
+        if run.best_epoch is not None and run.best_epoch["epoch"] < run.epochs[-1]["epoch"]:
+            others["best"] = session.as_before(saved_start(folder.best))
+        others["start"] = session.as_before(session.start)
+    if session.settings.has_control:
+        others["untrained"] = session.untrained()
+    with phase("Evaluating and exporting the encoder", kept=False):  # shown between the inner phases
+        teaching = Teaching.of(session.learner)
+        teacher = None if teaching is None or session.settings.is_own_teacher else teaching.target
+        return evaluate_run(
+            {"trained": session.evaluated(), **others}, teacher, session.embedder, session.dataset,
+            session.views, session.settings, folder, **training,
+        )  # fmt: skip

@@ -1,0 +1,70 @@
+"""Carry out a rescue (see `stopgrad.training.rescue`) during a training."""
+
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from stopgrad.config.schema import apply_changes
+from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.run import RunFolder
+from stopgrad.training.checkpoint import load_checkpoint
+from stopgrad.training.rescue import (
+    MOST,
+    Rescue,
+    first_fix,
+    read_rescues,
+    transplant,
+    write_rescues,
+)
+from stopgrad.training.session import Session
+
+log = logging.getLogger(__name__)
+
+
+def rescuable(session: Session, folder: RunFolder) -> Callable[[Diagnosis], bool]:
+    """Return a function that decides whether the run can be rescued from a failure."""
+    done = session.fabric.broadcast(len(read_rescues(folder)[0]))
+    asked = session.settings.on_collapse == "rescue" and done < MOST
+    return lambda found: asked and first_fix(found, session.settings) is not None
+
+
+def rescued(
+    session: Session, folder: RunFolder, found: Diagnosis, step: int
+) -> tuple[Session, dict[str, Any] | None]:
+    """Go back to the last healthy checkpoint and apply the first remedy.
+
+    With new views it starts again, because the quality before training was measured on the old ones.
+
+    The failed checkpoint is deleted first. If the process is then killed, the run has to start again, but
+    it never mixes old weights with new settings.
+
+    Returns:
+        The new objects of the run, and the healthy checkpoint, or None to start again.
+    """
+    fix = first_fix(found, session.settings)
+    assert fix is not None
+    checkpoint = None if "views" in fix[1] else _last_healthy(folder, found)
+    settings = apply_changes(session.settings, fix[1])
+    session = Session.open(settings, session.fabric, session.start)
+    if checkpoint is not None:
+        checkpoint = transplant(checkpoint, session.learner)
+    if session.fabric.is_global_zero:
+        folder.checkpoint.unlink(missing_ok=True)
+        if checkpoint is None:
+            folder.healthy.unlink(missing_ok=True)  # it belongs to the training that is given up
+        back_to = 0 if checkpoint is None else int(checkpoint["step"])
+        rescue = Rescue(found.verdict, step, found.first_bad_step, back_to, fix[0].change, fix[1])
+        before, first = read_rescues(folder)
+        write_rescues(folder, [*before, rescue], first or session.settings.model_dump(mode="json"))
+        log.warning("rescue: training continues from step %d with this change: %s", back_to, rescue.fix)
+    session.fabric.barrier()
+    return session, checkpoint
+
+
+def _last_healthy(folder: RunFolder, found: Diagnosis) -> dict[str, Any] | None:
+    """Return the last checkpoint from before the failure began, or None if there is none."""
+    if not folder.healthy.is_file():
+        return None
+    content = load_checkpoint(folder.healthy)
+    since = found.first_bad_step
+    return content if since is None or content["step"] < since else None

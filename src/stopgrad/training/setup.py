@@ -1,0 +1,147 @@
+"""Set up the training loop of a session: its state, its teacher and its folder."""
+
+import logging
+from collections.abc import Callable
+from typing import Any
+
+import torch
+
+from stopgrad.config.schema import facts_of
+from stopgrad.diagnostics.monitor import Monitor
+from stopgrad.files import write_text
+from stopgrad.networks.depthwise import speed_up_depthwise
+from stopgrad.progress import display
+from stopgrad.run import Run, RunFolder
+from stopgrad.training.build import (
+    uses_channels_last,
+)
+from stopgrad.training.compiled import Compiled
+from stopgrad.training.distributed import join_batch_norm, settle_buckets
+from stopgrad.training.folder import MetricsLog, run_logger
+from stopgrad.training.optimizer import build_optimizer
+from stopgrad.training.progress import Progress
+from stopgrad.training.recovery import rescuable
+from stopgrad.training.session import Session
+from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
+from stopgrad.training.start import save_start
+from stopgrad.training.state import OnlineProbe, TrainState
+from stopgrad.training.teacher import Teaching, fill_teacher
+from stopgrad.training.trainer import Trainer
+from stopgrad.training.validation import evaluator
+
+log = logging.getLogger(__name__)
+
+
+def build_trainer(
+    session: Session, folder: RunFolder | None, checkpoint: dict[str, Any] | None, *, only_speed: bool = False
+) -> Trainer:
+    """Create the training loop at the step of the checkpoint, and set up the run folder, if there is one.
+
+    With ``only_speed``, a teacher keeps its random weights: its steps take as long, but teach nothing.
+    """
+    settings, fabric, learner, fresh = session.settings, session.fabric, session.learner, checkpoint is None
+    if folder is not None and fresh and settings.evaluation.calibrated and not settings.has_start:
+        session.calibrate(learner)  # for the evaluation before the first step
+    threads = TwoThreads() if runs_side_by_side(settings, fabric) else None
+    each = map if threads is None else threads.map
+    batches, state = session.batches(each), _state(session, each)
+    monitor = Monitor(every=1, facts={**facts_of(settings), "settings": settings.model_dump(mode="json")})
+    if checkpoint is not None:
+        assert folder is not None
+        _restore(state, monitor, folder, checkpoint)
+    taught = _prepare_teacher(session, fresh and not only_speed)
+    trainer = Trainer(
+        settings=settings,
+        facts=session.facts,
+        fabric=fabric,
+        folder=folder,
+        state=state,
+        batches=batches,
+        normalise=session.embedder.normalise,
+        evaluate=evaluator(session, state),
+        monitor=monitor,
+        progress=Progress(state.length.last or settings.epochs * len(batches), done=state.step),
+        side_by_side=None if threads is None else SideBySide(learner, fabric, threads),
+        saved_step=state.step,
+    )
+    if folder is not None:
+        if fabric.is_global_zero:
+            _open_folder(session, folder, fresh, taught)
+            trainer.metrics = MetricsLog(folder, -1 if fresh else state.step)
+            trainer.metrics.start(state.step, trainer.epoch, facts_of(settings))
+        trainer.rescuable = rescuable(session, folder)
+    if settings.compile != "none":
+        trainer.compiled = Compiled(learner, settings.compile, fabric, trainer.progress)
+    return trainer
+
+
+def introduce(session: Session, step: int) -> None:
+    """Log the method, the data, the device and the skipped files."""
+    weights = sum(w.numel() for w in session.learner.parameters() if w.requires_grad)
+    log.info(
+        "%s on %s, seed %d, from step %d: %d training images, %s trained weights, %s, %s, "
+        "%d process(es), torch %s",
+        session.settings.method, session.settings.data.name, session.settings.seed, step,
+        len(session.dataset.train),
+        f"{weights:,}", session.fabric.device, session.settings.precision, session.fabric.world_size,
+        torch.__version__,
+    )  # fmt: skip
+    if session.start is not None:
+        log.info("%s", session.start.says)
+    for skipped in session.dataset.skipped:
+        log.warning("skipped %s: %s", skipped.path, skipped.reason)
+
+
+def _state(session: Session, each: Callable[..., Any] = map) -> TrainState:
+    fabric, settings = session.fabric, session.settings
+    if uses_channels_last(session.learner, fabric.device):
+        session.learner.to(memory_format=torch.channels_last)
+    if fabric.device.type == "cpu":
+        speed_up_depthwise(session.learner.encoder)
+    join_batch_norm(session.learner, fabric)
+    fabric.to_device(session.learner)
+    learner, optimizer = fabric.setup(
+        session.learner, build_optimizer(settings.optimizer, session.learner, each)
+    )
+    probe = probe_optimizer = None
+    if session.facts.classes is not None:
+        bare = OnlineProbe(session.learner.encoder.width, len(session.facts.classes))
+        join_batch_norm(bare, fabric)
+        fabric.to_device(bare)
+        fused = fabric.device.type in ("cpu", "cuda")
+        adam = torch.optim.AdamW(bare.parameters(), lr=1e-3, weight_decay=0, fused=fused)
+        probe, probe_optimizer = fabric.setup(bare, adam)
+    for module in (learner, probe):
+        settle_buckets(module)
+    return TrainState(learner, optimizer, probe, probe_optimizer, fabric.device)
+
+
+def _restore(state: TrainState, monitor: Monitor, folder: RunFolder, checkpoint: dict[str, Any]) -> None:
+    state.load_state_dict(checkpoint)
+    monitor.load_state_dict(checkpoint["monitor"])
+    monitor.readings = [read for read in Run(folder.path).monitored if (read.step or 0) <= state.step]
+
+
+def _prepare_teacher(session: Session, fresh: bool) -> str:
+    """Prepare the teacher, if there is one. If it is ``fresh``, load its weights and say so in one line."""
+    if (teaching := Teaching.of(session.learner)) is None:
+        return ""
+    if not fresh:
+        teaching.resume(session.embedder, session.dataset.train)
+        return ""
+    says = fill_teacher(teaching.network, session.settings, session.facts.mean, session.facts.std)
+    teaching.begin(session.embedder, session.dataset.train, pretrained=session.start is not None)
+    return says
+
+
+def _open_folder(session: Session, folder: RunFolder, fresh: bool, note: str) -> None:
+    folder.path.mkdir(parents=True, exist_ok=True)
+    if session.start is not None and fresh:
+        save_start(session.learner, folder.start)  # the original file is not needed any more
+    write_text(folder.config, session.settings.to_yaml())
+    run_logger(folder)
+    if note:
+        log.info("%s", note)
+        with display() as shown:
+            if shown.visible:
+                shown.note(note)
