@@ -46,6 +46,9 @@ def resize_square(images: Tensor, size: int, how: Resize = PLAIN) -> Tensor:
     """
     height, width = images.shape[-2:]
     short, wanted = min(height, width), how.before_crop(size)
+    if len(images) > 1 and short < wanted and max(height, width) > 8 * short:
+        # enlarged strips are long: a whole batch of them may not fit into memory
+        return torch.cat([resize_square(image[None], size, how).clone() for image in images])
     if short != wanted:
         height, width = height * wanted // short, width * wanted // short
         images = _by_torch(images, height, width) if how == PLAIN else _by_pillow(images, height, width, how)
@@ -63,6 +66,10 @@ def _by_torch(images: Tensor, height: int, width: int) -> Tensor:
 
 
 def _by_pillow(images: Tensor, height: int, width: int, how: Resize) -> Tensor:
+    if images.shape[1] not in (1, 3):  # Pillow has no such images, or takes the last band for alpha
+        return _by_pillow(images.flatten(0, 1)[:, None], height, width, how).unflatten(0, (len(images), -1))[
+            :, :, 0
+        ]
     pillow = require("PIL.Image", "vision")
     kind = pillow.Resampling[how.interpolation.upper()]
     pixels = images.cpu().permute(0, 2, 3, 1).squeeze(3).numpy()

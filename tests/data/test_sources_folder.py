@@ -19,7 +19,6 @@ from stopgrad.data.sources import (
     Survey,
     assemble,
     checks,
-    decode,
     index,
     load_dataset,
     load_folder_part,
@@ -274,7 +273,7 @@ def test_files_are_checked_again_when_pillow_heif_is_installed(draw, tmp_path: P
     for i in range(9):
         Image.fromarray(draw(12, 10, i)).save(tmp_path / f"{i}.jpg", "HEIF")  # a HEIC photograph, renamed
     with monkeypatch.context() as without:
-        without.setattr(decode, "find_spec", lambda name: None)
+        without.setattr("stopgrad.data.sources.formats.pillow.find_spec", lambda name: None)
         without.setattr(Image, "ID", [kind for kind in Image.ID if kind != "HEIF"])
         assert len(index.index_folder(tmp_path).checks.readable) == 0
     assert len(index.index_folder(tmp_path).checks.readable) == 9

@@ -163,7 +163,6 @@ def test_bad_input_is_refused_in_one_line():
     views = preset("simclr-32")
     for images, index in (
         (pictures().float(), torch.arange(12)),
-        (pictures(channels=2), torch.arange(12)),
         (pictures(), torch.arange(3)),
         (pictures()[0], torch.arange(12)),
     ):

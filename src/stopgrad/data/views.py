@@ -1,6 +1,6 @@
 """Views of an image: chains of augmentations for training, and a plain view for evaluation.
 
-Legend: B images, V views, C channels (1 or 3), H W image, S view size.
+Legend: B images, V views, C channels, H W image, S view size.
 """
 
 from collections.abc import Callable, Sequence
@@ -72,7 +72,7 @@ class Views(Frozen):
         ``seed``, ``epoch`` and ``index`` give the same views, whatever else is in the batch.
 
         Raises:
-            UsageError: if ``images`` are not uint8 (B, 1 or 3, H, W), or ``index`` is not (B,).
+            UsageError: if ``images`` are not uint8 (B, C, H, W), or ``index`` is not (B,).
         """
         first, second = (self.view(view, images, index, seed=seed, epoch=epoch) for view in (0, 1))
         return first, second
@@ -97,13 +97,22 @@ class Views(Frozen):
         """Turn ``crops``, uint8 (B, V, C, S, S), into V views, float32 (B, C, S, S), by the other operations.
 
         Raises:
-            UsageError: if ``crops`` are not uint8 (B, V, 1 or 3, S, S), or ``index`` is not (B,).
+            UsageError: if ``crops`` are not uint8 (B, V, C, S, S), or ``index`` is not (B,).
         """
         _check(crops, index, 5)
         return tuple(
             self._chain(view, own, index, seed, epoch, cropped=True)
             for view, own in enumerate(crops.unbind(dim=1))
         )
+
+    def for_bands(self) -> Self:
+        """Return these views without greyscale, hue, saturation and solarisation, which distort spectra."""
+
+        def kept(ops: tuple[Op, ...]) -> tuple[Op, ...]:
+            own = (op for op in ops if not isinstance(op, Grayscale | Solarize))
+            return tuple(op.but(saturation=0, hue=0) if isinstance(op, ColorJitter) else op for op in own)
+
+        return self.but(first=kept(self.first), second=kept(self.second))
 
     def _ops(self, view: int) -> tuple[Op, ...]:
         return self.second if view else self.first
@@ -217,11 +226,8 @@ def _names(ops: tuple[Op, ...]) -> list[str]:
 
 def _check(images: Tensor, index: Tensor, dims: int) -> None:
     shape = "(B, C, H, W)" if dims == 4 else "(B, V, C, S, S)"
-    if images.dtype != torch.uint8 or images.ndim != dims or images.shape[-3] not in (1, 3):
-        raise UsageError(
-            f"views: images must be uint8 {shape} with 1 or 3 channels, "
-            f"got {images.dtype} {tuple(images.shape)}"
-        )
+    if images.dtype != torch.uint8 or images.ndim != dims:
+        raise UsageError(f"views: images must be uint8 {shape}, got {images.dtype} {tuple(images.shape)}")
     if index.shape != images.shape[:1]:
         raise UsageError(
             f"views: index needs one number per image, got {tuple(index.shape)} for {len(images)} images"

@@ -1,6 +1,6 @@
 """Augmentations of colour and tone.
 
-Legend: B images, C channels (1 or 3), H W image.
+Legend: B images, C channels, H W image.
 """
 
 from itertools import permutations
@@ -23,9 +23,11 @@ Strength = Annotated[float, Field(ge=0)]
 
 
 def grey(images: Tensor) -> Tensor:
-    """(B, C, H, W) -> (B, 1, H, W): luma of colour images; grey images are returned unchanged."""
+    """(B, C, H, W) -> (B, 1, H, W): luma of colour images, the mean of other bands; grey is not copied."""
     if images.shape[1] == 1:
         return images
+    if images.shape[1] != 3:
+        return images.mean(1, keepdim=True)
     red, green, blue = images.split(1, 1)
     return torch.mul(red, _LUMA[0]).add_(green, alpha=_LUMA[1]).add_(blue, alpha=_LUMA[2])
 
@@ -34,7 +36,7 @@ class ColorJitter(Op):
     """Change brightness, contrast, saturation and hue, in a random order; torchvision's ColorJitter.
 
     Each factor is drawn uniformly from [max(0, 1 - strength), 1 + strength]. Saturation and hue have no
-    effect on images with one channel.
+    effect unless images have three channels.
     """
 
     op: Literal["color_jitter"] = "color_jitter"

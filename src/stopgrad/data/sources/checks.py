@@ -10,7 +10,8 @@ import logging
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
+from importlib.metadata import distributions
 from pathlib import Path
 from typing import IO, Protocol
 
@@ -18,14 +19,16 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.data.sources.blobs import Columns, Texts
-from stopgrad.data.sources.decode import UnreadableImage, check_image, reads_heic
+from stopgrad.data.sources.decode import UnreadableImage, inspect_image
+from stopgrad.data.sources.formats.pillow import COLOUR, reads_heic
+from stopgrad.data.sources.formats.raster import Form
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.errors import require
 from stopgrad.files import whole_file
 
 log = logging.getLogger(__name__)
 
-_VERSION = 3
+_VERSION = 4
 #: images checked between two writes of the cache: a killed process loses at most these results
 _AT_ONCE = 1 << 17
 _UNKNOWN = -1
@@ -61,12 +64,17 @@ class Store(Protocol):
 class Checks:
     """Results for N rows: ``height`` and ``width`` when upright, int64 (N,), and why a row is not readable.
 
-    The height is 0 if a row is not readable, and -1 if it has not been checked.
+    The height is 0 if a row is not readable, and -1 if it has not been checked. ``forms`` (N, 6) holds the
+    `Form` of each row.
     """
 
     height: Ints
     width: Ints
     reasons: dict[int, str] = field(default_factory=dict)
+    forms: NDArray[np.int32] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.forms = np.tile(np.array(COLOUR, np.int32), (len(self.height), 1))
 
     @classmethod
     def none(cls, count: int) -> "Checks":
@@ -86,6 +94,7 @@ class Checks:
     def carry(self, known: "Checks", old: Ints, new: Ints) -> None:
         """Copy the results for rows ``old`` of ``known`` to rows ``new`` here."""
         self.height[new], self.width[new] = known.height[old], known.width[old]
+        self.forms[new] = known.forms[old]
         place = dict(zip(old.tolist(), new.tolist(), strict=True)) if known.reasons else {}
         self.reasons |= {place[row]: reason for row, reason in known.reasons.items() if row in place}
 
@@ -102,25 +111,30 @@ class Checks:
                 if isinstance(size, str):
                     self.unreadable(row, size)
                 else:
-                    self.height[row], self.width[row] = size
+                    self.height[row], self.width[row], form = size
+                    if form != COLOUR:
+                        self.forms[row] = form
             save()
 
     def columns(self) -> Columns:
         """Return the results as arrays, for :meth:`of_columns`."""
         rows, texts = np.array(list(self.reasons), np.int64), Texts(self.reasons.values())
-        return {"height": self.height, "width": self.width, "bad": rows, **texts.columns("reasons")}
+        shapes: Columns = {"height": self.height, "width": self.width, "forms": self.forms}
+        return {**shapes, "bad": rows, **texts.columns("reasons")}
 
     @classmethod
     def of_columns(cls, columns: Columns) -> "Checks":
         """Restore the results from the arrays of :meth:`columns`."""
         reasons = zip(columns["bad"].tolist(), Texts.of_columns(columns, "reasons"), strict=True)
-        return cls(columns["height"], columns["width"], dict(reasons))
+        checks = cls(columns["height"], columns["width"], dict(reasons))
+        checks.forms = columns["forms"]
+        return checks
 
 
-def _look(store: Store, row: int) -> tuple[int, int] | str:
-    """Return height and width of an image, or why it cannot be read."""
+def _look(store: Store, row: int) -> tuple[int, int, Form] | str:
+    """Return height, width and form of an image, or why it cannot be read."""
     try:
-        return check_image(store.open(row))
+        return inspect_image(store.open(row))
     except UnreadableImage as error:
         return str(error)
 
@@ -132,9 +146,14 @@ def cache_file(kind: str, key: str) -> Path:
 
 
 def _stamp() -> str:
-    """Version of the cache, of Pillow and of pillow-heif. Other versions of these may read other files."""
-    heif = require("pillow_heif", "heic").__version__ if reads_heic() else None
-    return f"{_VERSION} {require('PIL', 'vision').__version__} {heif}"
+    """Version of the cache and of the decoders. Other versions of these may read other files."""
+    return f"{_VERSION} {require('PIL', 'vision').__version__} {reads_heic()} {_other_decoders()}"
+
+
+@cache
+def _other_decoders() -> list[str]:
+    names = ("pillow_heif", "tifffile", "imagecodecs", "pydicom")
+    return [f"{name} {one.version}" for name in names for one in distributions(name=name)]
 
 
 def read_cache(kind: str, key: str) -> Columns:

@@ -24,9 +24,11 @@ from stopgrad.data.sources.decode import (
     UnreadableImage,
     printable,
     read_image,
+    reading_of,
     shrink_to,
 )
 from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError
 from stopgrad.resize import resize_square
 
@@ -103,7 +105,7 @@ class ArrayPart:
 
     @property
     def channels(self) -> int:
-        """1 or 3."""
+        """The number of channels."""
         return self.images.shape[1]
 
     @property
@@ -173,7 +175,7 @@ class FilePart:
     Args:
         store: where the encoded images are.
         labels: int64 (N,) or None.
-        channels: 1 or 3.
+        channels: how the files are read, or only the number of channels.
         size: images are resized to this (see ``DataSettings.image_size``); None keeps their own size.
         rows: rows of the store to use, int64 (N,); all by default.
         bad: bool, whether each row of the store was found damaged; shared by all processes.
@@ -183,12 +185,13 @@ class FilePart:
         self,
         store: Store,
         labels: Tensor | None,
-        channels: int,
+        channels: int | Reading,
         size: int | None = None,
         rows: Tensor | None = None,
         bad: Tensor | None = None,
     ) -> None:
-        self.store, self.labels, self.channels, self.size = store, labels, channels, size
+        self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
+        self.channels = self.reading.count
         self._rows = torch.arange(len(store)) if rows is None else rows
         self._bad = torch.zeros(len(store), dtype=torch.bool).share_memory_() if bad is None else bad
 
@@ -214,7 +217,7 @@ class FilePart:
     def take(self, rows: Tensor) -> "FilePart":
         """Return a part with only the images ``rows`` (int64), in that order."""
         labels = None if self.labels is None else self.labels[rows]
-        return FilePart(self.store, labels, self.channels, self.size, self._rows[rows], self._bad)
+        return FilePart(self.store, labels, self.reading, self.size, self._rows[rows], self._bad)
 
     def __getitem__(self, i: int) -> Tensor:
         return self.read(i)
@@ -271,7 +274,7 @@ class FilePart:
         row = int(self._rows[i])
         if self.size is not None:
             shrink = partial(shrink_to, self.size)
-        image = read_image(self.store.open(row), self.channels, shrink)
+        image = read_image(self.store.open(row), self.reading, shrink)
         return (
             image if self.size is None else resize_square(torch.from_numpy(image)[None], self.size)[0].numpy()
         )

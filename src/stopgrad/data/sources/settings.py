@@ -1,14 +1,14 @@
 """Settings of the data set."""
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Self
 
 from pydantic import Field
 
-from stopgrad.frozen import Frozen
+from stopgrad.data.sources.reading import Reading
 
 
-class DataSettings(Frozen):
+class DataSettings(Reading):
     """The images to train on, and how they are read."""
 
     name: str = "digits"
@@ -16,8 +16,6 @@ class DataSettings(Frozen):
     tiny-imagenet, hf:NAME (from Hugging Face), webdataset."""
     dir: Path | None = None
     """Path of the data set on disk: its folder, its official archive, or its WebDataset shards."""
-    channels: Literal[1, 3] | None = None
-    """1 for grey images, 3 for colour images. null uses what the data set has (3 for folders)."""
     image_size: int | None = Field(default=None, ge=4, le=4096)
     """Resize images to this width and height in pixels when they are loaded, which is much faster. The
     shorter side is resized and the centre is cut out. null keeps every image as it is."""
@@ -46,3 +44,12 @@ class DataSettings(Frozen):
     workers: int | None = Field(default=None, ge=0)
     """Number of processes or threads that read images. 0 reads them in the main process, one after the
     other. null uses one per processor."""
+
+    @property
+    def reading(self) -> Reading:
+        """The settings that decide which pixels a file gives."""
+        return Reading(**{name: getattr(self, name) for name in Reading.model_fields})
+
+    def read_as(self, reading: Reading) -> Self:
+        """Return these settings with the reading of a trained encoder. Nothing is left to be measured."""
+        return self.but(**{**dict(reading), "channels": reading.count, "range": reading.range or "image"})

@@ -1,0 +1,108 @@
+"""Settings that decide which pixels a file gives. A run stores them, and reads all later images with them."""
+
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal, Self
+
+import numpy as np
+from pydantic import Field, field_validator, model_validator
+
+from stopgrad.frozen import Frozen
+
+MOST_BANDS = 512
+Spans = tuple[tuple[float, float], ...]
+"""The values that become black and white: one pair for all bands, or one for each."""
+Range = Spans | dict[str, Spans] | Literal["image"]
+Stack = Literal["auto", "bands", "middle", "first", "max", "mean"]
+TYPES = (
+    "uint8", "uint16", "uint32", "uint64", "int8", "int16", "int32", "int64", "float16", "float32", "float64",
+)  # fmt: skip
+"""The number types of images. All but the first need a range."""
+
+
+class Reading(Frozen):
+    """How the values in a file become pixels from 0 to 255."""
+
+    channels: int | None = Field(default=None, ge=1, le=MOST_BANDS)
+    """Number of channels of the encoder: 1 for grey images, 3 for colour images. null uses what the data set
+    has: 3 for grey and colour files, otherwise one for each band."""
+    bands: tuple[Annotated[int, Field(ge=1)], ...] | None = Field(None, min_length=1, max_length=MOST_BANDS)
+    """The bands to use, in this order and counted from 1, such as [4, 3, 2]. null uses all."""
+    range: Range | None = None
+    """The values of 16-bit, signed and float images that become black and white: [0, 4095], or one such pair
+    for each band in use. null measures them on the data set. image gives each image a range of its own.
+    Unsigned 8-bit images are never scaled."""
+    nodata: float | None = None
+    """A value that marks missing pixels, besides NaN and the value that a file declares. Such pixels become
+    black and do not count for data.range."""
+    stack: Stack = "auto"
+    """What to use of a file with several slices, frames or pages: the middle or the first one, their max or
+    mean, or all as bands. auto uses the middle one, or bands if the files have equally many grey pages and do
+    not say what these are."""
+    decoder: Literal[1, 2] = 2
+    """1 reads files as versions before 0.3 did: all by Pillow, with 16 bits divided by 257. Their runs keep
+    this value."""
+
+    @field_validator("bands", mode="before")
+    @classmethod
+    def _listed(cls, given: Any) -> Any:
+        return given.split(",") if isinstance(given, str) else [given] if isinstance(given, int) else given
+
+    @field_validator("range", mode="before")
+    @classmethod
+    def _paired(cls, given: Any) -> Any:
+        if given is None or (isinstance(given, str) and given == "image"):
+            return given
+        if not isinstance(given, Mapping):
+            return _spans(given)
+        if not given or not set(given) <= set(TYPES[1:]):
+            raise ValueError(f"write [LOW, HIGH], or such a range for some of {', '.join(TYPES[1:])}")
+        return {name: _spans(own) for name, own in given.items()}
+
+    @model_validator(mode="after")
+    def _consistent(self) -> Self:
+        if self.bands and self.count not in (1, len(self.bands)) and (self.count, len(self.bands)) != (3, 1):
+            raise ValueError(f"{len(self.bands)} bands do not give {self.count} channels; remove channels")
+        newer = self.bands or self.range not in (None, "image") or self.nodata is not None
+        if self.decoder == 1 and (newer or self.stack != "auto" or self.count not in (1, 3)):
+            raise ValueError("decoder 1 reads only grey and colour at a fixed scale; set data.decoder=2")
+        return self
+
+    @property
+    def count(self) -> int:
+        """The number of channels of the pixels."""
+        return self.channels or (len(self.bands) if self.bands else 3)
+
+    @property
+    def spectral(self) -> bool:
+        """Whether the channels may be something else than grey, or red, green and blue."""
+        return self.count not in (1, 3) or self.bands not in (None, (1, 2, 3))
+
+    def spans_of(self, dtype: str) -> Spans | None:
+        """Return the range for images of a number type; None if each has its own."""
+        if isinstance(self.range, dict):
+            return self.range.get(dtype)
+        return None if self.range == "image" else self.range
+
+    def chosen(self, bands: int) -> list[int]:
+        """Return which of an image's bands are used, counted from 0; `ValueError` if it has too few."""
+        last = max(self.bands) if self.bands else self.count
+        if bands == 1 and last <= 3 and (self.bands or last != 2):  # grey is red, green and blue at once
+            return [0]
+        if bands == 2 and last == 3 and not self.bands:
+            return [0, 1, 1]
+        if bands < last:
+            raise ValueError(f"has {bands} of the {last} bands that are needed; data.bands chooses others")
+        if self.bands:
+            return [band - 1 for band in self.bands]
+        return list(range(bands if self.count == 1 else self.count))
+
+
+def _spans(given: Any) -> Spans:
+    advice = "write [LOW, HIGH] with LOW below HIGH, one such pair for each band, or image"
+    try:
+        pairs = np.array(given.split(",") if isinstance(given, str) else given, dtype=float, ndmin=2)
+    except (TypeError, ValueError, OverflowError):
+        raise ValueError(advice) from None
+    if pairs.shape[1:] != (2,) or not (np.isfinite(pairs).all() and (pairs[:, 0] < pairs[:, 1]).all()):
+        raise ValueError(advice)
+    return tuple((low, high) for low, high in pairs.tolist())
