@@ -99,7 +99,7 @@ def draw(panels: dict[str, tuple[Row, float]]) -> style.Sketch:
 
 def main() -> None:
     parser = options(__doc__)
-    photographs, digits = stored(FIG5), read_row(FIG5, STORE, any_source=True)
+    photographs, digits = stored(FIG5), read_row(FIG5, STORE)
     fast = completed(FAST_TARGET)
     first, second = (summarise(r.values(START.name, ALIGNMENT)).mean for r in (photographs, digits))
     panels = {

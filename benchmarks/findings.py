@@ -26,13 +26,13 @@ STORE = TrialStore(ROOT / DEFAULT)
 
 def stored(claim: Experiment, store: TrialStore = STORE) -> Row:
     """Return the finished trials of a claim on the store's photographs."""
-    return read_row(claim.at(replace(SCALES["photographs"], images=store.images)), store, any_source=True)
+    return read_row(claim.at(replace(SCALES["photographs"], images=store.images)), store)
 
 
 def completed(claim: Experiment, store: TrialStore = STORE) -> Row:
     """Run the trials of a claim that are not in the store, and return them all."""
-    runner.run({i: job for i, job in runner.plan([claim]).items() if store.latest(job.trial) is None}, store)
-    return read_row(claim, store, any_source=True)
+    runner.run({i: job for i, job in runner.plan([claim]).items() if store.get(job.trial) is None}, store)
+    return read_row(claim, store)
 
 
 def on_photographs(claim: Experiment, folder: Path | None) -> Row:

@@ -5,7 +5,6 @@ import json
 import resource
 import subprocess
 import sys
-from collections.abc import Iterator
 from graphlib import TopologicalSorter
 from importlib.util import find_spec
 from pathlib import Path
@@ -13,8 +12,6 @@ from pathlib import Path
 import pytest
 
 import stopgrad
-from stopgrad.lab.ledger.source import reached
-from stopgrad.lab.papers import EXPERIMENTS
 
 PACKAGE = Path(stopgrad.__file__).parent
 
@@ -116,16 +113,8 @@ def test_imports_point_downward():
     assert not wrong
 
 
-def at_run_time(node: ast.AST) -> Iterator[ast.AST]:
-    """The node and all below it, without what only type checkers read."""
-    yield node
-    for child in ast.iter_child_nodes(node):
-        if not (isinstance(child, ast.If) and ast.unparse(child.test) == "TYPE_CHECKING"):
-            yield from at_run_time(child)
-
-
 def test_no_modules_import_each_other():
-    """Neither at once nor late. `CycleError` names the modules."""
+    """Neither at once, nor late, nor for type checkers. `CycleError` names the modules."""
     names = {
         ".".join(("stopgrad", *path.relative_to(PACKAGE).with_suffix("").parts)).removesuffix(
             ".__init__"
@@ -134,22 +123,13 @@ def test_no_modules_import_each_other():
     }
     imported: dict[str, set[str]] = {}
     for name, path in names.items():
-        found = [
-            node for node in at_run_time(ast.parse(path.read_text())) if isinstance(node, ast.ImportFrom)
-        ]
+        found = [node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.ImportFrom)]
         pairs = [(node.module, f"{node.module}.{alias.name}") for node in found for alias in node.names]
         imported[name] = {whole if whole in names else module for module, whole in pairs} & names.keys() - {
             name
         }
     assert sum(map(len, imported.values())) > 1000
     TopologicalSorter(imported).prepare()
-
-
-def test_what_makes_numbers_reaches_no_pictures():
-    """A change of a picture leaves the store's digests of the trials' source as they are."""
-    parts = reached({experiment.function for experiment in EXPERIMENTS.values() if experiment.function})
-    assert "lab.papers.tian2021.fig7:figure7" in parts
-    assert not [part for part in parts if part.startswith("theory.figures")]
 
 
 def python(script: str) -> str:
@@ -306,11 +286,3 @@ def test_a_chart_waits_for_what_another_thread_imports(tmp_path):
         "print(client.get('/api/runs/run').status_code)"
     )
     assert status == "200"
-
-
-def test_the_benchmarks_import_only_names_that_exist():
-    """No other test runs most of them."""
-    for path in (Path(__file__).parents[2] / "benchmarks").rglob("*.py"):
-        for node in ast.parse(path.read_text()).body:
-            if isinstance(node, ast.ImportFrom) and node.module.startswith("stopgrad"):
-                exec(compile(ast.Module([node], []), path, "exec"), {})

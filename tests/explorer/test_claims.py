@@ -22,7 +22,7 @@ SHOWN = ("tian2021-fig3", "tian2021-decoupled", "raft2021-thm4.1", "tian2021-pha
 
 
 def rows_of(store, *names):
-    return [read_row(EXPERIMENTS[name], TrialStore(store), any_source=True) for name in names]
+    return [read_row(EXPERIMENTS[name], TrialStore(store)) for name in names]
 
 
 @pytest.fixture(scope="module")

@@ -67,3 +67,20 @@ def test_bad_input_is_one_line(reproduce, arguments, said):
     assert (status, out) == (2, "")
     assert said in err
     assert err.count("\n") == 1
+
+
+def test_the_plan_names_what_would_run_and_older_trials_wait_for_the_flag(reproduce, ran, tmp_path):
+    def said(*flags):
+        return json.loads(reproduce("tian2021-integral", "--json", *flags)[1])
+
+    names = said("--plan")["to_run"]
+    assert len(names) == 2
+    assert f"to run  {names[0]}" in reproduce("tian2021-integral", "--plan")[1]
+    assert not ran
+    said()
+    path = next((tmp_path / "results/ledger").iterdir())
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"source": "earlier"}))
+    assert said("--plan") == {"trials": 2, "reused": 2, "older": 1, "to_run": []}
+    assert "made 1 of them; --repeat-older" in reproduce("tian2021-integral")[1]
+    assert len(said("--plan", "--repeat-older")["to_run"]) == 1
+    assert (said("--repeat-older")["ran"], len(ran)) == (1, 3)

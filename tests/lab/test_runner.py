@@ -69,11 +69,18 @@ def test_progress_counts_the_trials_and_those_that_failed(ran, store, experiment
     ]  # fmt: skip
 
 
-def test_another_source_runs_it_again(ran, store, experiment):
+@pytest.mark.parametrize("other", [{"source": lambda trial: "new"}, {"environment": {"python": "4"}}])
+def test_older_trials_are_repeated_only_on_request_and_only_once(ran, store, experiment, other):
     jobs = runner.plan([experiment()])
     runner.run(jobs, store)
-    runner.run(jobs, TrialStore(store.folder, lambda trial: "new", store.environment))
-    assert len(ran) == 4
+    assert not runner.run(jobs, store).older
+    later = TrialStore(store.folder, **{"source": store.source, "environment": store.environment, **other})
+    assert runner.run(jobs, later).older == set(jobs)
+    assert len(ran) == 2
+    for _ in range(2):
+        runner.run(jobs, later, repeat_older=True)
+        assert len(ran) == len(list(store.folder.iterdir())) == 4
+    assert not runner.run(jobs, later).older
 
 
 def test_an_interrupted_ledger_goes_on_where_it_stopped(ran, store, experiment, monkeypatch):
@@ -268,15 +275,16 @@ def test_a_row_reports_numbers_beside_the_papers(ran, store, experiment):
     assert said["verdict"]["outcome"] == FAILS
     # of a source that is gone
     later = TrialStore(store.folder, lambda trial: "new", store.environment)
-    assert read_row(made, later).verdict is None
-    assert read_row(made, later, any_source=True).verdict == row.verdict
+    assert read_row(made, later).verdict == row.verdict
 
 
 def test_a_trial_from_before_a_measure_counts_as_missing(ran, store, experiment):
     made = experiment()
     runner.run(runner.plan([made]), store)
     newer = experiment(rule=Always("free", "newer", high=0))
-    row = read_row(newer, store, any_source=True)
+    later = TrialStore(store.folder, lambda trial: "new", store.environment)
+    assert len(runner.stored(runner.plan([made, newer]), later).reused) == 1
+    row = read_row(newer, later)
     assert row.missing == {newer.trials()["free"][None].identity}
     assert list(row.numbers["zero"]) == [None]  # the rule reads nothing of it
     with pytest.raises(LookupError, match="newer"):

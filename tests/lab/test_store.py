@@ -7,14 +7,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.control import SEEN, untrained
 from stopgrad.lab.ledger.prediction import trial_for
 from stopgrad.lab.ledger.schema import Result, Trial
-from stopgrad.lab.ledger.store import TrialStore, commit, here
+from stopgrad.lab.ledger.source import commit
+from stopgrad.lab.ledger.store import FORMAT, TrialStore, here
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.lab.papers.tian2021.lemma1 import lemma1
-from stopgrad.training.settings import resolve
 
 TRIAL = Trial("exact", {"c": "zero"}, integral)
 
@@ -45,7 +46,8 @@ def test_what_is_put_in_comes_out(store):
     assert path.stem == store.key(TRIAL)
     assert len(path.stem) == 16
     assert set(json.loads(path.read_text())) == {
-        *("spec", "source", "environment", "commit", "seconds", "finished", "result", "peak_gib", "hardware")
+        "format",
+        *("spec", "source", "environment", "commit", "seconds", "finished", "result", "peak_gib", "hardware"),
     }
 
 
@@ -55,7 +57,7 @@ def test_a_record_from_before_the_memory_was_measured_loads(store):
     old = json.loads(path.read_text())
     del old["peak_gib"], old["hardware"]
     path.write_text(json.dumps(old))
-    assert store.get(TRIAL).peak_gib is None
+    assert TrialStore(store.folder).get(TRIAL).peak_gib is None
 
 
 def test_a_key_is_of_spec_source_and_environment(tmp_path):
@@ -94,12 +96,21 @@ def test_a_damaged_file_is_named(store):
         store.get(TRIAL)
 
 
-def test_a_file_of_another_trial_is_named(store):
-    path = store.put(TRIAL, Result({"drift": 0.0}), 1.0)
+def test_a_newer_format_is_refused_whatever_else_it_holds(store):
+    path = store.put(TRIAL, Result({}), 1.0)
+    path.write_text(json.dumps({"format": FORMAT + 1, "trial": []}))
+    with pytest.raises(UsageError, match=f"{path.name}: .*format {FORMAT + 1}.*upgrade stopgrad"):
+        store.get(TRIAL)
+
+
+def test_the_content_of_a_file_counts_and_other_files_are_ignored(store):
+    path = store.put(TRIAL, Result({"drift": 0.5}), 1.0)
     other = Trial("exact", {"c": "free"}, integral)
     path.rename(store.path(other))
-    with pytest.raises(UsageError, match="another trial"):
-        store.get(other)
+    (store.folder / "notes.json").write_text("[]")
+    (store.folder / f"._{path.name}").write_bytes(b"\0\xff")  # as macOS leaves them
+    assert store.get(other) is None
+    assert store.get(TRIAL).result.numbers == {"drift": 0.5}
 
 
 def test_the_latest_of_any_source_is_of_the_same_spec(tmp_path):
@@ -107,11 +118,10 @@ def test_the_latest_of_any_source_is_of_the_same_spec(tmp_path):
     old.put(TRIAL, Result({"drift": 1.0}), 1.0)
     old.put(Trial("exact", {"c": "free"}, integral), Result({"drift": 2.0}), 1.0)
     new = TrialStore(tmp_path, source("y", "x"), {})
-    assert new.get(TRIAL) is None
-    assert new.latest(TRIAL).result.numbers == {"drift": 1.0}
+    assert new.get(TRIAL).result.numbers == {"drift": 1.0}
     # the arguments of one arm may be part of another's
     for arguments in ({"c": "zero", "new": 1}, {"c": "none"}, {}):
-        assert new.latest(Trial("exact", arguments, integral)) is None
+        assert new.get(Trial("exact", arguments, integral)) is None
 
 
 def test_a_setting_that_came_later_does_not_part_a_training_and_its_record(tmp_path):
@@ -121,8 +131,8 @@ def test_a_setting_that_came_later_does_not_part_a_training_and_its_record(tmp_p
     content = json.loads(path.read_text())
     del content["spec"]["settings"]["accumulate"]
     path.write_text(json.dumps(content))
-    assert store.latest(trial).result.numbers == {"knn": 0.5}
-    assert TrialStore(tmp_path, SOURCE, {}).latest(Trial("training", {"method": "simsiam"})) is None
+    assert store.get(trial).result.numbers == {"knn": 0.5}
+    assert TrialStore(tmp_path, SOURCE, {}).get(Trial("training", {"method": "simsiam"})) is None
 
 
 def test_a_setting_that_came_later_parts_them_if_it_is_not_the_default(tmp_path):
@@ -131,9 +141,9 @@ def test_a_setting_that_came_later_parts_them_if_it_is_not_the_default(tmp_path)
     content = json.loads(path.read_text())
     del content["spec"]["settings"]["encoder"]["batch_norm"]
     path.write_text(json.dumps(content))
-    assert store.latest(Trial("training", {"method": "byol"})) is not None
+    assert store.get(Trial("training", {"method": "byol"})) is not None
     fixed = {"method": "byol", "encoder": {"batch_norm": "fixed"}}
-    assert TrialStore(tmp_path, SOURCE, {}).latest(Trial("training", fixed)) is None
+    assert TrialStore(tmp_path, SOURCE, {}).get(Trial("training", fixed)) is None
 
 
 def test_a_setting_that_came_later_does_not_part_a_prediction_and_its_record(tmp_path):
@@ -143,8 +153,8 @@ def test_a_setting_that_came_later_does_not_part_a_prediction_and_its_record(tmp
     del content["spec"]["arguments"]["settings"]["accumulate"]
     path.write_text(json.dumps(content))
     store = TrialStore(tmp_path, SOURCE, {})
-    assert store.latest(trial).result.numbers == {"rank": 2.0}
-    assert store.latest(other) is None
+    assert store.get(trial).result.numbers == {"rank": 2.0}
+    assert store.get(other) is None
 
 
 def test_a_setting_that_came_later_does_not_part_an_untrained_encoder_and_its_record(tmp_path):
@@ -154,13 +164,13 @@ def test_a_setting_that_came_later_does_not_part_an_untrained_encoder_and_its_re
     content = json.loads(path.read_text())
     del content["spec"]["arguments"]["settings"]["evaluation"]["raw"]
     path.write_text(json.dumps(content))
-    assert TrialStore(tmp_path, SOURCE, {}).latest(trial).result.numbers == {"knn": 0.5}
+    assert TrialStore(tmp_path, SOURCE, {}).get(trial).result.numbers == {"knn": 0.5}
 
 
 def test_the_latest_is_found_if_it_was_stored_after_the_first_look(store):
-    assert store.latest(TRIAL) is None
+    assert store.get(TRIAL) is None
     store.put(TRIAL, Result({"drift": 1.0}), 1.0)
-    assert store.latest(TRIAL).result.numbers == {"drift": 1.0}
+    assert store.get(TRIAL).result.numbers == {"drift": 1.0}
 
 
 def test_the_newest_record_wins(store):
@@ -169,7 +179,7 @@ def test_the_newest_record_wins(store):
     for name, finished, newest in (("f", "2001-01-01", "b"), ("0", "2999-01-01", "0")):
         changed = first | {"finished": finished, "source": name}
         (store.folder / f"{name}.json").write_text(json.dumps(changed))
-        assert TrialStore(store.folder, SOURCE, {}).latest(TRIAL).source == newest
+        assert TrialStore(store.folder, SOURCE, {}).get(TRIAL).source == newest
 
 
 def test_the_commit_says_when_files_have_changed(tmp_path):
@@ -184,6 +194,8 @@ def test_the_commit_says_when_files_have_changed(tmp_path):
     commit.cache_clear()
     clean = commit(tmp_path)
     assert len(clean) == 40
+    (tmp_path / "installed").mkdir()
+    assert commit(tmp_path / "installed") is None
     (tmp_path / "a").write_text("2")
     commit.cache_clear()
     assert commit(tmp_path) == f"{clean}+"

@@ -10,6 +10,7 @@ from stopgrad.errors import UsageError, unknown
 
 if TYPE_CHECKING:
     from stopgrad.lab.ledger.rows import Row
+    from stopgrad.lab.ledger.runner import Finished
     from stopgrad.lab.ledger.scale import Scale
     from stopgrad.lab.ledger.schema import Experiment
 
@@ -60,12 +61,21 @@ def reproduce(
     store: Annotated[
         Path | None, typer.Option(help="Folder for the results. Default: results/ledger.")
     ] = None,
+    repeat_older: Annotated[
+        bool,
+        typer.Option(
+            "--repeat-older",
+            help="Also run the stored trials that another version of the code, Python or PyTorch made.",
+        ),
+    ] = False,
+    plan: Annotated[bool, typer.Option("--plan", help="Only show which trials would be run.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     as_json: Json = False,
 ) -> None:
     """Test the claims of the papers by experiments.
 
-    An experiment consists of trials. Finished trials are not run again. Exit status 1 if a trial failed.
+    An experiment consists of trials. Finished trials are reused, also after an upgrade.
+    Exit status 1 if a trial failed.
     """
     from stopgrad.lab.papers import EXPERIMENTS
 
@@ -89,14 +99,13 @@ def reproduce(
         chosen = [experiment.at(found) for experiment in chosen]
     results = TrialStore(store or DEFAULT)
     trials = runner.plan(chosen, seeds, quick)
+    if plan:
+        _plan(runner.stored(trials, results, repeat_older), as_json)
+        return
     with display(not quiet):
-        done = runner.run(trials, results, at_once=jobs, executor=executor)
+        done = runner.run(trials, results, at_once=jobs, executor=executor, repeat_older=repeat_older)
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
-    counts = {
-        "trials": len(trials),
-        "reused": len(done.reused),
-        "ran": len(done.attempts) - len(done.failed),
-    }
+    counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
     if as_json:
         show({**counts, "failed": done.failed, "experiments": [row.to_dict() for row in rows]}, True, [])
     else:
@@ -131,6 +140,20 @@ def _list(experiments: "list[Experiment]", as_json: bool) -> None:
         console().print("Each arm is trained once for each seed. A dash: the time has not been measured.")
 
 
+def _counts(done: "Finished") -> dict[str, int]:
+    return {"trials": len(done.jobs), "reused": len(done.reused), "older": len(done.older)}
+
+
+def _plan(done: "Finished", as_json: bool) -> None:
+    waiting = [job.name for identity, job in done.jobs.items() if identity not in done.reused]
+    if as_json:
+        show({**_counts(done), "to_run": waiting}, True, [])
+        return
+    for name in waiting:
+        console().print(f"to run  {name}", markup=False, highlight=False, soft_wrap=True)
+    _summary(_counts(done), f"{len(waiting)} to run")
+
+
 def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) -> None:
     lines: list[tuple[str, ...]] = []
     for row in rows:
@@ -144,6 +167,10 @@ def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) ->
     console().print(table(("experiment", "verdict", "why"), lines))
     for name, error in failed.items():
         console().print(f"failed  {name}: {error}", markup=False, highlight=False, soft_wrap=True)
-    console().print(
-        f"{counts['trials']} trials, {counts['reused']} in the store before, {counts['ran']} run now"
-    )
+    _summary(counts, f"{counts['ran']} run now")
+
+
+def _summary(counts: dict[str, int], rest: str) -> None:
+    console().print(f"{counts['trials']} trials, {counts['reused']} in the store before, {rest}")
+    if counts["older"]:
+        console().print(f"Another version made {counts['older']} of them; --repeat-older runs these again.")

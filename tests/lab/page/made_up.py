@@ -47,7 +47,7 @@ NUMBERS = {
 
 
 def read(store: TrialStore, *experiments: Experiment) -> list[Row]:
-    return [read_row(experiment, store, any_source=True) for experiment in experiments]
+    return [read_row(experiment, store) for experiment in experiments]
 
 
 def cells(page: str, first: str) -> list[str]:

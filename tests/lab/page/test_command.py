@@ -142,7 +142,7 @@ def test_check_fails_where_the_html_cannot_be_built(pages, monkeypatch, capsys):
     ("old", "new", "says"),
     [
         ('"left":0.00789', '"left":"high"', "cannot be read"),
-        ('{"spec"', '"spec"', "not a finished trial"),
+        ('{"format"', '"format"', "not a finished trial"),
     ],
 )
 def test_damaged_records_are_one_line_and_status_2(pages, store, capsys, old, new, says):

@@ -45,7 +45,7 @@ def test_the_script_of_the_page_can_draw_every_picture_of_the_committed_trials()
     store = TrialStore(ROOT / "results/ledger")
     for name in DRAWN:
         trials = EXPERIMENTS[name].trials()
-        records = {arm: {seed: store.latest(t) for seed, t in own.items()} for arm, own in trials.items()}
+        records = {arm: {seed: store.get(t) for seed, t in own.items()} for arm, own in trials.items()}
         kinds = {trace.type for trace in html.draw(Row(EXPERIMENTS[name], None, frozenset(), records)).data}
         assert kinds, name
         assert kinds <= known, name

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 from stopgrad.lab.ledger.schema import DIGITS, QUICK, Experiment, Result, Trial
 
 if TYPE_CHECKING:
-    from stopgrad.training.settings import RunSettings
+    from stopgrad.config.schema import RunSettings
 
 SEEN = {"data", "view_size", "encoder", "evaluation", "device", "precision", "threads"}
 """The settings on which an untrained encoder and its probes depend."""
@@ -33,12 +33,13 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     The probes are fitted on the first ``limit`` training images; None: on all. ``settings`` are all settings
     `SEEN` of another encoder, on other images.
     """
+    from stopgrad.config.parse import merge
+    from stopgrad.config.resolve import resolve
     from stopgrad.parts.precision import threads_of_an_operation
     from stopgrad.training.distributed import launch
     from stopgrad.training.pretrain import complete
     from stopgrad.training.probes import probe_features
     from stopgrad.training.session import Session
-    from stopgrad.training.settings import merge, resolve
 
     own = (
         {"data": {"limit": limit}} if settings is None else {"method": "byol", "recipe": "cifar", **settings}
@@ -64,7 +65,8 @@ def trials(experiment: Experiment, seeds: int | None = None, quick: bool = False
 
     ``seeds`` and ``quick`` are those of `Experiment.trials`.
     """
-    from stopgrad.training.settings import merge, resolve
+    from stopgrad.config.parse import merge
+    from stopgrad.config.resolve import resolve
 
     if experiment.kind == "exact" or not experiment.arms:
         return {}

@@ -52,6 +52,8 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
 from stopgrad.diagnostics.spectra import rank_of
 from stopgrad.diagnostics.submodules import mode
@@ -68,7 +70,6 @@ from stopgrad.postmortem.counterpart import NoCounterpart, Rates, counterpart, r
 from stopgrad.theory.predict import DataStatistics, NoClosedForm, Prediction, predict
 from stopgrad.theory.predict.data import joint_modes
 from stopgrad.theory.statistics import ViewMoments
-from stopgrad.training.settings import RunSettings, resolve, validate
 
 if TYPE_CHECKING:
     from stopgrad.training.build import DataFacts

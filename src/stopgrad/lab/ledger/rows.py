@@ -1,6 +1,6 @@
 """The ledger: every experiment with its verdict, and our numbers with the paper's."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
@@ -98,59 +98,39 @@ def _summaries(records: Iterable[Record]) -> dict[str, dict[str, float]]:
 
 
 def read_row(
-    experiment: Experiment,
-    store: TrialStore,
-    *,
-    seeds: int | None = None,
-    quick: bool = False,
-    any_source: bool = False,
+    experiment: Experiment, store: TrialStore, *, seeds: int | None = None, quick: bool = False
 ) -> Row:
     """Return the row of an experiment. ``seeds`` and ``quick`` are those of `Experiment.trials`.
 
-    With ``any_source``, the newest trial with the same spec is used, whatever source code made it
-    (`TrialStore.latest`). Pages of committed results need this. A trial from before a measure that the rule
-    reads counts as missing.
+    A trial from before a measure that the rule reads counts as missing.
 
     Raises:
         LookupError: if the rule reads a measure that its arms do not have.
     """
     from stopgrad.lab.ledger import control, prediction  # slow to import, and not needed for drawing a row
 
-    look = store.latest if any_source else store.get
     trials = experiment.trials(seeds, quick)
-    records = {arm: _finished(of_seed, look) for arm, of_seed in trials.items()}
-    if any_source:
-        records = {arm: _answering(of_seed, experiment.rule, arm) for arm, of_seed in records.items()}
+    records = {arm: _finished(of_seed, store, experiment.measures(arm)) for arm, of_seed in trials.items()}
     missing = frozenset(
         trial.identity
         for arm, of_seed in trials.items()
         for seed, trial in of_seed.items()
         if seed not in records[arm]
     )
-    untrained = _finished(control.trials(experiment, seeds, quick), look)
+    untrained = _finished(control.trials(experiment, seeds, quick), store)
     beside = prediction.trials(experiment, seeds, quick)
-    predicted = {arm: _finished(of_seed, look) for arm, of_seed in beside.items()}
+    predicted = {arm: _finished(of_seed, store) for arm, of_seed in beside.items()}
     whole = Row(experiment, None, missing, records, untrained, predicted)
     if missing:
         return replace(whole, so_far=_so_far(experiment.rule, whole.numbers))
     return replace(whole, verdict=experiment.rule.judge(whole.numbers))
 
 
-def _finished(trials: Mapping[Seed, Trial], look: Callable[[Trial], Record | None]) -> dict[Seed, Record]:
+def _finished(
+    trials: Mapping[Seed, Trial], store: TrialStore, measures: Collection[str] = ()
+) -> dict[Seed, Record]:
     """Return seed -> record for the trials that are in the store."""
-    return {seed: found for seed, trial in trials.items() if (found := look(trial)) is not None}
-
-
-def _answering(
-    records: Mapping[int | None, Record], rule: DecisionRule, arm: str
-) -> dict[int | None, Record]:
-    """Return the records of an arm that have all measures that the rule reads of it, or that diverged."""
-    read = {measure for name, measure in rule.reads() if name == arm}
-    return {
-        seed: record
-        for seed, record in records.items()
-        if read <= record.result.numbers.keys() or record.result.numbers.get("diverged")
-    }
+    return {seed: found for seed, trial in trials.items() if (found := store.get(trial, measures))}
 
 
 def _so_far(rule: DecisionRule, numbers: Numbers) -> Verdict | None:

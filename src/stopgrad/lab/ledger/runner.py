@@ -32,11 +32,15 @@ PREDICTION_MINUTES = 0.02
 
 @dataclass
 class Job:
-    """A trial to run, the experiment, arm and seed that first needed it, and its expected minutes."""
+    """A trial to run, the experiment, arm and seed that first needed it, and its expected minutes.
+
+    ``measures`` are those that rules read of its result.
+    """
 
     trial: Trial
     name: str
     minutes: float
+    measures: set[str] = field(default_factory=set)
 
 
 @dataclass(frozen=True)
@@ -59,11 +63,13 @@ class Finished:
     """The trials of a run of the ledger, by `Trial.identity`.
 
     ``reused`` were already in the store. ``attempts`` are those of the others, in the order of their ends.
+    ``older`` are the reused ones that other source code or another environment made.
     """
 
     jobs: dict[str, Job]
     reused: set[str]
     attempts: dict[str, Attempt] = field(default_factory=dict)
+    older: set[str] = field(default_factory=set)
 
     @property
     def failed(self) -> dict[str, str]:
@@ -78,28 +84,44 @@ def plan(experiments: Iterable[Experiment], seeds: int | None = None, quick: boo
     """
     jobs: dict[str, Job] = {}
     for experiment in experiments:
-        for name, trial, minutes in _needed(experiment, seeds, quick):
-            job = jobs.setdefault(trial.identity, Job(trial, name, minutes))
-            job.minutes = max(job.minutes, minutes)
+        for needed in _needed(experiment, seeds, quick):
+            job = jobs.setdefault(needed.trial.identity, needed)
+            job.minutes = max(job.minutes, needed.minutes)
+            job.measures = job.measures | needed.measures
     return dict(sorted(jobs.items(), key=lambda item: -item[1].minutes))
 
 
-def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[tuple[str, Trial, float]]:
-    """Yield an experiment's own trials, its controls and its predictions, with names and expected minutes."""
+def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[Job]:
+    """Yield an experiment's own trials, its controls and its predictions."""
     minutes = experiment.cost_minutes / max(1, len(experiment.arms) * max(1, len(experiment.seeds)))
-    parts: list[tuple[str, Mapping[Any, Trial], float]] = [
-        (f"{experiment.id} {arm}", own, minutes) for arm, own in experiment.trials(seeds, quick).items()
+    parts: list[tuple[str, Mapping[Any, Trial], float, set[str]]] = [
+        (f"{experiment.id} {arm}", own, minutes, experiment.measures(arm))
+        for arm, own in experiment.trials(seeds, quick).items()
     ]
-    parts.append(("untrained encoder", control.trials(experiment, seeds, quick), CONTROL_MINUTES))
+    parts.append(("untrained encoder", control.trials(experiment, seeds, quick), CONTROL_MINUTES, set()))
     for arm, predicted in prediction.trials(experiment, seeds, quick).items():
-        parts.append((f"{experiment.id} {arm}, predicted", predicted, PREDICTION_MINUTES))
-    for name, of_seed, each in parts:
+        parts.append((f"{experiment.id} {arm}, predicted", predicted, PREDICTION_MINUTES, set()))
+    for name, of_seed, each, measures in parts:
         for seed, trial in of_seed.items():
-            yield name if seed is None else f"{name}, seed {seed}", trial, each
+            yield Job(trial, name if seed is None else f"{name}, seed {seed}", each, measures)
+
+
+def stored(jobs: Mapping[str, Job], store: TrialStore, repeat_older: bool = False) -> Finished:
+    """Return which trials `run` would reuse, and run none."""
+    found = {i: record for i, job in jobs.items() if (record := store.get(job.trial, job.measures))}
+    older = {i for i, record in found.items() if not store.is_current(jobs[i].trial, record)}
+    if repeat_older:
+        return Finished(dict(jobs), found.keys() - older)
+    return Finished(dict(jobs), set(found), older=older)
 
 
 def run(
-    jobs: Mapping[str, Job], store: TrialStore, *, at_once: int = 1, executor: str = "processes"
+    jobs: Mapping[str, Job],
+    store: TrialStore,
+    *,
+    at_once: int = 1,
+    executor: str = "processes",
+    repeat_older: bool = False,
 ) -> Finished:
     """Run the trials that are not in the store, and store each one as soon as it ends.
 
@@ -111,6 +133,7 @@ def run(
         store: holds the finished trials.
         at_once: number of trials at the same time, >= 1.
         executor: where the trials run, a key of `EXECUTORS`.
+        repeat_older: also run the stored trials that other source code or another environment made.
 
     Raises:
         UsageError: for a number of trials below 1, an unknown executor, or one that is not installed.
@@ -119,7 +142,7 @@ def run(
         raise UsageError(f"--jobs: {at_once} is outside its domain [1, inf)")
     if executor not in EXECUTORS:
         raise unknown("--executor", executor, list(EXECUTORS))
-    done = Finished(dict(jobs), {i for i, job in jobs.items() if store.get(job.trial) is not None})
+    done = stored(jobs, store, repeat_older)
     seconds = {i: max(1, round(60 * job.minutes)) for i, job in jobs.items() if i not in done.reused}
     if not seconds:
         return done

@@ -2,7 +2,7 @@
 
 A `Scale` replaces the settings for digits, `stopgrad.lab.ledger.schema.DIGITS`, in every experiment that
 trains networks (`Experiment.at`). The new base is the recipe of the experiment's paper
-(`stopgrad.training.recipes`), with views and an encoder that fit the data. The changes of an arm are applied
+(`stopgrad.config.recipes`), with views and an encoder that fit the data. The changes of an arm are applied
 on top.
 
 At most scales a run is as long as in the paper, which takes a GPU. At ``photographs`` it takes one core
@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from stopgrad.config.parse import merge
 from stopgrad.data.sources import survey
 from stopgrad.data.sources.archives import Official, locate
 from stopgrad.data.sources.cifar import CIFAR10, CIFAR100
@@ -24,7 +25,6 @@ from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.stl10 import STL10
 from stopgrad.data.sources.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
-from stopgrad.training.settings import merge
 
 FOLDER = "folder"
 DIGEST = 12

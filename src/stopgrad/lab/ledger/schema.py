@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Literal
 from stopgrad.lab.ledger.rules import DecisionRule
 
 if TYPE_CHECKING:
-    from stopgrad.lab.ledger.rows import Row
     from stopgrad.lab.ledger.scale import Scale
     from stopgrad.theory.figures.sketch import Sketch
 
@@ -69,6 +68,15 @@ Function = Callable[..., Result]
 HOMES = ("stopgrad.lab.papers", "stopgrad.lab.ledger")
 """Packages with functions of trials. The store names a function without them: "halvagal2023.fig4.figure4"."""
 
+REVISIONS = {
+    "target.memory": 1,  # the moving average of an image starts from the initial network
+}
+"""How often a computation was corrected in a way that the settings do not show.
+
+A key is the name of a function (`name_of`), or a part of a training as SETTING.KIND. Raise its number if a
+correction makes stored results wrong: then the trials that use it are new ones, and all others stay valid.
+"""
+
 
 @dataclass(frozen=True)
 class Trial:
@@ -77,7 +85,7 @@ class Trial:
     Attributes:
         kind: "training" for a pretraining run, "exact" for any other function.
         arguments: for a training trial, the changed settings, seed included, as arguments of
-            `stopgrad.training.settings.resolve`. For an exact trial, the function's keyword arguments.
+            `stopgrad.config.resolve`. For an exact trial, the function's keyword arguments.
         function: for an exact trial, the function. It must be at the top level of a module, so that worker
             processes can import it.
         images: describes the images if they are the user's own folder, see `Scale.found`.
@@ -102,11 +110,15 @@ class Trial:
         if self.function is not None:
             arguments = {name: _anywhere(value) for name, value in self.arguments.items()}
             spec = {"kind": self.kind, "function": name_of(self.function), "arguments": arguments}
+            used = {spec["function"]}
         else:
-            from stopgrad.training.settings import resolve
+            from stopgrad.config.resolve import resolve
 
             settings = resolve(self.arguments).model_dump(mode="json", exclude={"recipe"})
             spec = {"kind": self.kind, "settings": _anywhere(settings)}
+            used = {f"{name}.{part.get('kind')}" for name, part in settings.items() if isinstance(part, dict)}
+        if revised := used & REVISIONS.keys():
+            spec["revisions"] = {name: REVISIONS[name] for name in revised}
         if self.images is not None:
             spec["images"] = self.images
         return dict(json.loads(canonical(spec)))
@@ -169,8 +181,8 @@ class Experiment:
             networks, its argument ``changes`` holds settings of the run, and is left out for those of digits.
         figure: draws the paper's figure from the theory, without any trial. Each of its parameters has a
             default. Its name in :mod:`stopgrad.lab.figures` is ``id``.
-        picture: draws the finished trials, if there is no ``figure``. Without it, a training gets a plot of
-            its arms and measures.
+        picture: draws the `Row` of finished trials, if there is no ``figure``. Without it, a training gets a
+            plot of its arms and measures.
         quick: for a function that trains on digits itself, arguments that shorten it for a quick run. None if
             the function trains nothing.
         seeds: seeds of the arms; empty for functions without randomness or with a fixed seed of their own.
@@ -201,7 +213,7 @@ class Experiment:
     base: Mapping[str, Any] = field(default_factory=dict)
     function: Function | None = None
     figure: "Callable[..., Sketch] | None" = None
-    picture: "Callable[[Row], Sketch] | None" = None
+    picture: "Callable[[Any], Sketch] | None" = None
     quick: Mapping[str, Any] | None = None
     seeds: tuple[int, ...] = ()
     paper_numbers: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
@@ -276,7 +288,7 @@ class Experiment:
 
     def _changes_at(self, arm: Arm, base: Mapping[str, Any], short: bool) -> dict[str, Any]:
         """Return what an arm changes at a scale. A function gets all settings of the run, also ``base``."""
-        from stopgrad.training.settings import merge
+        from stopgrad.config.parse import merge
 
         own = dict(arm.changes) if short else merge(arm.changes, arm.at_scale)
         settings = own if self.function is None else own.get("changes", {})
@@ -296,6 +308,10 @@ class Experiment:
         chosen = self.chosen_seeds(seeds, quick)
         return {arm.name: {seed: make(arm, seed, quick) for seed in chosen} for arm in self.arms}
 
+    def measures(self, arm: str) -> set[str]:
+        """Return the measures that the rule reads of an arm."""
+        return {measure for name, measure in self.rule.reads() if name == arm}
+
     def chosen_seeds(self, seeds: int | None = None, quick: bool = False) -> tuple[int | None, ...]:
         """Return the seeds of the trials, see `trials`; (None,) if there are none."""
         count = seeds if seeds is not None else QUICK_SEEDS if quick else None
@@ -304,7 +320,7 @@ class Experiment:
         return tuple(range(1, count + 1))
 
     def _exact(self, arm: Arm, seed: int | None, quick: bool) -> Trial:
-        from stopgrad.training.settings import merge
+        from stopgrad.config.parse import merge
 
         arguments = {**self.base, **arm.changes} | ({} if seed is None else {"seed": seed})
         if "changes" in self.base and "changes" in arm.changes:
@@ -313,7 +329,7 @@ class Experiment:
         return Trial("exact", arguments, self.function, self.images)
 
     def _training(self, arm: Arm, seed: int | None, quick: bool) -> Trial:
-        from stopgrad.training.settings import merge
+        from stopgrad.config.parse import merge
 
         changes = merge(merge(self.base, arm.changes), {"seed": seed})
         return Trial("training", shortened(changes) if quick else changes, images=self.images)
@@ -359,7 +375,7 @@ class Trained(Experiment):
 
 def shortened(changes: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings of a training trial for a quick run. Epochs are shortened in proportion."""
-    from stopgrad.training.settings import merge
+    from stopgrad.config.parse import merge
 
     epochs = in_proportion(changes.get("epochs", EPOCHS), QUICK["epochs"])
     return merge(merge(changes, QUICK), {"epochs": epochs})

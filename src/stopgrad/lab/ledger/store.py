@@ -1,19 +1,19 @@
 """Finished trials on disk: a folder with one JSON file per trial.
 
-The name of a file is the beginning of a SHA-256 hash of the trial's spec, the source code behind its numbers
-and the environment. If any of them changes, so does the name, and the trial is run again.
+A trial is found by the spec in its file, whatever source code and environment made it. If it is repeated with
+other code, it gets another file, so that no result is lost.
 """
 
 import hashlib
 import json
 import platform
-import subprocess
+import re
 import sys
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from functools import cache, cached_property
+from functools import cached_property
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
@@ -21,8 +21,10 @@ from typing import Any
 from stopgrad.errors import UsageError
 from stopgrad.files import to_json, write_text
 from stopgrad.lab.ledger.schema import Result, Trial, canonical
-from stopgrad.lab.ledger.source import PACKAGE, source_of
+from stopgrad.lab.ledger.source import commit, source_of
 
+FORMAT = 2
+"""Version of the files. Those without the key ``format`` have version 1."""
 DEFAULT = Path("results/ledger")
 THREADS = 1
 """Threads of a trial. Rounding depends on their number."""
@@ -45,8 +47,7 @@ class Record:
         result: the numbers and series.
         peak_gib: peak memory of the process until the trial ended, including earlier trials in the same
             process; None in records that are older than this field.
-        hardware: CPU and GPU of that process; None in older records. It changes how numbers are rounded, but
-            is no part of the file's name: a trial is not repeated on other hardware.
+        hardware: CPU and GPU of that process; None in older records. It changes how numbers are rounded.
     """
 
     spec: dict[str, Any]
@@ -61,7 +62,7 @@ class Record:
 
 
 class TrialStore:
-    """The finished trials in ``folder`` that match this source code and environment.
+    """The finished trials in ``folder``.
 
     Args:
         folder: created when the first trial is stored.
@@ -80,23 +81,33 @@ class TrialStore:
         self.environment = dict(environment or here())
 
     def key(self, trial: Trial) -> str:
-        """Return the name of a trial's file, 16 hexadecimal digits."""
+        """Return the name that `put` gives a trial's file: a hash of spec, source code and environment."""
         whole = {"spec": trial.spec, "source": self.source(trial), "environment": self.environment}
         return hashlib.sha256(canonical(whole).encode()).hexdigest()[:DIGITS]
 
     def path(self, trial: Trial) -> Path:
-        """Return the path of a trial's file."""
+        """Return the path to which `put` writes a trial."""
         return self.folder / f"{self.key(trial)}.json"
 
-    def get(self, trial: Trial) -> Record | None:
-        """Return the finished trial, or None. `UsageError` if its file is damaged, or holds another trial."""
-        path = self.path(trial)
-        if not path.is_file():
-            return None
-        record = _read(path)
-        if record.spec != trial.spec:
-            raise UsageError(f"{path}: holds another trial than its name says; delete it")
-        return record
+    def get(self, trial: Trial, measures: Collection[str] = ()) -> Record | None:
+        """Return the finished trial, or None. Of several, it is the current one or else the newest.
+
+        Older records are left out if they lack one of ``measures``, unless they diverged.
+
+        Raises:
+            UsageError: if a file of the folder is damaged, or has a newer format.
+        """
+        records = self._records.get(trial.identity, [])
+        found = [record for record in records if self.is_current(trial, record)] or [
+            record
+            for record in records
+            if set(measures) <= record.result.numbers.keys() or record.result.numbers.get("diverged")
+        ]
+        return found[-1] if found else None
+
+    def is_current(self, trial: Trial, record: Record) -> bool:
+        """Return whether a record of a trial was made by this source code, in this environment."""
+        return record.source == self.source(trial) and record.environment == self.environment
 
     def put(
         self,
@@ -119,20 +130,9 @@ class TrialStore:
             hardware,
         )
         path = self.path(trial)
-        write_text(path, to_json(asdict(record)) + "\n")
-        vars(self).pop("_newest", None)  # `latest` must read the folder again
+        write_text(path, to_json({"format": FORMAT, **asdict(record)}) + "\n")
+        vars(self).pop("_records", None)  # `get` must read the folder again
         return path
-
-    def latest(self, trial: Trial) -> Record | None:
-        """Return the newest finished trial with the same spec, whatever source code and environment made it.
-
-        Pages use this, because committed results come from earlier commits. Settings that are newer than a
-        record count as if it had their defaults.
-
-        Raises:
-            UsageError: if a file of the folder is damaged.
-        """
-        return self._newest.get(trial.identity)
 
     @property
     def images(self) -> str | None:
@@ -140,15 +140,20 @@ class TrialStore:
 
         If several have equally many trials, it is the ones that were used last.
         """
-        newest = sorted(self._newest.values(), key=lambda record: record.finished, reverse=True)
+        newest = sorted((same[-1] for same in self._records.values()), key=lambda r: r.finished, reverse=True)
         found = Counter(record.spec["images"] for record in newest if "images" in record.spec)
         return max(found, key=found.__getitem__, default=None)
 
     @cached_property
-    def _newest(self) -> dict[str, Record]:
-        """The newest record of each spec, as `Trial.identity`."""
-        records = [_read(path) for path in sorted(self.folder.glob("*.json"))]
-        return {canonical(_complete(r.spec)): r for r in sorted(records, key=lambda record: record.finished)}
+    def _records(self) -> dict[str, list[Record]]:
+        """`Trial.identity` -> its records, oldest first."""
+        if self.folder.exists() and not self.folder.is_dir():
+            raise UsageError(f"--store: '{self.folder}' is not a folder")
+        found: dict[str, list[Record]] = {}
+        records = filter(None, map(_read, sorted(self.folder.glob("*.json"))))
+        for record in sorted(records, key=lambda record: record.finished):
+            found.setdefault(canonical(record.spec), []).append(record)
+        return found
 
 
 def here() -> dict[str, Any]:
@@ -161,50 +166,23 @@ def here() -> dict[str, Any]:
     }
 
 
-@cache
-def commit(folder: Path = PACKAGE) -> str | None:
-    """Return the current commit, with "+" if a file of the package has changed since; None without git."""
-
-    def git(*arguments: str) -> str | None:
-        try:
-            run = subprocess.run(
-                ["git", "-C", str(folder), *arguments], capture_output=True, text=True, check=False
-            )
-        except OSError:  # no git
-            return None
-        return run.stdout.strip() if run.returncode == 0 else None
-
-    head = git("rev-parse", "HEAD")
-    return head + ("+" if git("status", "--porcelain", ".") else "") if head else None
-
-
-def _complete(spec: dict[str, Any]) -> dict[str, Any]:
-    """Return a spec with the defaults of settings that are newer than its record."""
-    from stopgrad.lab.ledger.control import SEEN
-    from stopgrad.method import Method
-    from stopgrad.training.settings import resolve, validate
+def _read(path: Path) -> Record | None:
+    """Return the trial in a file, with today's spec; None if neither name nor content is a trial's."""
+    from stopgrad.lab.ledger.migrations import upgraded  # imports torch
 
     try:
-        if spec["kind"] == "training":
-            settings = validate(spec["settings"]).model_dump(mode="json", exclude={"recipe"})
-            return {**spec, "settings": settings}
-        given = spec["arguments"]
-        if isinstance(given.get("method"), dict):  # a prediction, see `stopgrad.lab.ledger.prediction`
-            settings = validate(given["settings"]).model_dump(mode="json", exclude={"recipe", "seed"})
-            method = Method.model_validate(given["method"]).model_dump(mode="json")
-            return {**spec, "arguments": {**given, "settings": settings, "method": method}}
-        if isinstance(given.get("settings"), dict):  # an untrained encoder, see `stopgrad.lab.ledger.control`
-            whole = resolve({"method": "byol", "recipe": "cifar", **given["settings"]})
-            settings = whole.model_dump(mode="json", include=SEEN)
-            return {**spec, "arguments": {**given, "settings": settings}}
-    except ValueError:  # a setting that no longer exists
-        pass
-    return spec
-
-
-def _read(path: Path) -> Record:
-    try:
-        content = json.loads(path.read_text(encoding="utf-8"))
-        return Record(**{**content, "result": Result(**content["result"])})
-    except (ValueError, TypeError, KeyError):
-        raise UsageError(f"{path}: not a finished trial; delete it to have it run again") from None
+        content = json.loads(path.read_text(encoding="utf-8-sig"))
+        stored = content.pop("format", 1)
+        if stored <= FORMAT:
+            content = upgraded(content, stored)
+            record = Record(**{**content, "result": Result(**content["result"])})
+            datetime.fromisoformat(record.finished)  # raises an error if it is not a time
+            return record
+        problem = f"a trial of format {stored}, and this version reads up to {FORMAT}; upgrade stopgrad"
+    except OSError as error:
+        problem = f"cannot be read: {error.strerror}"
+    except (ValueError, TypeError, KeyError, AttributeError):
+        problem = "not a finished trial; delete it to have it run again"
+    if re.fullmatch(f"[0-9a-f]{{{DIGITS}}}", path.stem):
+        raise UsageError(f"{path}: {problem}")
+    return None

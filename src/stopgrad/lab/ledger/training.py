@@ -15,6 +15,9 @@ from typing import Any, NamedTuple
 
 from torch import Tensor
 
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.linear import linear_probe
 from stopgrad.evaluation.measures import materialise
@@ -23,7 +26,7 @@ from stopgrad.parts.precision import threads_of_an_operation
 from stopgrad.training.distributed import launch
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
-from stopgrad.training.settings import RunSettings, merge, resolve
+from stopgrad.training.setup import build_trainer
 from stopgrad.training.trainer import Trainer
 
 CONSTANT = {"schedule": {"name": "constant", "warmup_epochs": 0}}
@@ -69,7 +72,7 @@ class Training:
         """Prepare a training with these settings."""
         settings = complete(settings)
         session = Session.open(settings, launch(settings))
-        return cls(session, session.trainer(None, None))
+        return cls(session, build_trainer(session, None, None))
 
     def train(self, epochs: int, loss: Loss | None = None) -> Iterator[Nodes]:
         """Train for some more epochs of those in the settings, and yield the nodes of every step.

@@ -30,9 +30,9 @@ def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
 
 def train(arguments: Mapping[str, Any]) -> Result:
     """Run a training trial."""
+    from stopgrad.config.resolve import resolve
     from stopgrad.run import Run
     from stopgrad.training.pretrain import run
-    from stopgrad.training.settings import resolve
 
     with temporary_run() as folder:
         summary = run(resolve(arguments), folder, show_progress=False)

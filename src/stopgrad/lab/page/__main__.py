@@ -112,7 +112,7 @@ def pages(rows: Sequence[Row]) -> dict[Path, str]:
 
 def _row(experiment: Experiment, store: TrialStore) -> Row:
     try:
-        row = read_row(experiment, store, any_source=True)
+        row = read_row(experiment, store)
         for record in row.finished:
             sum(record.result.numbers.values())  # raises an error if a value is not a number
     except UsageError:
