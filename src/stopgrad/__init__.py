@@ -4,8 +4,10 @@
 """
 
 from importlib import import_module
-from importlib.metadata import version
 from typing import TYPE_CHECKING, Any
+
+from stopgrad._compat import imports as _old_names
+from stopgrad.version import VERSION
 
 if TYPE_CHECKING:
     from stopgrad.diagnostics.monitor import Monitor
@@ -20,6 +22,9 @@ if TYPE_CHECKING:
     from stopgrad.parts.target_modules import EmaTarget
     from stopgrad.postmortem.compare import compare
     from stopgrad.postmortem.diagnose import diagnose
+
+__version__ = VERSION
+_old_names.install()
 
 __all__ = [
     "DirectPred",
@@ -75,8 +80,6 @@ _HOME = {
 
 
 def __getattr__(name: str) -> Any:
-    if name == "__version__":
-        return version("stopgrad")
     if name not in _HOME:
         raise AttributeError(f"module 'stopgrad' has no attribute '{name}'")
     return getattr(import_module(_HOME[name]), name)

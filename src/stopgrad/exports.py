@@ -17,7 +17,6 @@ import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from importlib.metadata import version
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args
@@ -42,6 +41,7 @@ from stopgrad.networks.encoders import (
     timm_call,
 )
 from stopgrad.resize import PLAIN, Resize, resize_square
+from stopgrad.version import VERSION
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -320,7 +320,7 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         "example": example.format(mode=mode).splitlines(),
         "encoder": settings.model_dump(exclude={"weights"}),
         **info,
-        "version": version("stopgrad"),
+        "version": VERSION,
     }
     shown = {
         "input_size": [encoder.channels, encoder.image_size, encoder.image_size],

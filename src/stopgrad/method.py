@@ -38,7 +38,7 @@ class Branch(NamedTuple):
     z: Tensor
     p: Tensor
     t: Tensor
-    taught: Tensor
+    taught: Tensor = torch.empty(0)
 
 
 class Nodes(NamedTuple):
@@ -82,7 +82,9 @@ class Learner(nn.Module, ABC):
         """Compute the nodes of one view."""
 
     @abstractmethod
-    def join(self, branches: Sequence[Branch], labels: Tensor | None, indices: Tensor | None) -> Nodes:
+    def join(
+        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
         """Compute the loss of a batch from the nodes of its views."""
 
     def after_step(self, nodes: Nodes, progress: float) -> None:
@@ -328,7 +330,9 @@ class SiameseLearner(Learner):
         taught = h if self.teacher is None else self.teacher.target.branch(x, h)
         return Branch(h, z, self.predictor(z), self.target.branch(x, z), taught)
 
-    def join(self, branches: Sequence[Branch], labels: Tensor | None, indices: Tensor | None) -> Nodes:
+    def join(
+        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
         """Compute the method's loss; ``labels`` are not used."""
         h, z, p, t, taught = zip(*branches, strict=True)
         t = self.target.join(t, indices)
@@ -382,7 +386,9 @@ class SupervisedLearner(Learner):
         h = self.encoder(x)
         return Branch(h, h, h, h, h)
 
-    def join(self, branches: Sequence[Branch], labels: Tensor | None, indices: Tensor | None) -> Nodes:
+    def join(
+        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
         """Compute the mean cross-entropy over the views."""
         if labels is None:
             raise ValueError("supervised training needs labels")

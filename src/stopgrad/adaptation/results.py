@@ -3,7 +3,6 @@
 import math
 import time
 from dataclasses import asdict, replace
-from importlib.metadata import version
 from typing import Any
 
 import torch
@@ -30,6 +29,7 @@ from stopgrad.training.plan import comparison_time
 from stopgrad.training.probes import Probed, figures_of
 from stopgrad.training.published import Prepared, Published, compare_with_published
 from stopgrad.training.results import THUMBNAIL, save_embedding
+from stopgrad.version import VERSION
 
 LAST = 4.0
 """Seconds to write the report of a few images, and to end the process."""
@@ -123,7 +123,7 @@ def finish(
         **nodes,
         "skipped": [asdict(file) for file in features.dataset.skipped],
         "run": str(folder.path),
-        "stopgrad": version("stopgrad"),
+        "stopgrad": VERSION,
     }
     write_text(folder.summary, to_json(summary, indent=2) + "\n")
     return summary

@@ -2,13 +2,14 @@
 
 import signal
 import sys
-from importlib import metadata
 from typing import Annotated, Any
 
 import typer
 
+from stopgrad._compat.command_line import old_flags
 from stopgrad.cli import adapt, catalog, compare, diagnose, explore, reproduce, runs, theory
 from stopgrad.errors import PeerLost, UsageError
+from stopgrad.version import VERSION
 
 app = typer.Typer(
     add_completion=False,
@@ -32,7 +33,7 @@ def _start(
     version: Annotated[bool, typer.Option("--version", help="Print the version and exit.")] = False,
 ) -> None:
     if version:
-        print(f"stopgrad {metadata.version('stopgrad')}")
+        print(f"stopgrad {VERSION}")
         raise typer.Exit
     if context.invoked_subcommand is None:
         print(context.get_help())
@@ -41,7 +42,8 @@ def _start(
 def main() -> None:
     """Run the command line. Exit status: 0 for success, 1 for a failed run or check, 2 for bad input."""
     try:
-        status = app(standalone_mode=False)
+        with old_flags() as arguments:
+            status = app(arguments, standalone_mode=False)
     except _BAD_COMMAND_LINE as error:
         _fail(error.format_message())
     except UsageError as error:

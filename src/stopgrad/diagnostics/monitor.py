@@ -173,14 +173,18 @@ class Monitor:
         self._step, self._due = content["step"], content["due"]
         self._first = content.get("first")  # older checkpoints have none
 
-    def remember_loss(self, loss: Tensor | float) -> None:
+    def remember_loss(self, loss: Tensor | float | None) -> Reading | None:
         """Report the loss of the last step, because hooks cannot see it in every loop.
 
         Call this after each step of the optimiser. The loss is stored if that step was read.
+
+        Returns:
+            The latest reading, or None before the first one.
         """
         if self.readings and self.readings[-1].step == self._step - 1:
             own = loss.detach() if isinstance(loss, Tensor) else loss
-            self.readings[-1] = replace(self.readings[-1], loss=float(own))
+            self.readings[-1] = replace(self.readings[-1], loss=None if own is None else float(own))
+        return self.readings[-1] if self.readings else None
 
     def attach(
         self,

@@ -21,6 +21,7 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.staticfiles import StaticFiles
 
+from stopgrad._compat.routes import old_routes
 from stopgrad.errors import UsageError
 from stopgrad.explorer.claims import Claims
 from stopgrad.explorer.first import FIRST
@@ -45,6 +46,7 @@ def create_app(runs: Sequence[Path], store: Path) -> FastAPI:
     """
     app = FastAPI(title="stopgrad explorer", docs_url=None, redoc_url=None)
     app.state.ending = lambda: False  # whether the server has been told to stop
+    app.add_middleware(old_routes)
     app.add_middleware(Guard)
     app.add_exception_handler(UsageError, _refused)
     app.mount("/static", StaticFiles(directory=STATIC), name="static")

@@ -8,7 +8,6 @@ import math
 import statistics
 from collections.abc import Mapping
 from dataclasses import asdict, replace
-from importlib.metadata import version
 from itertools import pairwise
 from typing import Any, Literal
 
@@ -40,6 +39,7 @@ from stopgrad.training.plan import SHOWN, comparison_time
 from stopgrad.training.probes import ACCURACIES, Probed, figures_of, probe_learners, probe_teacher
 from stopgrad.training.published import Prepared, compare_with_published, published_start
 from stopgrad.training.rescue import read_rescues
+from stopgrad.version import VERSION
 
 log = logging.getLogger(__name__)
 
@@ -141,7 +141,7 @@ def evaluate_run(
         "raw_pixels": None if pixels is None else {"knn": pixels.knn},
         "skipped": [asdict(file) for file in dataset.skipped],
         "run": str(folder.path),
-        "stopgrad": version("stopgrad"),
+        "stopgrad": VERSION,
     }
     write_text(folder.summary, to_json(summary, indent=2) + "\n")
     save_embedding(folder, pictures, embedding, embedder.size, dataset)
