@@ -18,7 +18,7 @@ PACKAGE = Path(stopgrad.__file__).parent
 # From the bottom up. A unit may import itself and what stands below its row; units of one row may not import
 # each other. A new top-level module or folder needs a place here.
 LAYERS = (
-    ("errors", "frozen", "files", "citations", "progress", "ranks"),
+    ("errors", "frozen", "files", "citations", "progress", "ranks", "devices"),
     ("diagnostics", "resize"),
     ("parts", "networks", "data", "run"),
     ("method",),
