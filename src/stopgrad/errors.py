@@ -1,7 +1,10 @@
 """Errors that the user can fix. The message is one line: what is wrong, where, and how to fix it."""
 
+import errno
 import importlib
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from difflib import get_close_matches
 from importlib.metadata import PackageNotFoundError, requires
 from types import ModuleType
@@ -45,6 +48,19 @@ def install(extra: str) -> str:
         needed = []
     names = [re.split(r"[^\w.-]", line)[0] for line in needed]
     return f"pip install {' '.join(names) if names else repr(f'.[{extra}]')}"
+
+
+@contextmanager
+def names_checked() -> Iterator[None]:
+    """While open, a name that the file system cannot have is a `UsageError`. It also decorates functions."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno != errno.ENAMETOOLONG:
+            raise
+        raise UsageError(
+            f"{str(error.filename)[:80]}...: this name is too long for the file system"
+        ) from None
 
 
 def first_line(error: Exception) -> str:

@@ -10,12 +10,14 @@ from stopgrad.config.layers import Request, layered, open_teacher, section, sett
 from stopgrad.config.machine import inspect_machine, resolve_device
 from stopgrad.config.runs import of_run
 from stopgrad.data.sources import survey
+from stopgrad.errors import names_checked
 from stopgrad.networks.descriptions import input_of
 from stopgrad.networks.encoders import RESNETS, EncoderSettings, build_encoder, with_stem
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.weights import stem_in
 
 
+@names_checked()
 def inspect(changes: Mapping[str, Any]) -> Facts:
     """Return the facts that are needed to complete the user's settings. Weights may be downloaded.
 

@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import yaml
 
 from stopgrad.errors import UsageError, nearest
 from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, matrix, number, whole
 from stopgrad.theory.flow.model import Flow
+from stopgrad.yaml_files import read_mapping
 
 
 def from_config(config: Mapping[str, Any] | str | Path) -> tuple[Flow, np.ndarray]:
@@ -55,16 +55,7 @@ def run_config(config: Mapping[str, Any] | str | Path) -> dict[str, Any]:
 
 
 def _read_yaml(path: Path) -> dict[str, Any]:
-    try:
-        content = yaml.safe_load(path.read_text(encoding="utf-8"))
-    except OSError as error:
-        raise UsageError(f"--config {path}: {error.strerror}") from None
-    except (yaml.YAMLError, UnicodeDecodeError) as error:
-        mark = getattr(error, "problem_mark", None)
-        raise UsageError(f"--config {path}: not YAML{f' in line {mark.line + 1}' if mark else ''}") from None
-    if not isinstance(content, dict):
-        raise UsageError(f"--config {path}: holds no mapping of names to values")
-    return content
+    return read_mapping(path, f"--config {path}")
 
 
 def _real(value: Any) -> Any:

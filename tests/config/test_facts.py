@@ -1,0 +1,52 @@
+"""Settings follow from the facts alone."""
+
+import shutil
+
+import pytest
+import torch
+import torchvision
+from PIL import Image
+
+from stopgrad.config.inspection import inspect
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
+from stopgrad.networks.encoders import build_encoder
+from stopgrad.training.start import read_into
+from stopgrad.training.teacher import build_teacher
+
+
+@pytest.fixture
+def solo(tmp_path):
+    """A ResNet as solo-learn builds it for CIFAR, and the settings that name its checkpoint."""
+    net = torchvision.models.resnet18().eval()
+    net.conv1, net.maxpool, net.fc = (
+        torch.nn.Conv2d(3, 64, 3, padding=2, bias=False),
+        *[torch.nn.Identity()] * 2,
+    )
+    weights = {f"backbone.{key}": w for key, w in net.state_dict().items()}
+    heads = {f"{name}.weight": torch.zeros(3, 512) for name in ("classifier", "projector")}
+    torch.save({"state_dict": weights | heads}, tmp_path / "a.ckpt")
+    return net, {"name": "resnet18", "weights": str(tmp_path / "a.ckpt")}
+
+
+def test_with_the_facts_nothing_is_read_or_built(solo, tmp_path, draw, monkeypatch):
+    for i in range(40):
+        Image.fromarray(draw(20, 20, i)).save(tmp_path / f"{i}.png")
+    given = {"data": {"name": str(tmp_path)}, "encoder": solo[1]}
+    shorter = merge(given, {"epochs": 3, "data": {"limit": 16}})
+    facts, expected = inspect(given), resolve(shorter)
+    shutil.rmtree(tmp_path)
+    monkeypatch.setattr(torch.nn.Module, "__init__", None)
+    monkeypatch.setattr(torch.cuda, "is_available", None)
+    assert resolve(shorter, facts) == expected
+    assert (expected.batch_size, expected.projector.out) == (8, 512)
+
+
+@pytest.mark.parametrize("stem", [{}, {"stem": "cifar"}])
+def test_encoder_and_teacher_compute_what_solo_learn_does(solo, stem):
+    net, named = solo
+    settings = resolve({"encoder": named | stem, "target": {"size": 32}})
+    x = torch.randn(2, 3, 32, 32)
+    for own in (build_encoder(settings.encoder, 3, 32), build_teacher(settings.target, 3)):
+        read_into(own, named["weights"])
+        torch.testing.assert_close(own.eval()(x), net(x))
