@@ -41,6 +41,8 @@ from stopgrad.networks.encoders import (
     timm_call,
 )
 from stopgrad.resize import PLAIN, Resize, resize_square
+from stopgrad.stored.exports import DESCRIPTION, WEIGHTS, export_files, read_description
+from stopgrad.stored.formats import EXPORT, KEY
 from stopgrad.version import VERSION
 
 if TYPE_CHECKING:
@@ -55,8 +57,8 @@ ADAPTED_TOLERANCE = 2e-4
 """The same for adapted encoders. Their head enlarges weak directions, and so their rounding."""
 
 FILES: dict[Format, tuple[str, str]] = {
-    "safetensors": ("model.safetensors", "config.json"),
-    "timm": ("model.safetensors", "config.json"),
+    "safetensors": (WEIGHTS, DESCRIPTION),
+    "timm": (WEIGHTS, DESCRIPTION),
     "torch": ("model.pt2", "model.pt2.json"),
     "onnx": ("model.onnx", "model.onnx.json"),
 }
@@ -273,7 +275,7 @@ def export_encoder(encoder: Encoder, folder: Path, format: Format, info: Mapping
 
 
 def read_encoder(path: Path) -> PretrainedEncoder:
-    """Load the encoder of a ``safetensors`` or ``timm`` export, on the CPU.
+    """Load the encoder of a ``safetensors`` or ``timm`` export of this or an earlier version, on the CPU.
 
     Args:
         path: ``model.safetensors``, or its folder. No code in the files is run.
@@ -281,16 +283,14 @@ def read_encoder(path: Path) -> PretrainedEncoder:
     Raises:
         UsageError: if a file is missing or damaged, or the two files do not fit together.
     """
-    names = FILES["safetensors"]
-    folder = path if path.is_dir() else path.parent
-    weights, text = folder / names[0] if path.is_dir() else path, folder / names[1]
+    weights, text = export_files(path)
     for file in (weights, text):
         if not file.is_file():
             raise UsageError(
-                f"{file}: no such file; an exported encoder needs both {names[0]} and {names[1]}"
+                f"{file}: no such file; an exported encoder needs both {weights.name} and {text.name}"
             )
+    config = read_description(text)
     try:
-        config: dict[str, Any] = json.loads(text.read_text(encoding="utf-8"))
         settings = EncoderSettings.model_validate(config["stopgrad"]["encoder"])
         shown = config["pretrained_cfg"]
         channels, size, _ = map(int, shown["input_size"])
@@ -320,12 +320,12 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         "example": example.format(mode=mode).splitlines(),
         "encoder": settings.model_dump(exclude={"weights"}),
         **info,
+        KEY: EXPORT.version,
         "version": VERSION,
     }
     shown = {
         "input_size": [encoder.channels, encoder.image_size, encoder.image_size],
-        "interpolation": settings.resize.interpolation,
-        "crop_pct": settings.resize.crop,
+        **settings.resize.for_timm(encoder.image_size),
         "crop_mode": "center",
         "mean": encoder.transform.mean,
         "std": encoder.transform.std,
@@ -385,11 +385,16 @@ class _Whole(nn.Module):
         """Apply `resize_square` (here without branches), `Transform.normalise` and the encoder."""
         size, short = self.encoder.image_size, cast(int, torch.sym_min(*images.shape[-2:]))
         resize = self.encoder.settings.resize
-        sides = [side * resize.before_crop(size) // short for side in images.shape[-2:]]
-        pixels = images.float()
-        for shape in ([images.shape[-2], sides[1]], sides):  # Pillow and torch round after each direction
-            pixels = interpolate(pixels, shape, mode=resize.interpolation, antialias=True)
-            pixels = (pixels + 0.5).floor().clamp(0, 255)
+        wanted, pixels = resize.before_crop(size), images.float()
+        if resize.interpolation == "legacy":
+            wanted = cast(int, torch.sym_max(size, torch.sym_min(short, wanted)))
+        sides = [side * wanted // short for side in images.shape[-2:]]
+        if resize.interpolation == "legacy":
+            pixels = interpolate(pixels, sides, mode="bilinear", antialias=True)
+        else:
+            for shape in ([images.shape[-2], sides[1]], sides):  # Pillow and torch round after each direction
+                pixels = interpolate(pixels, shape, mode=resize.interpolation, antialias=True)
+                pixels = (pixels + 0.5).floor().clamp(0, 255)
         for axis, side in zip((2, 3), sides, strict=True):
             rest = side - size
             start = rest // 2 + rest % 2 * (rest // 2 % 2)  # half of it, rounded to even

@@ -11,22 +11,24 @@ from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.config import flags
 from stopgrad.config.auto import Precision
 from stopgrad.config.inspection import inspect
-from stopgrad.config.parse import merge, read_yaml
+from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
-from stopgrad.config.schema import OPTIONS, RunSettings
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import DataSettings, is_data_set, listed_once, load_dataset, load_folder_part
 from stopgrad.data.sources.parts import ArrayPart, FilePart
 from stopgrad.errors import MissingExtra, UsageError
 from stopgrad.evaluation.vectors import check_suffix, save_vectors
-from stopgrad.exports import FILES, Format, PretrainedEncoder, Transform, export_encoder, read_encoder
+from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display, phase
 from stopgrad.report.answer import student_command
 from stopgrad.report.notebook import PlanSummary, Summary
-from stopgrad.run import ADAPT, Run, RunFolder
+from stopgrad.run import Run, RunFolder
+from stopgrad.stored.exports import export_files
 from stopgrad.training import pretrain as training
 from stopgrad.training.build import LoadedRun, load_run
 from stopgrad.training.distributed import restartable
+from stopgrad.training.given import given_settings
 from stopgrad.training.plan import seconds_of
 from stopgrad.training.probes import probe_features
 
@@ -181,10 +183,7 @@ def pretrain(
         raise UsageError(
             "--time and --epochs: remove one of them, because --time chooses the number of epochs"
         )
-    base = _base(config, Path(out) if out is not None and resume else None)
-    given = _over(base, changes)
-    if ADAPT in (base.get("method"), given.get("method")):
-        raise UsageError(f"method {ADAPT}: is not a training; use the command `stopgrad adapt`")
+    given = given_settings(changes, config, Path(out) if out is not None and resume else None)
 
     def again(more: Mapping[str, Any]) -> RunSettings:
         return resolve(merge(given, more), facts)
@@ -326,8 +325,7 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
         UsageError: if ``path`` holds no encoder, or a damaged one.
     """
     path = Path(path)
-    weights, description = FILES["safetensors"]
-    if path.is_file() or any((path / name).is_file() for name in (weights, description)):
+    if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
         return read_encoder(path)
     if not RunFolder(path).config.is_file():
         raise UsageError(
@@ -351,22 +349,6 @@ def _resumes(asked: bool, out: str | Path | None) -> bool:
         what = "--resume" if asked else "a job that may be restarted"
         raise UsageError(f"{what}: needs --out, the folder of the run to continue")
     return asked or restartable()
-
-
-def _base(config: str | Path | None, resumed: Path | None) -> dict[str, Any]:
-    """Read the settings to start from: the given file, or that of the run to resume."""
-    if config is not None:
-        return read_yaml(Path(config))
-    if resumed is not None and RunFolder(resumed).config.is_file():
-        return read_yaml(RunFolder(resumed).config)
-    return {}
-
-
-def _over(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge ``changes`` into ``base``; if they change the method, the parts of the old method are dropped."""
-    if "method" in changes and changes["method"] != base.get("method", changes["method"]):
-        base = {key: value for key, value in base.items() if key not in (*OPTIONS, "projector")}
-    return merge(base, changes)
 
 
 def _new_folder(data: str, method: str, seed: int) -> Path:

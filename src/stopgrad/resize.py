@@ -19,8 +19,9 @@ class Resize(Frozen):
     """How a whole image is resized for a network. Pretrained weights bring their own values. The random crops
     of the training do not depend on this."""
 
-    interpolation: Literal["bilinear", "bicubic"] = "bilinear"
-    """How the new pixels are computed."""
+    interpolation: Literal["bilinear", "bicubic", "legacy"] = "bilinear"
+    """How the new pixels are computed. Runs of version 0.1 keep legacy: bilinear without rounding, and small
+    images are not enlarged for the crop."""
     crop: float = Field(1.0, ge=0.5, le=1)
     """Share of the shorter side that is kept, in the middle of the image. timm calls it crop_pct."""
 
@@ -30,7 +31,14 @@ class Resize(Frozen):
         >>> Resize(crop=0.875).before_crop(224)
         256
         """
-        return int(size / self.crop)
+        return round(size / self.crop) if self.interpolation == "legacy" else int(size / self.crop)
+
+    def for_timm(self, size: int) -> dict[str, str | float]:
+        """Return the nearest settings of timm's transform for squares of ``size``."""
+        if self.interpolation != "legacy":
+            return {"interpolation": self.interpolation, "crop_pct": self.crop}
+        # timm rounds the side down
+        return {"interpolation": "bilinear", "crop_pct": size / (self.before_crop(size) + 0.001)}
 
 
 PLAIN = Resize()
@@ -43,18 +51,36 @@ def resize_square(images: Tensor, size: int, how: Resize = PLAIN) -> Tensor:
     The result is that of torchvision's ``Resize`` and ``CenterCrop``, with anti-aliasing. `PLAIN` is computed
     by torch, for all images at once. All others are computed by Pillow, as timm does it: torch rounds some
     pixels differently, so a pretrained network would not give exactly its published features.
+    The interpolation "legacy" returns float32 from 0 to 255.
     """
     height, width = images.shape[-2:]
     short, wanted = min(height, width), how.before_crop(size)
     if len(images) > 1 and short < wanted and max(height, width) > 8 * short:
         # enlarged strips are long: a whole batch of them may not fit into memory
         return torch.cat([resize_square(image[None], size, how).clone() for image in images])
-    if short != wanted:
+    if how.interpolation == "legacy":
+        wanted = max(size, min(short, wanted))
+        height, width = height * wanted // short, width * wanted // short
+        images = _unrounded(images, height, width)
+    elif short != wanted:
         height, width = height * wanted // short, width * wanted // short
         images = _by_torch(images, height, width) if how == PLAIN else _by_pillow(images, height, width, how)
     # rounded as torchvision does
     top, left = round((height - size) / 2), round((width - size) / 2)
     return images[..., top : top + size, left : left + size]
+
+
+def legacy_square(images: Tensor, size: int) -> Tensor:
+    """Do `resize_square` with the rounding of sides and pixels that version 0.1 used to load images."""
+    scale = size / min(images.shape[-2:])
+    height, width = (max(size, round(side * scale)) for side in images.shape[-2:])
+    top, left = (height - size) // 2, (width - size) // 2
+    square = _unrounded(images, height, width)[..., top : top + size, left : left + size]
+    return square.round_().clamp_(0, 255).to(torch.uint8)
+
+
+def _unrounded(images: Tensor, height: int, width: int) -> Tensor:
+    return interpolate(images.float(), (height, width), mode="bilinear", antialias=True)
 
 
 def _by_torch(images: Tensor, height: int, width: int) -> Tensor:

@@ -19,7 +19,7 @@ PACKAGE = Path(stopgrad.__file__).parent
 # each other. A new top-level module or folder needs a place here.
 LAYERS = (
     ("errors", "frozen", "files", "citations", "progress", "ranks", "devices"),
-    ("diagnostics", "resize"),
+    ("diagnostics", "resize", "stored"),
     ("parts", "networks", "data", "run"),
     ("method",),
     ("catalog", "evaluation", "exports", "losses", "lightning"),

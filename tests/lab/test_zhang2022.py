@@ -18,8 +18,8 @@ from stopgrad.lab.papers.zhang2022 import (
 from stopgrad.lab.papers.zhang2022.bn import BEFORE_THE_LOSS, ELSEWHERE
 from stopgrad.lab.papers.zhang2022.fig5b import READINGS
 from stopgrad.run import RunFolder
+from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.training import finish, pretrain
-from stopgrad.training.checkpoint import load_checkpoint
 
 from .examples import of_paper, seeded
 

@@ -5,7 +5,9 @@ import torch
 
 from stopgrad.errors import UsageError
 from stopgrad.files import whole_file
-from stopgrad.training.checkpoint import FORMAT, load_checkpoint, save_checkpoint
+from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
+
+LEAST = {"settings": {}, "data": [], "learner": {}, "step": 0}
 
 
 class Hostile:
@@ -17,7 +19,7 @@ class Hostile:
 
 def test_round_trip(tmp_path):
     path = tmp_path / "deep" / "last.ckpt"
-    save_checkpoint(path, {"w": torch.arange(3), "n": [1, (2.5, "x")], "none": None})
+    save_checkpoint(path, LEAST | {"w": torch.arange(3), "n": [1, (2.5, "x")], "none": None})
     content = load_checkpoint(path)
     assert torch.equal(content["w"], torch.arange(3))
     assert content["n"] == [1, (2.5, "x")]
@@ -37,7 +39,7 @@ def test_damaged_missing_and_foreign_files(tmp_path):
     path = tmp_path / "x.ckpt"
     with pytest.raises(UsageError, match="no such checkpoint"):
         load_checkpoint(path)
-    save_checkpoint(path, {"w": torch.zeros(1000)})
+    save_checkpoint(path, LEAST | {"w": torch.zeros(1000)})
     path.write_bytes(path.read_bytes()[:500])
     with pytest.raises(UsageError, match="not a checkpoint"):
         load_checkpoint(path)
@@ -61,7 +63,8 @@ def test_failed_write_keeps_the_old_file(tmp_path):
     assert [p.name for p in tmp_path.iterdir()] == ["last.ckpt"]
 
 
-def test_a_checkpoint_of_an_earlier_version_is_refused_in_one_line(tmp_path):
-    torch.save({"format": FORMAT - 1, "learner": {}}, tmp_path / "last.ckpt")
-    with pytest.raises(UsageError, match=rf"\(format {FORMAT}\); train the run again"):
+@pytest.mark.parametrize("name", LEAST)
+def test_a_missing_entry_is_named(name, tmp_path):
+    torch.save({"format": 1, **LEAST, name: None}, tmp_path / "last.ckpt")
+    with pytest.raises(UsageError, match=f"it has no {name}"):
         load_checkpoint(tmp_path / "last.ckpt")

@@ -16,8 +16,8 @@ from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.run import RunFolder
+from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.training import pretrain
-from stopgrad.training.checkpoint import load_checkpoint
 from stopgrad.training.plan import PAIR, TARGET, Pace, Plan, seconds_of
 
 TINY = {"recipe": "digits-smoke", "data": {"name": "digits", "limit": 256}, "evaluation": {"images": 64}}

@@ -9,9 +9,10 @@ from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.invariances import read_ignored
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
-from stopgrad.networks.weight_files import DESCRIPTIONS, HUB
+from stopgrad.networks.weight_files import HUB
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.run import ADAPT, RunFolder
+from stopgrad.stored.exports import export_files
 from stopgrad.training.pretrain import check_resumed, holds_run
 
 Names = str | Path | Sequence[str | Path] | None
@@ -80,5 +81,6 @@ def _listed(names: Names) -> list[str]:
 
 
 def _is_bare(weights: str) -> bool:
-    described = Path(weights, DESCRIPTIONS[0]).is_file() or RunFolder(Path(weights)).config.is_file()
+    path = Path(weights)
+    described = path.is_dir() and (export_files(path)[1].is_file() or RunFolder(path).config.is_file())
     return not (described or weights == PATCHES or weights.startswith(HUB))

@@ -22,9 +22,10 @@ from stopgrad.networks.adapted import Source
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.stored.checkpoint import save_checkpoint
+from stopgrad.stored.formats import METRICS, SUMMARY
 from stopgrad.training.adapted import SolvedLearner
 from stopgrad.training.build import DataFacts
-from stopgrad.training.checkpoint import save_checkpoint
 from stopgrad.training.plan import comparison_time
 from stopgrad.training.probes import Probed, figures_of
 from stopgrad.training.published import Prepared, Published, compare_with_published
@@ -95,7 +96,7 @@ def finish(
         "quality": figures["quality"],
         **nodes,
     }
-    write_text(folder.metrics, to_json(row) + "\n")
+    write_text(folder.metrics, to_json(METRICS.stamped(row)) + "\n")
     run = Run(folder.path)
     found, seconds = run.examined(run.readings_with(nodes)).to_dict(), time.monotonic() - started
     chosen = fitted.about["chosen"]
@@ -125,6 +126,7 @@ def finish(
         "run": str(folder.path),
         "stopgrad": VERSION,
     }
+    summary = SUMMARY.stamped(summary)
     write_text(folder.summary, to_json(summary, indent=2) + "\n")
     return summary
 

@@ -8,6 +8,7 @@ import yaml
 
 from stopgrad.errors import UsageError
 from stopgrad.frozen import named
+from stopgrad.stored.settings import migrate_settings
 
 NAMED = {"target", "predictor", "gradient", "distance"}
 """Axes that also accept a plain name, which selects that kind with its default settings."""
@@ -33,7 +34,7 @@ def merge(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]
 
 
 def read_yaml(path: Path) -> dict[str, Any]:
-    """Read a settings file as a nested dictionary.
+    """Read a settings file as a nested dictionary. That of an earlier version's run is migrated.
 
     Raises:
         UsageError: if the file is missing, is not YAML or does not contain a mapping.
@@ -50,7 +51,7 @@ def read_yaml(path: Path) -> dict[str, Any]:
         raise UsageError(
             f"--config {path}: has no settings; write a mapping of names to values, such as epochs: 10"
         )
-    return content
+    return migrate_settings(content, path)
 
 
 def assignment(text: str) -> dict[str, Any]:

@@ -2,17 +2,16 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 from safetensors.torch import load_file
 from torch import Tensor
 
 from stopgrad.networks.weight_files import read_torch
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.checkpoint import load_checkpoint
+from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
 
 
-def checkpoint_of(folder: RunFolder, file: Path | None = None) -> dict[str, Any]:
+def checkpoint_of(folder: RunFolder, file: Path | None = None) -> Checkpoint:
     """Load a checkpoint of a run.
 
     ``file`` is one of its checkpoints, or its weights at the start or after the best epoch. By default it is
@@ -33,7 +32,7 @@ def checkpoint_of(folder: RunFolder, file: Path | None = None) -> dict[str, Any]
     return {**content, "learner": {**last, **weights}, "step": step}
 
 
-def of_run(source: str) -> dict[str, Any] | None:
+def of_run(source: str) -> Checkpoint | None:
     """Load the checkpoint of a run of this package from its folder or file; None for anything else."""
     path = Path(source)
     if path.is_dir():

@@ -14,6 +14,7 @@ from torch import Tensor
 
 from stopgrad.errors import UsageError, require
 from stopgrad.files import whole_file
+from stopgrad.stored.formats import TAG, VECTORS, stamp_npz
 
 SUFFIXES = (".npz", ".parquet")
 CHECKED_AT_ONCE = 16_384
@@ -104,7 +105,9 @@ def _write_npz(
         arrays["labels"] = labels.numpy()
     if classes is not None:
         arrays["classes"] = np.array(list(classes), dtype=str)
-    np.savez(path, **arrays)
+    with path.open("wb") as file:  # given the name, numpy would append .npz to .NPZ
+        np.savez(file, **arrays)
+    stamp_npz(path)
 
 
 def _write_parquet(
@@ -121,8 +124,8 @@ def _write_parquet(
         columns["label"] = arrow.array(labels.numpy())
         if classes is not None:
             columns["class"] = arrow.array([classes[label] for label in labels.tolist()], type=arrow.string())
-    table = arrow.table(columns)
+    metadata = {TAG: str(VECTORS.version)}
     if classes is not None:
         # The column holds only the classes that occur, but labels are indices into all of them.
-        table = table.replace_schema_metadata({"stopgrad.classes": json.dumps(list(classes))})
-    require("pyarrow.parquet", "data").write_table(table, path)
+        metadata[b"stopgrad.classes"] = json.dumps(list(classes))
+    require("pyarrow.parquet", "data").write_table(arrow.table(columns, metadata=metadata), path)

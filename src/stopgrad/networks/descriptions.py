@@ -9,6 +9,7 @@ from stopgrad.errors import UsageError, first_line, require
 from stopgrad.networks.encoders import RESNETS, SMALL, TIMM_PREFIX, patch_size
 from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, locate
 from stopgrad.networks.weights import PRETRAINED
+from stopgrad.stored.exports import export_files, is_first_description, read_description
 
 BILINEAR = 2
 """Pillow's number for bilinear interpolation, which transformers stores."""
@@ -48,6 +49,9 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
     path = locate(source)
     folder = path if path.is_dir() else path.parent if path.name in FILES else None
     config, pictures = (_json(folder, file) for file in DESCRIPTIONS)
+    description = export_files(path)[1]
+    if "stopgrad" in config or is_first_description(description):
+        config = read_description(description)
     known: dict[str, Any] = {}
     if "architecture" in config:
         ours = config.get("stopgrad", {}).get("encoder")
@@ -66,7 +70,7 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
         known["size"] = size
     if name and (patch := patch_size(name)):
         known["patch"] = patch
-    if resize := _resize_of(shown, pictures):
+    if resize := known.get("encoder", {}).get("resize") or _resize_of(shown, pictures):
         known["resize"] = resize
     return known
 

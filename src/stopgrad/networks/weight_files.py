@@ -17,6 +17,7 @@ from safetensors.torch import load_file
 from torch import Tensor
 
 from stopgrad.errors import UsageError, first_line, require
+from stopgrad.stored.exports import FIRST_WEIGHTS
 
 FILES = ("model.safetensors", "pytorch_model.bin")
 """Names that transformers and timm give the weight file in a folder, next to ``config.json``."""
@@ -171,7 +172,7 @@ def file_in(folder: Path) -> Path:
     Raises:
         UsageError: if there is none, or more than one candidate.
     """
-    usual = [folder / name for name in FILES if (folder / name).is_file()]
+    usual = [folder / name for name in (*FILES, *FIRST_WEIGHTS) if (folder / name).is_file()]
     files = usual[:1] or sorted(file for file in folder.iterdir() if file.suffix.lower() in SUFFIXES)
     if len(files) != 1:
         several = f"several weight files ({', '.join(file.name for file in files[:4])}); choose one"

@@ -23,6 +23,7 @@ from torch import Tensor
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
 from stopgrad.errors import UsageError, first_line, require
 from stopgrad.networks.weight_files import SUFFIXES, read_torch
+from stopgrad.stored.formats import TAG, VECTORS, check_npz
 
 CHUNK = 2**22
 """Number of values read at a time: 16 MiB as float32."""
@@ -208,6 +209,7 @@ def _read_npy(path: Path) -> Iterator[Array]:
 
 
 def _read_npz(path: Path) -> Iterator[Array]:
+    check_npz(path)
     archive = zipfile.ZipFile(path)
     for name in archive.namelist():
         if name.endswith(".npy"):
@@ -285,6 +287,7 @@ def _slices(x: Any, shape: tuple[int, ...]) -> Iterator[Tensor]:
 def _read_parquet(path: Path) -> Iterator[Array]:
     types = require("pyarrow", "data").types
     file = require("pyarrow.parquet", "data").ParquetFile(path)
+    VECTORS.check((file.schema_arrow.metadata or {}).get(TAG), path)
     rows = file.metadata.num_rows
     for field in file.schema_arrow:
         kind = getattr(field.type, "storage_type", field.type)  # without an extension type, such as a tensor

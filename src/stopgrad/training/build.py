@@ -21,6 +21,7 @@ from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.parts.target import Ema
 from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.run import RunFolder
+from stopgrad.stored.checkpoint import restore_weights
 from stopgrad.training.adapted import SolvedLearner
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.fabric import Fabric
@@ -154,7 +155,7 @@ def load_run(path: Path, device: str = "auto", precision: Precision | None = Non
         learner: Learner = SolvedLearner(build_encoder(encoder, channels, settings.view_size))
     else:
         learner = build_learner(settings, facts)
-    learner.load_state_dict(content["learner"])
+    restore_weights(learner, content["learner"], path)
     numbers: str = precision or settings.precision
     if numbers == "fp16" and resolve_device(device) != "cuda":
         numbers = "fp32"

@@ -8,6 +8,7 @@ from typing import Any, TextIO
 
 from stopgrad.files import to_json, write_text
 from stopgrad.run import Run, RunFolder
+from stopgrad.stored.formats import METRICS
 
 
 class MetricsLog:
@@ -20,14 +21,14 @@ class MetricsLog:
         kept = [row for row in Run(folder.path).rows if row["step"] <= step]
         write_text(folder.metrics, "".join(json.dumps(row) + "\n" for row in kept))
         self._facts = next((row["facts"] for row in reversed(kept) if row["kind"] == "start"), None)
-        self._file: TextIO = folder.metrics.open("a", buffering=1)
+        self._file: TextIO = folder.metrics.open("a", buffering=1, encoding="utf-8")
         self._board = _tensorboard(folder.tensorboard, step)
 
     def start(self, step: int, epoch: float, facts: Mapping[str, Any]) -> None:
         """Log the facts that the doctor needs about the method, unless they are in the log already."""
         if facts != self._facts:
             row = {"kind": "start", "step": step, "epoch": epoch, "facts": facts}
-            self._file.write(to_json(row) + "\n")
+            self._file.write(to_json(METRICS.stamped(row)) + "\n")
 
     def write(self, row: Mapping[str, Any]) -> None:
         """Add one row; nested scalars go to TensorBoard under their dotted names."""

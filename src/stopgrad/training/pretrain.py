@@ -18,7 +18,7 @@ from stopgrad.errors import UsageError
 from stopgrad.frozen import Frozen
 from stopgrad.progress import display, phase
 from stopgrad.run import RunFolder
-from stopgrad.training.checkpoint import load_checkpoint
+from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
 from stopgrad.training.compiled import check_compile
 from stopgrad.training.distributed import launch, peers
 from stopgrad.training.fabric import Fabric
@@ -136,7 +136,7 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
 def _run(
     session: Session,
     folder: RunFolder,
-    checkpoint: dict[str, Any] | None,
+    checkpoint: Checkpoint | None,
     check: bool,
     limit: TimeLimit | None,
     comparison: float,
@@ -196,7 +196,7 @@ def complete(settings: RunSettings) -> RunSettings:
 
 def _where_to_resume(
     folder: RunFolder, settings: RunSettings, resume: bool
-) -> tuple[RunSettings, dict[str, Any] | None]:
+) -> tuple[RunSettings, Checkpoint | None]:
     """Return the settings and the checkpoint to continue with; the checkpoint is None for a new run.
 
     A folder holds only one run. A rescued run continues with its changed settings, also when it is resumed

@@ -2,12 +2,11 @@
 
 import logging
 from collections.abc import Callable
-from typing import Any
 
 from stopgrad.config.schema import apply_changes
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.run import RunFolder
-from stopgrad.training.checkpoint import load_checkpoint
+from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
 from stopgrad.training.rescue import (
     MOST,
     Rescue,
@@ -30,7 +29,7 @@ def rescuable(session: Session, folder: RunFolder) -> Callable[[Diagnosis], bool
 
 def rescued(
     session: Session, folder: RunFolder, found: Diagnosis, step: int
-) -> tuple[Session, dict[str, Any] | None]:
+) -> tuple[Session, Checkpoint | None]:
     """Go back to the last healthy checkpoint and apply the first remedy.
 
     With new views it starts again, because the quality before training was measured on the old ones.
@@ -61,7 +60,7 @@ def rescued(
     return session, checkpoint
 
 
-def _last_healthy(folder: RunFolder, found: Diagnosis) -> dict[str, Any] | None:
+def _last_healthy(folder: RunFolder, found: Diagnosis) -> Checkpoint | None:
     """Return the last checkpoint from before the failure began, or None if there is none."""
     if not folder.healthy.is_file():
         return None

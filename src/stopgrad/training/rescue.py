@@ -6,13 +6,16 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from stopgrad.config.schema import RunSettings, apply_changes
+from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.diagnostics.diagnosis import Diagnosis, Fix
 from stopgrad.diagnostics.remedies import changes_of
 from stopgrad.errors import UsageError
 from stopgrad.files import to_json, write_text
 from stopgrad.method import Learner
 from stopgrad.run import RunFolder
+from stopgrad.stored.checkpoint import Checkpoint
+from stopgrad.stored.formats import KEY, RESCUES, SETTINGS
+from stopgrad.stored.settings import migrate_settings
 from stopgrad.training.build import follow_online
 
 MOST = 5
@@ -53,16 +56,18 @@ def read_rescues(folder: RunFolder) -> tuple[list[Rescue], dict[str, Any] | None
     if not folder.rescues.is_file():
         return [], None
     content = json.loads(folder.rescues.read_text(encoding="utf-8"))
-    return [Rescue(**row) for row in content["rescues"]], content["settings"]
+    RESCUES.check(content.get(KEY), folder.rescues)
+    original = validate(migrate_settings(content["settings"], folder.rescues))
+    return [Rescue(**row) for row in content["rescues"]], original.model_dump(mode="json")
 
 
 def write_rescues(folder: RunFolder, rescues: list[Rescue], settings: Mapping[str, Any]) -> None:
     """Save the rescues of a run and its original settings."""
-    content = {"settings": dict(settings), "rescues": [asdict(rescue) for rescue in rescues]}
-    write_text(folder.rescues, to_json(content, indent=2) + "\n")
+    content = {"settings": SETTINGS.stamped(settings), "rescues": [asdict(rescue) for rescue in rescues]}
+    write_text(folder.rescues, to_json(RESCUES.stamped(content), indent=2) + "\n")
 
 
-def transplant(content: Mapping[str, Any], learner: Learner) -> dict[str, Any]:
+def transplant(content: Checkpoint, learner: Learner) -> Checkpoint:
     """Adapt a checkpoint from before a rescue to the learner after it.
 
     Weights are kept if the new learner has one with the same name and shape. All others start fresh, and a

@@ -35,6 +35,7 @@ from stopgrad.method import Learner
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.stored.formats import SUMMARY, stamp_npz
 from stopgrad.training.plan import SHOWN, comparison_time
 from stopgrad.training.probes import ACCURACIES, Probed, figures_of, probe_learners, probe_teacher
 from stopgrad.training.published import Prepared, compare_with_published, published_start
@@ -143,6 +144,7 @@ def evaluate_run(
         "run": str(folder.path),
         "stopgrad": VERSION,
     }
+    summary = SUMMARY.stamped(summary)
     write_text(folder.summary, to_json(summary, indent=2) + "\n")
     save_embedding(folder, pictures, embedding, embedder.size, dataset)
     if finite:
@@ -267,3 +269,4 @@ def save_embedding(
         arrays |= {"labels": part.labels.numpy(), "classes": np.array(dataset.classes, dtype=str)}
     with whole_file(folder.evaluation) as temporary:
         np.savez(temporary, allow_pickle=False, **arrays)  # photographs hardly shrink
+        stamp_npz(temporary)

@@ -111,8 +111,9 @@ class SideBySide:
 
     @torch.no_grad()
     def _take_statistics(self) -> None:
-        torch._foreach_lerp_(self._statistics, self._last, self._momenta)
-        torch._foreach_add_(self._counts, 1)
+        if self._statistics:  # none if the encoder's are fixed and the heads have no batch normalisation
+            torch._foreach_lerp_(self._statistics, self._last, self._momenta)
+            torch._foreach_add_(self._counts, 1)
 
 
 def _twin(learner: Learner) -> Learner:

@@ -8,6 +8,7 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.method import Learner
+from stopgrad.stored.checkpoint import Checkpoint, restore_weights
 from stopgrad.training.fabric import FabricModule
 from stopgrad.training.length import Length
 from stopgrad.training.plateau import Plateau
@@ -110,21 +111,19 @@ class TrainState:
             "rng": rng,
         }
 
-    def load_state_dict(self, content: dict[str, Any]) -> None:
+    def load_state_dict(self, content: Checkpoint) -> None:
         """Restore the state from ``state_dict``. If ``optimizer`` is None, the optimiser starts fresh."""
         self.step = int(content["step"])
         self.epoch_loss = float(content["epoch_loss"])
         self.loss_sum.copy_(content["loss_sum"])
-        known = content.get("plateau", {})  # checkpoints of earlier versions have other entries
-        self.plateau = Plateau(known.get("best"), known.get("waited", 0), known.get("ending", False))
-        self.length = Length(**content.get("length", {}))
-        self.before = content.get("before", {"quality": content.get("quality_before")})
-        self.bare_learner.load_state_dict(content["learner"])
+        self.plateau, self.length = Plateau(**content["plateau"]), Length(**content["length"])
+        self.before = content["before"]
+        restore_weights(self.bare_learner, content["learner"], "--resume")
         if content["optimizer"] is not None:
             self.optimizer.load_state_dict(content["optimizer"])
         if self.probe_optimizer is not None and (probe := self.bare_probe) is not None:
-            probe.load_state_dict(content["probe"])
-            self.probe_optimizer.load_state_dict(content["probe_optimizer"])
+            restore_weights(probe, content["probe"] or {}, "--resume")
+            self.probe_optimizer.load_state_dict(content["probe_optimizer"] or {})
         torch.set_rng_state(content["rng"]["cpu"])
         if torch.cuda.is_available() and "cuda" in content["rng"]:
             torch.cuda.set_rng_state(content["rng"]["cuda"])

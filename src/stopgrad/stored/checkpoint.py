@@ -1,0 +1,121 @@
+"""Checkpoints: one file from which a run continues exactly. Loading it never runs code from the file."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Required, TypedDict, cast
+
+import torch
+from torch import Tensor, nn
+
+from stopgrad.errors import UsageError, first_line
+from stopgrad.files import whole_file
+from stopgrad.stored.formats import CHECKPOINT, KEY, SETTINGS, Format
+from stopgrad.stored.settings import migrate_settings
+
+
+class Checkpoint(TypedDict, total=False):
+    """The content of a checkpoint. That of `stopgrad adapt` has only the required entries.
+
+    ``data`` holds the fields of `DataFacts` in their order, and ``learner`` the weights by name. ``monitor``
+    is the state of the `Monitor`. `TrainState` explains the others.
+    """
+
+    settings: Required[dict[str, Any]]
+    data: Required[list[Any]]
+    learner: Required[dict[str, Tensor]]
+    step: Required[int]
+    epoch_loss: float
+    loss_sum: Tensor
+    plateau: dict[str, Any]
+    length: dict[str, Any]
+    before: dict[str, float]
+    optimizer: dict[str, Any] | None
+    probe: dict[str, Tensor] | None
+    probe_optimizer: dict[str, Any] | None
+    rng: dict[str, Tensor]
+    monitor: dict[str, Any]
+
+
+_REQUIRED = {"settings": dict, "data": list, "learner": dict, "step": int}
+
+
+def save_checkpoint(path: Path, content: Mapping[str, Any]) -> None:
+    """Write the entries of a `Checkpoint`, completely or not at all."""
+    save_tensors(path, CHECKPOINT, {**content, "settings": SETTINGS.stamped(content["settings"])})
+
+
+def load_checkpoint(path: Path) -> Checkpoint:
+    """Load a checkpoint of this or an earlier version to the CPU, migrated to the current one.
+
+    Raises:
+        UsageError: as `load_tensors`, or if a required entry is missing.
+    """
+    version, content = load_tensors(path, CHECKPOINT)
+    for name, kind in _REQUIRED.items():
+        if not isinstance(content.get(name), kind):
+            raise UsageError(f"{path}: damaged, or not a checkpoint of stopgrad (it has no {name})")
+    content["settings"] = migrate_settings(content["settings"], path)
+    if version < 4 and "optimizer" in content:  # these entries came without a new version
+        content |= _counters(content)
+        content["learner"] = _with_initial_network(content["learner"])
+    return cast(Checkpoint, content)
+
+
+def restore_weights(module: nn.Module, weights: Mapping[str, Tensor], source: object) -> None:
+    """Load the weights of a checkpoint. `UsageError` names the first one that does not fit the module."""
+    try:
+        module.load_state_dict(weights)
+    except RuntimeError as error:
+        reason = " ".join(str(error).partition("\n")[2].split())[:160] or first_line(error)
+        raise UsageError(f"{source}: the weights do not fit the run's settings and data ({reason})") from None
+
+
+def save_tensors(path: Path, kind: Format, content: Mapping[str, Any]) -> None:
+    """Write tensors, numbers, strings, lists and dictionaries with a version, completely or not at all."""
+    with whole_file(path) as temporary:
+        torch.save(kind.stamped(content), temporary)
+
+
+def load_tensors(path: Path, kind: Format) -> tuple[int, dict[str, Any]]:
+    """Return the version and the content of a file of `save_tensors`, on the CPU.
+
+    Raises:
+        UsageError: if the file does not exist, is damaged, contains anything that would run code, or was
+            written by a newer stopgrad.
+    """
+    try:
+        content = torch.load(path, map_location="cpu", weights_only=True)
+    except FileNotFoundError:
+        raise UsageError(f"{path}: no such {kind.name}") from None
+    except MemoryError:
+        raise
+    except Exception as error:  # unpickling damaged bytes may raise any error
+        raise UsageError(f"{path}: damaged, or not a {kind.name} of stopgrad ({first_line(error)})") from None
+    if not isinstance(content, dict) or KEY not in content:
+        raise UsageError(f"{path}: not a {kind.name} of stopgrad (it has no {KEY})")
+    return kind.check(content.pop(KEY), path), content
+
+
+def _counters(content: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the entries for early stopping, time limits and the doctor. Empty ones mean the defaults."""
+    plateau, quality = content.get("plateau", {}), content.get("quality_before")
+    return {
+        "plateau": {key: plateau[key] for key in ("best", "waited", "ending") if key in plateau},
+        "length": content.get("length", {}),
+        "before": content.get("before", {} if quality is None else {"quality": quality}),
+    }
+
+
+def _with_initial_network(weights: dict[str, Tensor]) -> dict[str, Tensor]:
+    """Give a `MemoryTarget` the frozen network that it lacks, as a copy of the online one.
+
+    It computes the first vector of an image. Earlier versions took that from the online network.
+    """
+    if "target.seen" not in weights or any(key.startswith("target.initial.") for key in weights):
+        return weights
+    return weights | {
+        f"target.initial.{number}.{key.removeprefix(part)}": weight
+        for number, part in enumerate(("encoder.", "projector."))
+        for key, weight in weights.items()
+        if key.startswith(part)
+    }

@@ -1,0 +1,74 @@
+"""Migrate the settings that a run stored in ``config.yaml``, in a checkpoint or in ``rescues.json``."""
+
+from collections.abc import Mapping
+from copy import deepcopy
+from typing import Any
+
+from stopgrad._compat.settings import renamed
+from stopgrad.stored.formats import KEY, SETTINGS, unstamped
+
+FIRST_RESIZE = {"interpolation": "legacy", "crop": 0.875}
+"""How version 1 resized whole images, see `stopgrad.resize.Resize`."""
+
+# The settings that a version added, with the values that do what was done before. Without them, a recipe
+# would give an old run its new defaults.
+ADDED_IN_2: dict[str, Any] = {
+    "teacher": None,
+    "data": {},
+    "encoder": {"first_layer": "random", "batch_norm": "batch", "resize": FIRST_RESIZE},
+    "stop_when_flat": False,
+    "evaluation": {"calibrated": False, "labelled": None, "raw": True},
+}
+ADDED_IN_3: dict[str, Any] = {
+    "data": {},
+}
+ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3}
+
+# Versions 1 and 2 had no number. Unlike a file written by hand, theirs have all of these entries.
+_OF_ALL = {"method", "data", "seed", "device"}
+_OF_ADAPT = {*_OF_ALL, "sources", "choose_by", "width", "keep_features"}
+_OF_TRAINING = {
+    *_OF_ALL, "recipe", "views", "view_size", "encoder", "projector", "optimizer", "schedule", "epochs",
+    "batch_size", "accumulate", "precision", "threads", "compile", "on_collapse", "evaluation",
+    "checkpoint_minutes",
+}  # fmt: skip
+
+
+def version_of(settings: Mapping[str, Any], source: object) -> int:
+    """Return the version of settings. Those that a user has written count as current.
+
+    Raises:
+        UsageError: if a newer stopgrad wrote them. The message begins with ``source``.
+    """
+    unmarked = SETTINGS.version
+    if settings.keys() >= _OF_TRAINING:
+        unmarked = 2 if "stop_when_flat" in settings else 1
+    elif settings.keys() >= _OF_ADAPT:
+        unmarked = 2
+    return SETTINGS.check(settings.get(KEY), source, unmarked)
+
+
+def migrate_settings(settings: Mapping[str, Any], source: object) -> dict[str, Any]:
+    """Return settings of any version as current ones with the same meaning, without the version number.
+
+    >>> migrate_settings({"format": 1, "epochs": 5}, "config.yaml")["encoder"]["resize"]
+    {'interpolation': 'legacy', 'crop': 0.875}
+
+    Raises:
+        UsageError: as `version_of`.
+    """
+    migrated = unstamped(settings)
+    for version in range(version_of(settings, source) + 1, SETTINGS.version + 1):
+        migrated = renamed(_completed(migrated, ADDED[version]), warn=False)
+    return migrated
+
+
+def _completed(settings: Mapping[str, Any], added: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings with those entries of ``added`` that they lack."""
+    completed = dict(settings)
+    for key, value in added.items():
+        if key not in settings:
+            completed[key] = deepcopy(value)
+        elif isinstance(value, Mapping) and isinstance(settings[key], Mapping):
+            completed[key] = _completed(settings[key], value)
+    return completed

@@ -1,0 +1,50 @@
+"""The settings that a training is given: those of a resumed run, then of a file, then of the arguments."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from stopgrad.config.layers import section
+from stopgrad.config.parse import merge, read_yaml
+from stopgrad.config.schema import OPTIONS, validate
+from stopgrad.errors import UsageError
+from stopgrad.run import ADAPT, RunFolder
+from stopgrad.stored.settings import FIRST_RESIZE
+from stopgrad.training.rescue import read_rescues
+
+
+def given_settings(
+    changes: Mapping[str, Any], config: str | Path | None, resumed: Path | None
+) -> dict[str, Any]:
+    """Return ``changes`` on top of the file ``config``, on top of the settings of the run in ``resumed``.
+
+    A resumed run thus keeps all its values, also if their defaults have changed since it began.
+
+    Raises:
+        UsageError: if a file cannot be read, or the settings are those of `stopgrad adapt`.
+    """
+    written = {} if config is None else _of_training(read_yaml(Path(config)))
+    given = _over(written, _of_training(changes))
+    if resumed is None or not (folder := RunFolder(resumed)).config.is_file():
+        return given
+    stored = validate(_of_training(read_yaml(folder.config))).model_dump(mode="json")
+    if config is not None:  # the file does not have the changes of a rescue
+        stored = read_rescues(folder)[1] or stored
+    given, encoder = _over(stored, given), stored["encoder"]
+    # version 0.1 did not store where its first weights came from, and ignored them if it had a checkpoint
+    if encoder["resize"] == FIRST_RESIZE and encoder["weights"] is None and folder.checkpoint.is_file():
+        given["encoder"] = {**section(given, "encoder"), "weights": None}
+    return given
+
+
+def _of_training(settings: Mapping[str, Any]) -> Mapping[str, Any]:
+    if settings.get("method") == ADAPT:
+        raise UsageError(f"method {ADAPT}: is not a training; use the command `stopgrad adapt`")
+    return settings
+
+
+def _over(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge ``changes`` into ``base``; if they change the method, the parts of the old method are dropped."""
+    if "method" in changes and changes["method"] != base.get("method", changes["method"]):
+        base = {key: value for key, value in base.items() if key not in (*OPTIONS, "projector")}
+    return merge(base, changes)

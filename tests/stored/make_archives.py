@@ -1,0 +1,162 @@
+"""Let an earlier commit write small runs, exports and vectors, and pack them for the tests in this folder.
+
+    git worktree add ../old 405c27a0
+    PYTHONPATH=../old/src python tests/stored/make_archives.py 405c27a0
+
+For each run NAME the archive holds the finished run, ``NAME-stopped`` (the same run after a SIGTERM in its
+second epoch), and in ``NAME-results`` what `embed` and `probe` gave. Reports, logs for TensorBoard and the
+thumbnails of the digits are left out. Only the initial weights are not the commit's own, see `thinned`.
+"""
+
+import contextlib
+import json
+import lzma
+import shutil
+import signal
+import sys
+import tarfile
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+
+import numpy as np
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.networks import encoders
+from stopgrad.training.state import TrainState
+from stopgrad.training.trainer import Interrupted
+
+SMALL = {
+    "encoder": {"name": "convnet-s"},
+    "projector": {"hidden": [8], "out": 8},
+    "view_size": 8,
+    "epochs": 2,
+    "batch_size": 8,
+    "schedule": {"warmup_epochs": 0},
+    "evaluation": {"images": 16, "control": False},
+    "device": "cpu",
+    "precision": "fp32",
+}
+DIGITS = {"name": "digits", "limit": 24}
+FOLDER = {"name": "images", "workers": 0}
+RUNS = {
+    "digits": {"data": DIGITS, "method": "directpred", "view_size": 16},
+    "memory": {"data": {**FOLDER, "limit": 24}, "method": "simsiam-moving-average"},
+    "folder": {"data": FOLDER, "method": "byol", "predictor": {"hidden": 8}},
+    "shrunk": {"data": {**FOLDER, "image_size": 12}, "method": "simclr"},
+}
+COMMITS = {
+    "405c27a0": {**RUNS, "folder": {**RUNS["folder"], "recipe": "folder"}},
+    "6d9ab097": {"memory": RUNS["memory"]},
+    "4063960f": {
+        **RUNS,
+        "distilled": {
+            "data": FOLDER,
+            "method": "distil",
+            "weights": "folder/exported",
+            "projector": {"kind": "mlp", "hidden": [8]},
+        },
+        "taught": {"data": FOLDER, "method": "isoloss", "teacher": {"weights": "folder"}},
+    },
+    "abf9c3e0": {
+        "shrunk": RUNS["shrunk"],
+        "adapted": {"data": FOLDER, "sources": [{"weights": "shrunk", "size": 8}], "width": 8},
+    },
+}
+
+
+def thinned(build):
+    """Let all but 8 channels of each layer start at 0. They stay there, so the files compress well."""
+
+    def building(*arguments):
+        body = build(*arguments)
+        for weight in body.parameters():
+            weight.data[8:] = 0
+            if weight.ndim > 1:
+                weight.data[:, 8:] = 0
+        return body
+
+    return building
+
+
+def write_images(root):
+    """Write two classes of images in several sizes and formats, and one that is damaged in the middle."""
+    random = np.random.RandomState(0)
+    for i in range(44):
+        size = [(7, 10), (8, 8), (31, 20), (50, 67), (9, 14)][i % 5]
+        colours = random.randint(0, 160, (3, 3, 3)) + [90 * (i % 2), 0, 0]  # noqa: RUF005
+        image = Image.fromarray(colours.astype(np.uint8)).resize(size, Image.Resampling.NEAREST)
+        if i in (6, 7):  # 12 bits in a file of 16
+            image = Image.fromarray(np.asarray(image.convert("L")).astype(np.uint16) * 16)
+        suffix = {4: "gif", 6: "png", 7: "tif"}.get(i, "jpg" if i % 5 == 3 else "png")
+        (root / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
+        image.save(root / "ab"[i % 2] / f"{i:02}.{suffix}")
+    whole = (root / "a/02.png").read_bytes()
+    (root / "a/02.png").write_bytes(whole[:43] + b"\xff" * 20 + whole[63:])
+
+
+def train(name, settings):
+    settings = SMALL | settings
+    sg.pretrain(out=name, **settings)
+    record = TrainState.record
+
+    def recording(state, loss):
+        if state.step == 3 and Path(f"{name}-stopped").exists():  # not while the speed is measured
+            signal.raise_signal(signal.SIGTERM)
+        record(state, loss)
+
+    with patch.object(TrainState, "record", recording), contextlib.suppress(Interrupted):
+        sg.pretrain(out=f"{name}-stopped", **settings)
+    return settings
+
+
+def adapt(name, settings):
+    """The stopped run has cached its features, but has written no results."""
+    settings = settings | {"views": 1, "images": 16, "device": "cpu"}
+    sg.adapt(out=name, **settings)
+    stop = patch("stopgrad.adaptation.results._save", side_effect=KeyboardInterrupt)
+    with stop, contextlib.suppress(KeyboardInterrupt):
+        sg.adapt(out=f"{name}-stopped", **settings)
+    return settings
+
+
+def write_run(name, settings):
+    settings = (adapt if "sources" in settings else train)(name, settings)
+    results = Path(f"{name}-results")
+    sg.embed(name, results / "test.npz")
+    sg.embed(name, results / "images.npz", "images")
+    sg.embed(name, results / "z.parquet", part="train", layer="z")
+    (results / "probe.json").write_text(json.dumps(sg.probe(name)), encoding="utf-8")
+    (results / "arguments.json").write_text(json.dumps(settings), encoding="utf-8")
+
+
+def pack(archive):
+    for logs in list(Path().glob("*/tensorboard")):
+        shutil.rmtree(logs)
+    Path("digits/evaluation.npz").unlink(missing_ok=True)
+    with tarfile.open(archive, "w:xz", preset=9 | lzma.PRESET_EXTREME) as packed:
+        for file in sorted(Path().rglob("*")):
+            if file.is_file() and file.name != "report.html":
+                content = file.read_bytes()
+                assert not any(bytes(place) in content for place in (Path.cwd(), Path(sg.__file__).parent))
+                entry = tarfile.TarInfo(file.as_posix())  # without owner and date
+                entry.size = len(content)
+                with file.open("rb") as opened:
+                    packed.addfile(entry, opened)
+
+
+def main(commit):
+    archive = Path(__file__).resolve().with_name(f"{commit}.tar.xz")
+    torch.set_num_threads(1)
+    thin = patch.object(encoders, "_convnet_s", thinned(encoders._convnet_s))
+    with TemporaryDirectory() as scratch, contextlib.chdir(scratch), thin:
+        write_images(Path("images"))
+        for name, settings in COMMITS[commit].items():
+            write_run(name, settings)
+        pack(archive)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
