@@ -44,6 +44,7 @@ class RunFolder:
         self.exported = path / "exported"
         self.evaluation = path / "evaluation.npz"
         self.features = path / "cached-features"
+        self.sheet = path / "views.png"
         self.report = path / "report.html"
         self.tensorboard = path / "tensorboard"
 
@@ -239,6 +240,8 @@ class Run:
         """Return the doctor's verdict on readings. Its causes and remedies apply only to a training."""
         if not self.adapted:
             return examine(readings, self.facts)
+        if self.facts.get("blank"):
+            return replace(examine(readings, {"blank": True}), first_bad_step=None)
         found = examine(readings)
         cause = "there are very few test images, or they differ in only a few ways"
         return (

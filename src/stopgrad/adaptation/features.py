@@ -111,7 +111,8 @@ class Features:
     def _view(self, view: int, strength: Strength) -> Version:
         own = self.settings
         mild, strong = (
-            viewed(one, own.seed, view) for one in make_views(own.view_size, own.ignore, self.guessed)
+            viewed(one, own.seed, view)
+            for one in make_views(own.view_size, own.ignore, self.guessed, own.data.spectral)
         )
 
         def both(images: Sequence[Tensor], rows: Tensor) -> Tensor:
@@ -124,9 +125,11 @@ class Features:
         return {"both": both, "mild": mild, "strong": strong}[strength]
 
 
-def make_views(size: int, ignore: Sequence[str] | None, guessed: Sequence[str]) -> tuple[Views, Views]:
+def make_views(
+    size: int, ignore: Sequence[str] | None, guessed: Sequence[str], spectral: bool = False
+) -> tuple[Views, Views]:
     """Return the mild and the strong views, see `Strength`."""
     crop = (RandomResizedCrop(size=size, scale=(0.55, 1.0)), Affine(rotation=0.17, shear=0.14, p=0.5))
-    tinted = (*crop, ColorJitter(saturation=0.3, hue=0.03))
+    tinted = crop if spectral else (*crop, ColorJitter(saturation=0.3, hue=0.03))
     mild, strong = (ignoring(Views(first=ops, second=ops, size=size), ignore or ()) for ops in (crop, tinted))
     return mild, ignoring(strong, ("brightness", "blur", *guessed))

@@ -10,6 +10,7 @@ from torch import Tensor, nn
 from stopgrad.adaptation import rule
 from stopgrad.config.adapt import RESIZE, SourceSettings
 from stopgrad.config.auto import LARGE
+from stopgrad.data.sample import Sample
 from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, drawn, read, whole
@@ -116,7 +117,11 @@ def small_images(part: Part, size: int) -> Tensor:
     version = whole(size, RESIZE)
     images = torch.cat([version(read(part, rows, size), rows) for rows in drawn(part, LOOKED_AT).split(8)])
     if (images == images[0]).all():
-        raise UsageError(f"--data: {len(images)} images were tried, and all are read as the same picture")
+        blank = "; it is blank, so check data.range, data.bands and data.stack"
+        raise UsageError(
+            f"--data: {len(images)} images were tried, and all are read as the same picture"
+            + (blank if Sample(images[:1], ()).facts else "")
+        )
     return images
 
 

@@ -192,7 +192,10 @@ class RunSettings(Frozen):
 
     def make_views(self) -> Views:
         """The augmentations of both views."""
-        return preset(self.views, self.view_size) if isinstance(self.views, str) else self.views
+        if not isinstance(self.views, str):
+            return self.views
+        views = preset(self.views, self.view_size)
+        return views.for_bands() if self.data.spectral else views
 
     def to_yaml(self) -> str:
         """Return the complete settings as YAML, as in `config.yaml`."""

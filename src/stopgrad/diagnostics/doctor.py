@@ -33,7 +33,7 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
             not depend on them: ``stops_gradient``, ``predictor`` (its kind), ``symmetric``, ``ema`` (tau or
             None), ``weight_decay``, ``sigma2``, ``tau``, and ``lr_scale`` (the factor for the predictor's
             learning rate). With ``settings``, the settings of the run as plain values, the fixes also have
-            flags for `stopgrad pretrain`.
+            flags for `stopgrad pretrain`. ``blank`` says that most images are blank.
 
     Raises:
         ValueError: if there is no reading.

@@ -22,6 +22,7 @@ TIAN = "Tian et al. 2021"
 ZHANG = "Zhang et al. 2022"
 CHEN = "Chen and He 2021"
 
+BLANK = "at least half of the images are blank as they were read"
 NO_STOP_GRADIENT = "no stop-gradient, so that all weights shrink to 0 (Tian et al. 2021, Theorem 2)"
 NO_PREDICTOR = "no predictor, so that all weights shrink to 0 (Tian et al. 2021, section 2)"
 WEIGHT_DECAY = (
@@ -40,6 +41,10 @@ SLOW = "the predictor learns more slowly than the encoder (Tian et al. 2021, sec
 CLOSED_FORM = ("spectral", "partitioned", "optimal")
 """The kinds of predictors that are computed instead of learned. A test checks that none is missing."""
 
+LOOK = Fix(
+    "look at views.png in the run's folder; remove blank files, or set data.range, data.bands or data.stack",
+    "the encoder sees what the images show",
+)
 STOP = Fix(
     "stop the gradient into the target",
     "the loss can no longer fall by making all vectors alike",
@@ -223,6 +228,8 @@ def cause_of(verdict: Verdict, facts: Mapping[str, Any], readings: Sequence[Read
             "gradient_norm_predictor" in readings[-1].scalars or "moved_predictor" not in readings[-1].scalars
         )
         return NOT_HELD if taught else NOT_TAUGHT
+    if facts.get("blank"):
+        return BLANK
     if verdict not in ("complete-collapse", "dimensional-collapse"):
         return None
     if facts.get("stops_gradient") is False:
@@ -287,6 +294,8 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     If the facts contain the settings of the run, the fixes have flags. Fixes that the run already has, or
     that its method does not need, are then left out.
     """
+    if cause == BLANK:
+        return (LOOK,)  # no change of the training helps
     fixes = FIXES.get(verdict, ())
     first = FIRST.get(cause or "")
     if first is not None and verdict != "target-leak":

@@ -24,6 +24,10 @@ DRAWN, ROUNDS = 40_000, 8
 """Number of patches that are clustered, and number of k-means iterations."""
 FLOOR = 1e-3
 """Lower bound of the directions' standard deviations, as a fraction of the largest one."""
+ROUNDING = 1e-6
+"""Their absolute lower bound. All are 0 if the images are equal."""
+SPECTRA = 16
+"""Patches with more channels are clustered on this many principal components of the channels."""
 
 
 class PatchEncoder(nn.Module):
@@ -72,19 +76,20 @@ class PatchEncoder(nn.Module):
     def fit(self, images: Tensor) -> None:
         """Compute the weights from normalised images (N, C, S, S); draws from torch's global generator."""
         filters, linear = self.filters, self.linear
-        patches = _patches(images, filters.kernel_size[0])
-        patches -= patches.mean(1, keepdim=True)
-        patches /= (patches.square().mean(1, keepdim=True) + SOFT).sqrt()
+        spectra = _spectra(images) if images.shape[1] > SPECTRA else None
+        patches = _patches(images, filters.kernel_size[0], spectra)
         mean = patches.mean(0)
         values, vectors = torch.linalg.eigh((patches - mean).T @ (patches - mean) / len(patches))
         whiten = vectors / (values + 0.1).sqrt() @ vectors.T
         centres = _centres((patches - mean) @ whiten, filters.out_channels) @ whiten
-        filters.weight.copy_(centres.view_as(filters.weight))
+        weight = centres if spectra is None else spectra.T @ centres.unflatten(1, (SPECTRA, -1))
+        filters.weight.copy_(weight.view_as(filters.weight))
         self.offset.copy_(-centres @ mean)
         answers = torch.cat([self.answers(batch) for batch in images.split(100)])
         mean, width = answers.mean(0), min(linear.out_features, len(images))
         _, lengths, vectors = torch.svd_lowrank(answers - mean, q=min(width + 16, len(images)), niter=3)
         deviations = lengths.clamp(min=FLOOR * lengths[0]) / len(images) ** 0.5
+        deviations.clamp_(min=ROUNDING)
         # each variance is reduced to its square root, so that a few directions do not dominate similarities
         directions = (vectors / deviations.sqrt())[:, :width]
         # each feature is a mixture of all directions: then standardising the features changes little, and
@@ -104,13 +109,23 @@ def _patch_means(images: Tensor, side: int, stride: int) -> Tensor:
     return grey.unfold(2, side, stride).mean(-1).unfold(3, side, stride).mean(-1)
 
 
-def _patches(images: Tensor, side: int) -> Tensor:
-    """`DRAWN` random patches of the images, (N, C side side)."""
+def _spectra(images: Tensor) -> Tensor:
+    """Return the main directions of the pixels' values, (`SPECTRA`, C)."""
+    pixels = images[:, :, ::4, ::4].movedim(1, 0).flatten(1)
+    directions: Tensor = torch.linalg.eigh(pixels @ pixels.T)[1]
+    return directions[:, -SPECTRA:].T
+
+
+def _patches(images: Tensor, side: int, spectra: Tensor | None) -> Tensor:
+    """`DRAWN` random patches with normalised contrast, (N, C side side), or their parts along ``spectra``."""
     places = images.shape[-1] - side + 1
     drawn = []
     for top, left in torch.randint(places, (100, 2)).tolist():
         rows = torch.randint(len(images), (DRAWN // 100,))
-        drawn.append(images[rows, :, top : top + side, left : left + side].flatten(1))
+        some = images[rows, :, top : top + side, left : left + side].flatten(1)
+        some -= some.mean(1, keepdim=True)
+        some /= (some.square().mean(1, keepdim=True) + SOFT).sqrt()
+        drawn.append(some if spectra is None else (spectra @ some.unflatten(1, (-1, side**2))).flatten(1))
     return torch.cat(drawn)
 
 

@@ -7,6 +7,8 @@ from stopgrad.errors import UsageError
 
 FAINT = 0.01
 """Added to a pattern's variance, so that the weakest patterns stay weak. Pixels have variance 1."""
+WIDEST = 3072
+"""Of patches with more values, as in hyperspectral images, only the main components are computed."""
 
 
 @torch.no_grad()
@@ -32,7 +34,11 @@ def whiten_first_layer(network: nn.Module, images: Tensor) -> None:
     # (N, C, rows, columns, high, wide) -> one row for each patch; `functional.unfold` is much slower
     patches = images.unfold(2, high, high).unfold(3, wide, wide).movedim(1, 3).flatten(3).flatten(0, 2)
     patches = patches - patches.mean(0)
-    variances, components = torch.linalg.eigh(patches.T @ patches / len(patches))
+    if patches.shape[1] <= WIDEST:
+        variances, components = torch.linalg.eigh(patches.T @ patches / len(patches))
+    else:
+        _, lengths, vectors = torch.svd_lowrank(patches, q=min(layer.out_channels, len(patches)))
+        variances, components = lengths.flip(0).square() / len(patches), vectors.flip(1)
     filters = (components / (variances + FAINT).sqrt()).T.flip(0)[: layer.out_channels // 2]
     filters = torch.cat([filters, -filters])
     layer.weight[: len(filters)] = filters.view(-1, *layer.weight.shape[1:])

@@ -347,7 +347,7 @@ class TeacherTarget(TargetModule):
         """
         std, mean = torch.std_mean(features, dim=0)
         self.mean.copy_(mean)
-        self.std.copy_(std.clamp(min=max(FAINT * float(std.mean()), torch.finfo(std.dtype).tiny)))
+        self.std.copy_(std.clamp(min=FAINT * float(std.mean()) or 1.0))  # 1 if all images are equal
 
     @torch.no_grad()
     def remember(self, features: Tensor) -> None:

@@ -9,6 +9,7 @@ from shlex import quote
 from typing import Any, Literal, TypeGuard
 
 from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.diagnostics.remedies import LOOK, as_flags
 from stopgrad.report.published import comparison
 from stopgrad.run import Run
 
@@ -87,6 +88,10 @@ def answer(run: Run) -> Answer:
     verdict, learned = run.diagnosis.verdict, _learned(run)
     if verdict != "healthy":
         return Answer("bad", verdict, MEANING[verdict], learned, _why(run.diagnosis))
+    if run.facts.get("blank"):
+        return Answer(
+            "bad", "blank images", "At least half of the images are blank as they were read.", learned
+        )
     if not run.summary:
         return Answer("open", f"{NO_FAULT} so far", "The run is still training, or was stopped.", learned)
     compared, kept = comparison(run), run.summary.get("exported") == "start"
@@ -126,6 +131,8 @@ def accuracies(run: Run) -> list[tuple[str, float]]:
 def next_steps(run: Run) -> list[Step]:
     """Return what to do next, the most useful step first, with the paths of this run."""
     folder = str(run.summary.get("run", run.path)).rstrip("/")
+    if run.facts.get("blank") and run.summary:
+        return [Step(f"First {LOOK.change}."), *(_using(run, folder) if run.summary.get("exported") else ())]
     if run.adapted:
         return list(_after_adapting(run, folder))
     again = f"stopgrad pretrain --config {quote(f'{folder}/config.yaml')}"
@@ -137,17 +144,17 @@ def next_steps(run: Run) -> list[Step]:
         ]
     train, use = list(_training(run, folder, again)), list(_using(run, folder))
     steps = [*train, *use] if _part(run.summary, "learned").get("better") is False else [*use, *train]
-    adapt = f"stopgrad adapt{_images(run) or ' --data FOLDER'} --time 5m --out {quote(f'{folder}-adapted')}"
+    images = (_images(run) or " --data FOLDER") + _reading(run)
+    adapt = f"stopgrad adapt{images} --time 5m --out {quote(f'{folder}-adapted')}"
     return [*steps, Step("Adapt pretrained networks to these images. That is usually more accurate.", adapt)]
 
 
 def student_command(run: Run, folder: str) -> str:
     """Return the command that teaches the encoder of the run in ``folder`` to a small network of timm."""
     place = folder if re.fullmatch(r"[\w./-]*/[\w.-]+", folder) else json.dumps(folder, ensure_ascii=False)
-    grey = " --set data.channels=1" if _part(run.settings, "data").get("channels") == 1 else ""
     return (
-        f"stopgrad pretrain{_images(run) or ' --data FOLDER'} --method distil --model resnet-s{grey} "
-        f"--set {quote(f'target.weights={place}')} --out {quote(f'{folder}-small')}"
+        f"stopgrad pretrain{_images(run) or ' --data FOLDER'} --method distil --model resnet-s"
+        f"{_reading(run)} --set {quote(f'target.weights={place}')} --out {quote(f'{folder}-small')}"
     )
 
 
@@ -300,7 +307,7 @@ def _other_method(run: Run, folder: str) -> list[Step]:
     weights = _part(settings, "encoder").get("weights")
     started = f" --weights {quote(str(weights))}" if weights else ""
     command = (
-        f"stopgrad pretrain{images} --method {other}{recipe} --epochs {settings['epochs']} "
+        f"stopgrad pretrain{images}{_reading(run)} --method {other}{recipe} --epochs {settings['epochs']} "
         f"--model {quote(str(_part(settings, 'encoder').get('name')))}{started} "
         f"--set view_size={settings['view_size']} --out {quote(f'{folder}-{other}')}"
     )
@@ -314,6 +321,16 @@ def _images(run: Run) -> str:
     if not name or ":" in name:
         return ""
     return f" --data {quote(name)}" + (f" --data-dir {quote(str(place))}" if place else "")
+
+
+def _reading(run: Run) -> str:
+    """Return the flags that read the same bands as a run. A range for each band is measured again."""
+    data = _part(run.settings, "data")
+    keys = ["channels", "bands", "nodata", "stack"]
+    if data.get("range") == "image" or len(data.get("range") or ()) == 1:
+        keys.append("range")
+    own = {key: data[key] for key in keys if data.get(key) not in (None, "auto")}
+    return f" {as_flags({'data': own})}" if own else ""
 
 
 def _late_gain(run: Run) -> float | None:

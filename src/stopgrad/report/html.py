@@ -22,6 +22,7 @@ from stopgrad.report.page import (
     thin,
     write_page,
 )
+from stopgrad.report.sheet import sheet
 from stopgrad.run import Evaluation, Run
 
 MOST_COLUMNS = 200  # most epochs in a heat map
@@ -68,6 +69,7 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
     return sections.header(run) + sections.skipped(run), (
         section("key-figures", "Accuracy", sections.key_figures(run)),
         *own,
+        *sheet(run),
         section("neighbours", "Nearest neighbours", sections.neighbour_grid(run.evaluation)),
         section("map", "Map of the embedding", drawn_map),
         section("settings", "Settings", sections.about(run) + sections.settings(run)),

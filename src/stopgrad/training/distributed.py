@@ -146,7 +146,7 @@ def peers(fabric: Fabric) -> Iterator[None]:
             raise
         raise PeerLost(
             f"process {fabric.global_rank} of {fabric.world_size} lost the connection to another one "
-            f"({reason}); the last checkpoint is kept: start the job again with --resume, or let "
+            f"({reason}); any checkpoint is kept: start the job again with --resume, or let "
             "torchrun restart it with --max-restarts"
         ) from error
 

@@ -69,9 +69,9 @@ class Published(NamedTuple):
         statistics = {key: tuple(value) for key, value in known.data.items()}
         return cls(weights, place, EncoderSettings(**encoder), known.size or USUAL_SIZE, **statistics)
 
-    def frozen(self) -> "Prepared":
-        """Load the network; `UsageError` if the weights do not fit."""
-        encoder = build_encoder(self.encoder, len(self.mean), self.size)
+    def frozen(self, bands: int = 3) -> "Prepared":
+        """Load the network for images with so many bands; `UsageError` if the weights do not fit."""
+        encoder = build_encoder(self.encoder, len(self.mean) if bands in (1, 3) else bands, self.size)
         read_into(encoder, self.weights)
         return Prepared(encoder, self.mean, self.std)
 
@@ -139,7 +139,7 @@ def compare_with_published(
     Returns:
         The entry ``published`` of a summary. Its ``measure`` is "knn", or "quality" without labels.
     """
-    end, both = time.monotonic() + seconds, (result, published.frozen())
+    end, both = time.monotonic() + seconds, (result, published.frozen(dataset.channels))
     paces = [passes.pace(one.on(passes.device), dataset.train, one.size, one.unchanged) for one in both]
     each = sum(paces[1]) + (0 if known else sum(paces[0]))
     room = max(2 * FEWEST, int(min(2 * MOST, (end - time.monotonic()) / each)))

@@ -22,7 +22,7 @@ from stopgrad.training.build import (
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.plan import CALIBRATED
 from stopgrad.training.start import Start
-from stopgrad.training.teacher import LOOKED_AT
+from stopgrad.training.teacher import looked_at
 
 
 @dataclass
@@ -54,7 +54,7 @@ class Session:
         learner = build_learner(settings, facts, start)
         embedder = build_embedder(settings, facts, fabric, learner)
         if settings.encoder.first_layer == "whitened" and start is None:
-            few = materialise(dataset.train, LOOKED_AT, settings.view_size)
+            few = materialise(dataset.train, looked_at(dataset.train), settings.view_size)
             whiten_first_layer(learner.encoder, embedder.pixels(few))
             follow_online(learner)
         return cls(settings, fabric, dataset, facts, settings.make_views(), learner, embedder, start)

@@ -7,6 +7,7 @@ from typing import Any
 import torch
 
 from stopgrad.config.schema import facts_of
+from stopgrad.data.sample import Sample
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.files import write_text
 from stopgrad.networks.depthwise import speed_up_depthwise
@@ -65,10 +66,13 @@ def build_trainer(
         saved_step=state.step,
     )
     if folder is not None:
+        sample = Sample.of(session.dataset, session.views, settings.encoder.resize, settings.seed)
+        monitor.facts.update(sample.facts)
         if fabric.is_global_zero:
             _open_folder(session, folder, fresh, taught)
+            sample.show(folder.sheet)
             trainer.metrics = MetricsLog(folder, -1 if fresh else state.step)
-            trainer.metrics.start(state.step, trainer.epoch, facts_of(settings))
+            trainer.metrics.start(state.step, trainer.epoch, facts_of(settings) | sample.facts)
         trainer.rescuable = rescuable(session, folder)
     if settings.compile != "none":
         trainer.compiled = Compiled(learner, settings.compile, fabric, trainer.progress)

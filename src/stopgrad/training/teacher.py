@@ -29,6 +29,11 @@ Statistics = Sequence[Sequence[float]]
 """Mean and standard deviation of the images, in [0, 1], each with a value for every channel."""
 
 
+def looked_at(images: Part) -> int:
+    """Return `LOOKED_AT`, or fewer if the images have so many bands that they would fill the memory."""
+    return min(LOOKED_AT, LOOKED_AT * 16 // images.channels)
+
+
 class TeacherEncoder(Encoder):
     """An encoder that accepts images normalised for another encoder, and of any size.
 
@@ -93,7 +98,7 @@ class Teaching:
         """Fit the teacher to the training images, and the projector too if the student is ``pretrained``."""
         if isinstance(self.network.body, PatchEncoder):
             with phase("Finding small patterns in the images"):
-                few = materialise(train, LOOKED_AT, self.network.image_size)
+                few = materialise(train, looked_at(train), self.network.image_size)
                 self.network.body.fit(embedder.for_encoder(self.network).pixels(few))
         once = self.settings.sees == "image"
         features = self._asked(

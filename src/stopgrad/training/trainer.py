@@ -58,7 +58,8 @@ class Diverged(RuntimeError):
     """
 
     def __init__(self, step: int, kept: int):
-        super().__init__(f"the loss is not finite at step {step}; the checkpoint of step {kept} is kept")
+        saved = f"the checkpoint of step {kept} is kept" if kept else "no checkpoint had been written yet"
+        super().__init__(f"the loss is not finite at step {step}; {saved}")
         self.step = step
 
 

@@ -1,0 +1,90 @@
+"""A few images as the encoder sees them: to notice blank ones, and for a sheet that users can look at.
+
+Shapes: N images, C channels, S side.
+"""
+
+import logging
+from dataclasses import dataclass
+from functools import partial
+from importlib.util import find_spec
+from pathlib import Path
+
+import torch
+from torch import Tensor
+from torch.nn.functional import interpolate, pad
+
+from stopgrad.data.sources import Dataset, FilePart
+from stopgrad.data.sources.decode import shrink_to
+from stopgrad.data.sources.parts import fixed_permutation
+from stopgrad.data.views import Views, evaluation_view
+from stopgrad.errors import require
+from stopgrad.files import whole_file
+from stopgrad.resize import Resize
+
+log = logging.getLogger(__name__)
+
+IMAGES, COLUMNS, SHOWN_BANDS, LARGEST = 32, 8, 32, 96
+FAINT = 1.5 / 255
+"""An image is blank if no channel has a larger standard deviation."""
+
+
+@dataclass(frozen=True)
+class Sample:
+    """Whole images (N, C, S, S) in [0, 1], and two views of the first `COLUMNS` of them."""
+
+    images: Tensor
+    views: tuple[Tensor, ...]
+
+    @classmethod
+    def of(cls, dataset: Dataset, views: Views, resize: Resize, seed: int) -> "Sample":
+        """Read a fixed choice of the training images; of the validation images for a stream."""
+        part, images, crops = dataset.train, [], []
+        if isinstance(part, FilePart) and part.store.near is not None:
+            part = dataset.val
+        rows = fixed_permutation(len(part))[:IMAGES]
+        for place, row in enumerate(rows.tolist()):
+            image = (
+                part.read(row, partial(shrink_to, views.size)) if isinstance(part, FilePart) else part[row]
+            )
+            images.append(evaluation_view(image[None], views.size, resize))
+            if place < COLUMNS:
+                crops.append(views.crops(row, seed=seed, epoch=0).cut(image))
+        return cls(torch.cat(images), views.finish(torch.stack(crops), rows[:COLUMNS], seed=seed, epoch=0))
+
+    @property
+    def facts(self) -> dict[str, float]:
+        """For the doctor: ``blank``, the share of blank images, if these are at least half."""
+        share = float((self.images.std((2, 3)).amax(1) < FAINT).float().mean())
+        return {"blank": share} if share >= 0.5 else {}
+
+    def sheet(self) -> Tensor:
+        """Return uint8 (H, W, 3): a row of images, two of views, and other than colours the first's bands."""
+        rows, bands = [self.images[:COLUMNS], *self.views], self.images[0, :, None]
+        if len(bands) not in (1, 3):
+            rows += bands[:: -(-len(bands) // SHOWN_BANDS)].split(COLUMNS)
+        side, strips = min(LARGEST, bands.shape[-1]), []
+        for row in rows:
+            tiles = interpolate(in_colour(row).expand(-1, 3, -1, -1), side, mode="bilinear", antialias=True)
+            tiles = pad(tiles, (1, 1, 1, 1, 0, 0, 0, COLUMNS - len(tiles)), value=0.5)
+            strips.append(tiles.permute(2, 0, 3, 1).flatten(1, 2))
+        return torch.cat(strips).mul(255).round().to(torch.uint8)
+
+    def show(self, path: Path) -> None:
+        """Write the sheet as a PNG file, if Pillow is installed, and warn of blank images."""
+        if find_spec("PIL") is not None:
+            with whole_file(path) as temporary:
+                require("PIL.Image", "vision").fromarray(self.sheet().numpy()).save(temporary)
+        if share := self.facts.get("blank"):
+            log.warning(
+                "%.0f %% of %d sampled images are blank as they are read; look at %s, and check data.range, "
+                "data.bands and data.stack", 100 * share, len(self.images), path,
+            )  # fmt: skip
+
+
+def in_colour(images: Tensor) -> Tensor:
+    """Return float images with 1 or 3 channels. Blue, green and red each show a third of other bands."""
+    if images.shape[1] in (1, 3):
+        return images
+    if images.shape[1] == 2:
+        return images[:, [1, 0, 1]]
+    return torch.stack([third.mean(1) for third in reversed(images.tensor_split(3, dim=1))], dim=1)
