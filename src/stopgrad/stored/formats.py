@@ -50,6 +50,7 @@ SUMMARY = Format("summary", 1)
 METRICS = Format("metrics", 1)
 RESCUES = Format("rescues", 1)
 VECTORS = Format("vectors", 1)
+SPLITS = Format("splits", 1)
 CACHE = Format("cache", 3)
 
 

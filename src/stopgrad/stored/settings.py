@@ -14,13 +14,13 @@ FIRST_RESIZE = {"interpolation": "legacy", "crop": 0.875}
 # would give an old run its new defaults.
 ADDED_IN_2: dict[str, Any] = {
     "teacher": None,
-    "data": {},
+    "data": {"rules": 1},
     "encoder": {"first_layer": "random", "batch_norm": "batch", "resize": FIRST_RESIZE},
     "stop_when_flat": False,
     "evaluation": {"calibrated": False, "labelled": None, "raw": True},
 }
 ADDED_IN_3: dict[str, Any] = {
-    "data": {},
+    "data": {"rules": 2},
 }
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3}
 

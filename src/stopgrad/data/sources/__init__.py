@@ -1,24 +1,31 @@
 """Sources of images. Each data set is an entry of ``DATASETS``; all are loaded as a ``Dataset``."""
 
+import logging
 import os
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 
-from stopgrad.data.sources.assemble import Found, build_parts, split
+from stopgrad.data.sources import earlier
+from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts
 from stopgrad.data.sources.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.digits import load_digits
-from stopgrad.data.sources.folder import find_folder, load_folder_part
+from stopgrad.data.sources.folder import find_folder
+from stopgrad.data.sources.holdout import divide, partition_of
 from stopgrad.data.sources.huggingface import find_huggingface
-from stopgrad.data.sources.index import listed_once
+from stopgrad.data.sources.index import has_images, listed_once, within_command
+from stopgrad.data.sources.kept import followed
+from stopgrad.data.sources.partition import PARTS, Partition
 from stopgrad.data.sources.parts import ArrayPart, Dataset, FilePart, Loaded, Part, Skipped
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.data.sources.stl10 import load_stl10
 from stopgrad.data.sources.tiny_imagenet import load_tiny_imagenet
 from stopgrad.data.sources.webdataset import find_webdataset
@@ -36,10 +43,13 @@ __all__ = [
     "Survey",
     "is_data_set",
     "listed_once",
+    "load_all",
     "load_dataset",
     "load_folder_part",
     "survey",
 ]
+
+log = logging.getLogger(__name__)
 
 #: name -> loader; a new entry adds a data set. If images have to be decoded, the loader only finds them.
 DATASETS: dict[str, Callable[[DataSettings], Loaded | Found]] = {
@@ -62,7 +72,8 @@ class Survey:
     """Summary of a data set.
 
     ``images`` is the number of training images, ``held_out`` the number of images for evaluation. ``height``
-    and ``width`` are medians in pixels, None for a stream. ``classes`` is None without labels.
+    and ``width`` are medians in pixels, None for a stream. ``classes`` is None without labels. ``read`` is
+    `Partition.to_dict`, or empty for a data set with fixed parts.
     """
 
     images: int
@@ -70,6 +81,23 @@ class Survey:
     height: int | None
     width: int | None
     classes: tuple[str, ...] | None
+    read: dict[str, Any] = field(default_factory=dict, compare=False)
+    skipped: tuple[Skipped, ...] = ()
+
+
+@dataclass(frozen=True, eq=False)
+class AllImages:
+    """All N images of a folder, sorted by path, with the labels and splits that a training gives them.
+
+    The labels of ``images`` are indices into ``classes``, or -1. ``split`` (N,) holds indices into
+    `stopgrad.data.sources.partition.SPLIT_NAMES`.
+    """
+
+    images: FilePart
+    classes: Classes
+    split: NDArray[np.int8]
+    skipped: tuple[Skipped, ...]
+    partition: Partition
 
 
 def is_data_set(name: str) -> bool:
@@ -85,10 +113,14 @@ def survey(settings: DataSettings) -> Survey:
     """
     settings, found = _find(settings)
     if isinstance(found, Found):
-        rows, classes = split(found, settings)
+        partition = _trainable(found, settings)
+        rows = partition.used(settings.limit)
         own = rows["train"]
         height, width = (int(np.median(side[own])) for side in (found.checks.height, found.checks.width))
-        return Survey(len(own), len(rows["val"]) + len(rows["test"]), height, width, classes)
+        held_out = len(rows["val"]) + len(rows["test"])
+        return Survey(
+            len(own), held_out, height, width, partition.classes, partition.to_dict(), found.skipped
+        )
     train, held_out = found.train, len(found.val) + len(found.test)
     count = min(len(train), settings.limit or len(train))
     if isinstance(train, FilePart):
@@ -107,12 +139,15 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
         UsageError: if the name is unknown, or files are missing, damaged or too few.
     """
     settings, loaded = _find(settings)
+    partition = None
     if isinstance(loaded, Found):
-        found = loaded
-        rows, classes = split(found, settings)
-        parts = build_parts(
-            found, {name: own[:most] for name, own in rows.items()}, classes, settings, in_memory
+        found, partition = loaded, _trainable(loaded, settings)
+        rows, classes = (
+            {k: own[:most] for k, own in partition.used(settings.limit).items()},
+            partition.classes,
         )
+        _warn(partition)
+        parts = build_parts(found, rows, partition.label if classes else None, settings, in_memory)
         loaded = Loaded(parts["train"], parts["val"], parts["test"], classes, found.skipped)
     train = _fit(loaded.train, settings, settings.limit)
     measured = _statistics(train, loaded)
@@ -120,6 +155,8 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
         own if chosen is None else for_channels(chosen, train.channels)
         for chosen, own in zip((settings.mean, settings.std), measured, strict=True)
     )
+    labelled = torch.arange(len(train)) if train.labels is None else torch.nonzero(train.labels >= 0)[:, 0]
+    probe = train if len(labelled) == len(train) else train.take(labelled)
     return Dataset(
         name=settings.name,
         classes=loaded.classes,
@@ -129,10 +166,84 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
         train=train,
         val=_fit(loaded.val, settings),
         test=_fit(loaded.test, settings),
-        probe=train if loaded.probe is None else _fit(loaded.probe, settings),
-        probe_rows=torch.arange(len(train)) if loaded.probe is None else None,
+        probe=probe if loaded.probe is None else _fit(loaded.probe, settings),
+        probe_rows=labelled if loaded.probe is None else None,
         left_out=loaded.skipped,
+        partition=partition,
     )
+
+
+def load_all(settings: DataSettings) -> AllImages:
+    """Find all images of the folder that ``settings`` name. They are decoded on access.
+
+    Raises:
+        UsageError: if there is no such folder, no readable image below it, or a wrong table of labels.
+    """
+    found, partition, images = _whole(settings, in_memory=False)
+    assert isinstance(images, FilePart)
+    split = partition.split
+    return AllImages(images, tuple(partition.names) or None, split[split >= 0], found.skipped, partition)
+
+
+def load_folder_part(
+    path: Path | str, channels: int | None = None, image_size: int | None = None, workers: int | None = None
+) -> tuple[Part, Classes, tuple[Skipped, ...]]:
+    """Load all images below ``path`` as one part, sorted by path; also return classes and skipped files.
+
+    Raises:
+        UsageError: as `load_all`.
+    """
+    settings = DataSettings(name="folder", dir=Path(path), image_size=image_size, workers=workers)
+    found, partition, part = _whole(settings.model_copy(update={"channels": channels}), in_memory=True)
+    return part, tuple(partition.names) or None, found.skipped
+
+
+def _whole(settings: DataSettings, in_memory: bool) -> tuple[Found, Partition, Part]:
+    """Find and divide the images of a folder, however few they are, and return all as one part."""
+    settings, found = _find(settings)
+    assert isinstance(found, Found)
+    if not any(map(len, found.rows.values())):
+        found.require("train", 1)
+    enough = len(found.rows["train"]) >= FEWEST
+    partition = _divide(found, settings) if enough else partition_of(found, found.rows, labelled=True)
+    _warn(partition)
+    rows, label = np.flatnonzero(partition.split >= 0), partition.label if partition.names else None
+    return found, partition, build_parts(found, {"all": rows}, label, settings, in_memory)["all"]
+
+
+def _warn(partition: Partition) -> None:
+    """Log the notes. A command loads its data several times, and shows them itself."""
+    for note in () if within_command() else partition.notes:
+        log.warning("%s: %s", partition.store.place, note)
+
+
+def _divide(found: Found, settings: DataSettings) -> Partition:
+    """Give every image its split: that of the run that is being followed, or else a new one."""
+    kept, exactly = followed.get()
+    if kept is None:
+        return (
+            earlier.divide(found, settings.rules)
+            if settings.rules_in_use < RULES
+            else divide(found, settings)
+        )
+    if exactly:
+        return kept.resumed(found, settings.workers)
+    if not (changes := [line for lines in kept.changes(found) for line in lines]):
+        return kept.restored(found, [])
+    notes = (*found.notes, f"since the run began: {', '.join(changes)}")
+    return divide(replace(found, notes=notes), settings, kept.split_in(found))
+
+
+def _trainable(found: Found, settings: DataSettings) -> Partition:
+    """Divide the images; `UsageError` if they are too few for three parts."""
+    found.require("train", FEWEST)
+    partition = _divide(found, settings)
+    if not all(len(partition.rows[name]) for name in PARTS):
+        raise UsageError(
+            f"{found.store.place}: too few groups ({partition.groups}) for training, validation and test; "
+            "choose others with data.group, or add --set data.group=none"
+        )
+    return partition
 
 
 def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
@@ -147,6 +258,12 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         if settings.dir is not None or (not is_folder and get_close_matches(settings.name.lower(), DATASETS)):
             raise unknown("data", settings.name, [*DATASETS, "or a folder's path"])
         settings = settings.model_copy(update={"name": "folder", "dir": Path(settings.name)})
+    elif settings.dir is None and has_images(Path(kind)):
+        log.warning("data %s: this is the data set; for the folder of that name, write ./%s", kind, kind)
+    if settings.dir is not None:
+        settings = settings.model_copy(update={"dir": Path(os.path.expanduser(settings.dir))})
+    if settings.name != "folder" and settings.for_folders:
+        raise UsageError(f"data.{settings.for_folders[0]}: needs --data FOLDER, not the data set {kind}")
     return settings, DATASETS[settings.name](settings)
 
 

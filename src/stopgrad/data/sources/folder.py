@@ -1,66 +1,152 @@
-"""Any folder of images: nested or flat, labelled by its subfolders or not labelled.
+"""Any folder of images. Its labels, splits and groups come from its subfolders, or from a table."""
 
-Parts: if all images are in ``train/``, ``val/`` (or ``valid/``, ``validation/``) and ``test/``, these are the
-parts.
-
-Labels: if every image is in a subfolder, and there are at least two subfolders, these are the classes.
-"""
-
+import fnmatch
+import os
+import re
+from collections import defaultdict
+from collections.abc import Iterable
 from pathlib import Path
 
 import numpy as np
 
-from stopgrad.data.sources.assemble import PART_NAMES, Classes, Found, build_parts, grouped
-from stopgrad.data.sources.checks import Ints
+from stopgrad.data.sources import earlier
+from stopgrad.data.sources.assemble import Found, grouped
+from stopgrad.data.sources.decode import printable
 from stopgrad.data.sources.index import Index, index_folder
-from stopgrad.data.sources.parts import Part, Skipped
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
+from stopgrad.data.sources.layout import Folder, guessed_layout, mask_files, mask_folders, stated_layout
+from stopgrad.data.sources.partition import PARTS
+from stopgrad.data.sources.parts import Skipped
+from stopgrad.data.sources.settings import NONE, RULES, DataSettings
+from stopgrad.data.sources.words import counted, some
 from stopgrad.errors import UsageError
+
+Images = dict[Folder, dict[str, int]]
+"""For each folder, the row of each of its images by name."""
+Column = list[str | None]
+"""A value, or none, for each row of the index."""
+_MASKS = "masks; data.layout=class or flat reads them too"
 
 
 def find_folder(settings: DataSettings) -> Found:
-    """Find the images below ``settings.dir``; `UsageError` if there is no such folder."""
-    if settings.dir is None:
-        raise UsageError("data folder: needs --data-dir, the folder with your images")
-    return _found(index_folder(settings.dir, settings.workers), named=True)
-
-
-def load_folder_part(
-    path: Path | str, channels: int | None = None, image_size: int | None = None, workers: int | None = None
-) -> tuple[Part, Classes, tuple[Skipped, ...]]:
-    """Load all images below ``path`` as one part, sorted by path; also return classes and skipped files.
+    """Find the images below ``settings.dir``, and what the folder says about them.
 
     Raises:
-        UsageError: if there is no such folder, or no readable image below it.
+        UsageError: if there is no such folder, or if its table or the settings do not fit it.
     """
-    root = Path(path)
-    found = _found(index_folder(root, workers), named=False)
-    found.require("train", 1)
-    classes = found.classes("train")
-    settings = DataSettings(name="folder", dir=root, image_size=image_size, workers=workers)
-    settings = settings.model_copy(update={"channels": channels})
-    part = build_parts(found, {"train": found.rows["train"]}, classes, settings)["train"]
-    return part, classes, found.skipped
+    if settings.dir is None:
+        raise UsageError("data folder: needs --data-dir, the folder with your images")
+    if settings.rules_in_use < RULES:
+        return earlier.read_folder(index_folder(settings.dir, settings.workers, every=True), settings.rules)
+    index = index_folder(settings.dir, settings.workers)
+    images, skipped, notes = _images(index, settings)
+    layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
+    rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
+    table = _table(index, rows.tolist(), settings)
+    notes += [*layout.notes, *table.notes]
+    if "label" not in table.columns:
+        notes += layout.class_notes
+    elif settings.layout == "auto":
+        layout.group = {}
+    if "label" not in table.columns and not layout.label and index.tables and settings.labels is None:
+        notes.append(f"if {some(index.tables)} has labels, name it with --labels")
+
+    def column(role: str, of_folder: dict[Folder, str]) -> Column:
+        values: Column = [None] * len(index.store)
+        for folder, value in of_folder.items() if role == "split" or role not in table.columns else ():
+            shown = printable(value)
+            for row in images[folder].values():
+                values[row] = shown
+        for row, value in table.columns.get(role, {}).items():
+            values[row] = value
+        return values
+
+    if settings.group is not None:
+        layout.group = {one: "/".join(one) for one in images if one and settings.group == "folder"}
+    groups = _by_pattern(index, rows.tolist(), settings, notes) or column("group", layout.group)
+    splits = column("split", layout.split)
+    of_group = {group: split for group, split in zip(groups, splits, strict=True) if group and split}
+    own = (splits[row] or of_group.get(groups[row] or "", "train") for row in rows.tolist())
+    part = np.fromiter(map(PARTS.index, own), np.int8)
+    label, names = grouped(column("label", layout.label), numbers="label" in table.columns)
+    group, group_names = grouped(groups)
+    return Found(
+        index.store, index.checks, {name: rows[part == number] for number, name in enumerate(PARTS)}, label,
+        names, (*index.skipped, *skipped), group if group_names else None, group_names,
+        table.rows_without_file, tuple(notes),
+    )  # fmt: skip
 
 
-def _found(index: Index, named: bool) -> Found:
-    """Group images by part and subfolder. All are train if the subfolders are not parts, or not ``named``."""
-    rows = index.checks.readable
-    first, firsts = _folders(index, rows, below=0)
-    parts = {name.lower() for name in firsts}
-    if named and "train" in parts and parts <= PART_NAMES.keys() and (first >= 0).all():
-        part = np.array([PART_NAMES[name.lower()] for name in firsts])[first]
-        group, names = _folders(index, rows, below=1)
+def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:
+    """Return the readable images that are neither excluded nor masks, what was left out, and notes."""
+    patterns = {text: _matcher(text) for text in settings.exclude}
+    excluded = dict.fromkeys(patterns, 0)
+    by_path: dict[str, dict[str, int]] = defaultdict(dict)
+    for row, (path, height) in enumerate(zip(index.store.paths, index.checks.height.tolist(), strict=True)):
+        if patterns and (hit := next((text for text, one in patterns.items() if one.match(path)), None)):
+            excluded[hit] += 1
+        elif height > 0:
+            above, _, name = path.rpartition("/")
+            by_path[above][name] = row
+    images = {tuple(path.split("/")) if path else (): own for path, own in by_path.items()}
+    skipped = [Skipped(text, "data.exclude", count) for text, count in excluded.items() if count]
+    notes = [f"data.exclude: no image is called {text}" for text, count in excluded.items() if not count]
+    if settings.layout == "auto":
+        tops, masks = set(mask_folders(images)), defaultdict[str, list[str]](list)
+        for folder, own in list(images.items()):
+            if top := next((folder[:n] for n in range(len(folder) + 1) if folder[:n] in tops), None):
+                masks[f"in {top[-1]}/"] += images.pop(folder)
+            elif names := sorted(mask_files(own)):
+                masks[""] += names
+                for name in names:
+                    del own[name]
+        skipped += [
+            Skipped(some([where or f"like {own[0]}"]), _MASKS, len(own)) for where, own in masks.items()
+        ]
+    return images, skipped, notes
+
+
+def _matcher(pattern: str) -> re.Pattern[str]:
+    """Return an expression for the paths in which a file or folder, at any depth, has this pattern."""
+    name = pattern.replace("\\", "/").removeprefix("./").strip("/")
+    forms = (before + name + after for before in ("", "*/") for after in ("", "/*"))
+    return re.compile("|".join(map(fnmatch.translate, forms)), re.IGNORECASE)
+
+
+def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
+    """Read the table that the settings name, or those that lie in the folder under a usual name."""
+    root = index.store.root
+    if settings.labels is None:
+        files = [root / path for path in index.tables if path.rpartition("/")[2].lower() in FOUND_BY_ITSELF]
+    elif settings.labels == NONE:
+        files = []
     else:
-        part, group, names = np.full(len(rows), "train"), first, firsts
-    groups = np.full(len(index.store), -1)
-    groups[rows] = group
-    by_part = {name: rows[part == name] for name in ("train", "val", "test")}
-    return Found(index.store, index.checks, by_part, groups, names, index.skipped)
-
-
-def _folders(index: Index, rows: Ints, below: int) -> tuple[Ints, list[str]]:
-    """Return the number of each image's folder, ``below`` levels down (-1 for none), and the folder names."""
+        named = Path(os.path.expanduser(settings.labels))
+        files = [root / named if not os.path.exists(named) and os.path.exists(root / named) else named]
+    if not files or not rows:
+        if rows and (name := settings.label or settings.group_column):
+            raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
+        return LabelTable()
     paths = list(index.store.paths)
-    folders = (paths[row].split("/")[below:-1] for row in rows.tolist())
-    return grouped(inner[0] if inner else None for inner in folders)
+    table = read_tables(files, root, [paths[row] for row in rows], settings)
+    for role, column in table.columns.items():
+        table.columns[role] = {rows[at]: value for at, value in column.items()}
+    return table
+
+
+def _by_pattern(index: Index, rows: Iterable[int], settings: DataSettings, notes: list[str]) -> Column | None:
+    """Return the groups that ``data.group`` finds in the paths, if it is a regular expression."""
+    if (pattern := settings.group_pattern) is None:
+        return None
+    groups: Column = [None] * len(index.store)
+    without = []
+    for row in rows:
+        if match := pattern.search(name := index.store.name(row)):
+            groups[row] = "/".join(match.groups(""))
+        else:
+            without.append(name)
+    if without and not any(groups):
+        raise UsageError(f"data.group={settings.group}: matches no path, such as {some(without[:1])}")
+    if without:
+        notes.append(f"data.group does not match {counted(len(without))}: {some(without)}")
+    return groups

@@ -33,15 +33,25 @@ SUFFIXES = frozenset(
 )  # fmt: skip
 #: suffixes of images that need pillow-heif
 HEIC = frozenset({".heic", ".heif", ".hif"})
+#: folders that operating systems, file servers and photo programs add, in lower case
+SYSTEM = frozenset(
+    {
+        "@eadir", "#recycle", "#snapshot", "@recycle", "@recently-snapshot", "@__thumb", "~snapshot",
+        "$recycle.bin", "recycler", "system volume information", "lost+found", "__pycache__",
+        "network trash folder", "temporary items", "_vti_cnf",
+    }
+)  # fmt: skip
+_TABLES = frozenset({".csv", ".tsv", ".jsonl", ".xlsx"})
 
 
 @dataclass(frozen=True, eq=False)
 class Index:
-    """The images below a folder, sorted by path, and the files that had to be left out."""
+    """The images below a folder, sorted by path, the files that had to be left out, and the tables."""
 
     store: Files
     checks: Checks
     skipped: tuple[Skipped, ...]
+    tables: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, eq=False)
@@ -53,7 +63,7 @@ class _Listing:
     changed: Ints
 
 
-_kept: ContextVar[dict[str, Index] | None] = ContextVar("kept", default=None)
+_kept: ContextVar[dict[tuple[str, bool], Index] | None] = ContextVar("kept", default=None)
 
 
 @contextmanager
@@ -66,11 +76,17 @@ def listed_once() -> Iterator[None]:
         _kept.reset(token)
 
 
-def index_folder(root: Path, workers: int | None = None) -> Index:
+def within_command() -> bool:
+    """Whether `listed_once` is in effect, as it is while a command runs."""
+    return _kept.get() is not None
+
+
+def index_folder(root: Path, workers: int | None = None, every: bool = False) -> Index:
     """Find all images below ``root``, sorted by path, and the files that had to be left out.
 
     Links are followed, but each folder is listed only once, so loops end. Hidden files and folders are
-    ignored. Files without an image suffix are counted by suffix.
+    ignored, and without ``every`` so are `SYSTEM` folders and runs. Files without an image suffix are
+    counted by suffix.
 
     Raises:
         UsageError: if there is no such folder.
@@ -78,9 +94,9 @@ def index_folder(root: Path, workers: int | None = None) -> Index:
     if not os.path.isdir(root):  # unlike root.is_dir(), it accepts any name
         raise _no_folder(root)
     key, kept = os.path.realpath(root), _kept.get()
-    if kept is not None and key in kept:
-        return kept[key]
-    files, skipped = _list_files(root)
+    if kept is not None and (key, every) in kept:
+        return kept[key, every]
+    files, skipped, tables = _list_files(root, every)
     store, checks = Files(root, files.paths), Checks.none(len(files.paths))
     known = 0
     if columns := read_cache("folder", key):
@@ -97,10 +113,15 @@ def index_folder(root: Path, workers: int | None = None) -> Index:
     if len(files.paths) < known:  # files were removed
         save()
     damaged = [Skipped(store.name(row), reason) for row, reason in checks.reasons.items()]
-    index = Index(store, checks, tuple(sorted([*skipped, *damaged], key=lambda file: file.path)))
+    index = Index(store, checks, tuple(sorted([*skipped, *damaged], key=lambda file: file.path)), tables)
     if kept is not None:
-        kept[key] = index
+        kept[key, every] = index
     return index
+
+
+def has_images(root: Path) -> bool:
+    """Whether a path is a folder with an image somewhere below it."""
+    return os.path.isdir(root) and len(_list_files(root, every=False)[0].paths) > 0
 
 
 def _no_folder(path: Path) -> UsageError:
@@ -126,7 +147,8 @@ def _unchanged(old: _Listing, new: _Listing) -> tuple[Ints, Ints]:
     return there[same], here[same]
 
 
-def _list_files(root: Path) -> tuple[_Listing, list[Skipped]]:
+def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple[str, ...]]:
+    tables: list[str] = []
     paths: list[str] = []
     size, changed = array("q"), array("q")
     skipped: list[Skipped] = []
@@ -141,6 +163,8 @@ def _list_files(root: Path) -> tuple[_Listing, list[Skipped]]:
         except OSError as error:
             skipped.append(Skipped(printable(folder) or ".", error.strerror or str(error)))
             continue
+        if not every and sum(entry.name in ("config.yaml", "train.log") for entry in entries) == 2 and folder:
+            continue  # a run
         for entry in entries:
             if entry.name.startswith(".") or entry.name == "__MACOSX":
                 continue
@@ -150,11 +174,11 @@ def _list_files(root: Path) -> tuple[_Listing, list[Skipped]]:
             try:
                 info = os.stat(entry.path)
             except OSError as error:
-                if is_image:
+                if is_image or entry.is_symlink():  # it may have been a whole class
                     skipped.append(Skipped(printable(path), f"broken link: {error.strerror}"))
                 continue
             if stat.S_ISDIR(info.st_mode):
-                if _identity(info) not in seen:
+                if _identity(info) not in seen and (every or entry.name.lower() not in SYSTEM):
                     seen.add(_identity(info))
                     folders.append(path)
             elif not stat.S_ISREG(info.st_mode):
@@ -163,6 +187,8 @@ def _list_files(root: Path) -> tuple[_Listing, list[Skipped]]:
                 paths.append(path)
                 size.append(info.st_size)
                 changed.append(info.st_mtime_ns)
+            elif suffix in _TABLES:
+                tables.append(path)
             else:
                 kinds[suffix] += 1
     for suffix, count in kinds.most_common():
@@ -170,7 +196,7 @@ def _list_files(root: Path) -> tuple[_Listing, list[Skipped]]:
         skipped.append(Skipped(f"*{printable(suffix)}", reason, count))
     order = np.array(sorted(range(len(paths)), key=paths.__getitem__), dtype=np.int64)
     sizes, times = (np.array(column, dtype=np.int64)[order] for column in (size, changed))
-    return _Listing(Texts(paths[row] for row in order.tolist()), sizes, times), skipped
+    return _Listing(Texts(paths[row] for row in order.tolist()), sizes, times), skipped, tuple(sorted(tables))
 
 
 def _identity(info: os.stat_result) -> tuple[int, int]:

@@ -28,6 +28,7 @@ from stopgrad.data.sources.decode import (
     shrink_to,
 )
 from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.sources.partition import Partition
 from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError
 from stopgrad.resize import resize_square
@@ -36,6 +37,8 @@ log = logging.getLogger(__name__)
 
 HELD = 2500
 """Maximum number of images that are set aside for each of validation and test."""
+ENOUGH = 256
+"""Number of images that are enough to measure the spread and the quality of their vectors."""
 
 
 def fixed_permutation(count: int) -> Tensor:
@@ -314,6 +317,9 @@ class Dataset:
     and kNN classifiers are fitted. It is the train part, unless pretraining also uses unlabelled images
     (STL-10). ``probe_rows`` (int64) are the rows of its images in the train part, or None if it is a part of
     its own. ``left_out`` lists files that are not images, or are truncated, as found before decoding.
+
+    If only some images have a label, the others have -1. They are all in ``train``, and none is in ``probe``.
+    ``partition`` says how the images were divided; it is None for data sets with fixed parts.
     """
 
     name: str
@@ -327,6 +333,17 @@ class Dataset:
     probe: Part
     probe_rows: Tensor | None
     left_out: tuple[Skipped, ...] = ()
+    partition: Partition | None = None
+
+    def without_labels(self, part: Part) -> Part:
+        """Return the images for measures that need no labels: a held-out part, unless it is too small.
+
+        Only labelled images are held out. Where these are few, training images without a label stand in.
+        """
+        if self.train.labels is None or len(part) >= ENOUGH:
+            return part
+        rows = torch.nonzero(self.train.labels < 0)[:ENOUGH, 0]
+        return self.train.take(rows) if len(rows) > 2 * len(part) else part
 
     def with_labelled(self, most: int | None) -> "Dataset":
         """Return the data set with at most ``most`` images in ``probe``, a fixed choice. None keeps all."""

@@ -1,11 +1,15 @@
 """Settings of the data set."""
 
+import re
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field
+from pydantic import Field, field_validator
 
 from stopgrad.data.sources.reading import Reading
+
+RULES = 3
+NONE = "none"
 
 
 class DataSettings(Reading):
@@ -30,11 +34,29 @@ class DataSettings(Reading):
     limit: int | None = Field(default=None, ge=1)
     """Train on at most this many images. null uses all."""
     image: str | None = None
-    """Hugging Face and WebDataset: the column or file ending that holds the images. null finds it
-    automatically."""
+    """The column that holds the file names (table of labels) or the images (Hugging Face), or their file
+    ending (WebDataset). null finds it automatically."""
     label: str | None = None
-    """Hugging Face and WebDataset: the column or file ending that holds the labels. null finds it
-    automatically, if there is one."""
+    """The column that holds the labels (table of labels, Hugging Face), or their file ending (WebDataset).
+    null finds it automatically, if there is one."""
+    labels: str | None = None
+    """Folders: a table with a file name and a label in each row, and perhaps a split and a group. null uses
+    metadata.csv if the folder has one, and none does not."""
+    layout: str = "auto"
+    """Folders: what each level of subfolders is, from the top, such as split/class or any/group/class. flat
+    gives them no meaning. auto goes by their names, and leaves out masks."""
+    group: str | None = None
+    """Folders: what must stay in one split, such as a patient or a clip. A column of the table; folder for
+    the folder that an image lies in; a regular expression whose parentheses find it in the path; or none.
+    null uses a column with a usual name, or the subfolders of the classes."""
+    exclude: tuple[str, ...] = ()
+    """Folders: names of files or subfolders to leave out. They may have wildcards."""
+    held_out: float | None = Field(default=None, gt=0, le=0.35)
+    """Share of the training images that is set aside for a missing validation or test part, each. With
+    labels, only labelled images count. null is a tenth, or about 2,500 images if that is fewer."""
+    rules: Literal[1, 2, 3] = 3
+    """Version of the rules that find labels and splits. Runs of releases 0.1 and 0.2 have 1 and 2, so that
+    they keep theirs. Any of the five settings above brings the present rules."""
     split: str = "train"
     """Hugging Face: the split to train on."""
     subset: str | None = None
@@ -44,6 +66,56 @@ class DataSettings(Reading):
     workers: int | None = Field(default=None, ge=0)
     """Number of processes or threads that read images. 0 reads them in the main process, one after the
     other. null uses one per processor."""
+
+    @field_validator("labels", "image", "label", "group", mode="before")
+    @classmethod
+    def _as_text(cls, value: Any) -> Any:
+        return str(value) if isinstance(value, Path) or type(value) is int else value
+
+    @field_validator("exclude", mode="before")
+    @classmethod
+    def _listed(cls, value: Any) -> Any:
+        return [name.strip() for name in str(value).split(",")] if isinstance(value, str | int) else value
+
+    @field_validator("layout")
+    @classmethod
+    def _known_levels(cls, value: str) -> str:
+        named = [level for level in value.split("/") if level != "any"]
+        if value not in ("auto", "flat") and len({"split", "class", "group"} & set(named)) < len(named):
+            raise ValueError(
+                "must be auto, flat, or levels such as split/class, of split, class, group and any"
+            )
+        return value
+
+    @field_validator("group")
+    @classmethod
+    def _valid_pattern(cls, value: str | None) -> str | None:
+        try:
+            if value and "(" in value and not re.compile(value).groups:
+                raise ValueError("needs parentheses around the name of the group")
+        except re.error as error:
+            raise ValueError(f"is not a regular expression: {error}") from None
+        return value
+
+    @property
+    def group_pattern(self) -> re.Pattern[str] | None:
+        """The regular expression that ``group`` is, if any."""
+        return re.compile(self.group) if self.group and "(" in self.group else None
+
+    @property
+    def group_column(self) -> str | None:
+        """The column that ``group`` names, if any."""
+        return None if self.group in (NONE, "folder") or self.group_pattern else self.group
+
+    @property
+    def for_folders(self) -> list[str]:
+        """The settings that are set, of those that only folders have."""
+        return list(self.model_dump(include={"labels", "layout", "group", "exclude"}, exclude_defaults=True))
+
+    @property
+    def rules_in_use(self) -> int:
+        """``rules``, unless a setting needs the present ones."""
+        return RULES if self.for_folders or self.held_out else self.rules
 
     @property
     def reading(self) -> Reading:

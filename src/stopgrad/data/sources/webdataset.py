@@ -177,9 +177,7 @@ def _tell_of_unlabelled(store: Shards, rows: Ints, images: int, label: str | Non
     if label is not None:
         raise UsageError(f"data webdataset: {len(rows)} images have no label .{label}, the first is {first}")
     if len(rows) < images:
-        log.warning(
-            "%s: %d images have no label (first: %s), so no labels are used", store.place, len(rows), first
-        )
+        log.warning("%s: %d images have no label (first: %s)", store.place, len(rows), first)
 
 
 # ---- the index of a shard

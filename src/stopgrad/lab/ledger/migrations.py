@@ -57,6 +57,10 @@ def upgraded(content: dict[str, Any], version: int) -> dict[str, Any]:
         _from_format_1(spec, content["result"])
     if spec.get("function") in MOVED:
         spec["function"] = MOVED[spec["function"]]
+    for settings in (spec.get("settings"), *spec.get("arguments", {}).values()):
+        data = settings.get("data") if isinstance(settings, dict) else None
+        if isinstance(data, dict) and data.get("name") == "folder":
+            data.setdefault("rules", 2)  # the splits that folders had before this setting
     with suppress(ValueError):  # it has a setting that this version lacks, so no experiment asks for it
         content["spec"] = _completed(spec)
     return content

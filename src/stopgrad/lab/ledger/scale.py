@@ -29,6 +29,8 @@ from stopgrad.errors import UsageError, unknown
 FOLDER = "folder"
 DIGEST = 12
 """Digits of the hash that tells folders of images apart."""
+SPLIT_RULES = 2
+"""``data.rules`` of all trials on folders, so that new trials have the parts of the stored ones."""
 
 
 @dataclass(frozen=True)
@@ -61,7 +63,8 @@ class Scale:
     def base(self, paper: str) -> dict[str, Any]:
         """Settings that all arms of a paper's experiments share."""
         place = None if self.dir is None else str(self.dir)
-        return merge({"data": {"name": self.data, "dir": place}, **COMMON}, self.bases[paper])
+        rules = {"rules": SPLIT_RULES} if self.data == FOLDER else {}
+        return merge({"data": {"name": self.data, "dir": place, **rules}, **COMMON}, self.bases[paper])
 
     def found(self, download: bool = False) -> "Scale":
         """Return the scale with the data that lie in ``dir``; download the official archive if asked to.
@@ -83,11 +86,11 @@ class Scale:
             except UsageError:
                 if not folder:
                     raise
-        classes = survey(settings.but(name=FOLDER)).classes
+        classes = survey(settings.but(name=FOLDER, rules=SPLIT_RULES)).classes
         assert self.dir is not None
         if classes is None:
             raise UsageError(f"--data-dir {self.dir}: needs a subfolder of images for each class")
-        paths = list(index_folder(self.dir).store.paths)
+        paths = list(index_folder(self.dir, every=True).store.paths)
         digest = hashlib.sha256()
         for path in paths:
             digest.update(f"{path}\0{os.path.getsize(self.dir / path)}\0".encode(errors="surrogateescape"))

@@ -1,0 +1,47 @@
+"""How earlier releases found labels and splits (``data.rules`` 1 and 2). Their runs depend on it."""
+
+import os
+from dataclasses import replace
+
+import numpy as np
+
+from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped
+from stopgrad.data.sources.decode import printable
+from stopgrad.data.sources.holdout import by_permutation, partition_of
+from stopgrad.data.sources.index import Index
+from stopgrad.data.sources.partition import PARTS, UNUSED, Partition
+from stopgrad.data.sources.parts import held_out_count
+
+_FIRST = {".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp"}
+_SUFFIXES = {1: _FIRST, 2: _FIRST | {".avif", ".gif", ".heic", ".heif", ".hif"}}
+
+
+def read_folder(index: Index, rules: int) -> Found:
+    """Take the top folders for parts if all are named so, and the folders below the parts for classes."""
+    paths = list(index.store.paths)
+    known = np.array([os.path.splitext(path)[1].lower() in _SUFFIXES[rules] for path in paths], bool)
+    rows = index.checks.readable[known[index.checks.readable]]
+    folders = [paths[row].split("/")[:-1] for row in rows.tolist()]
+    tops = [folder[0].lower() if folder else "" for folder in folders]
+    named = "train" in tops and set(tops) <= PART_NAMES.keys()
+    part = np.array([PART_NAMES[top] if named else "train" for top in tops], str)
+    label = np.full(len(paths), -1)
+    label[rows], names = grouped(folder[named] if len(folder) > named else None for folder in folders)
+    by_part = {name: rows[part == name] for name in PARTS}
+    return Found(index.store, index.checks, by_part, label, list(map(printable, names)), index.skipped)
+
+
+def divide(found: Found, rules: int) -> Partition:
+    """Use labels only if all training images have one, and a part only if it is labelled like them."""
+    rows, notes = {**found.rows, UNUSED: found.rows["train"][:0]}, []
+    classes = np.unique(found.label[rows["train"]])
+    labelled = len(classes) > 1 and classes[0] >= 0
+    for name in ("val", "test"):
+        if labelled and not np.isin(found.label[rows[name]], classes).all():
+            notes.append(f"{name} is not labelled like train, so some training images replace it")
+            rows[UNUSED], rows[name] = np.concatenate([rows[UNUSED], rows[name]]), rows[name][:0]
+    if not labelled:
+        found = replace(found, label=np.full_like(found.label, -1))
+    images = len(rows["train"])
+    count = max(held_out_count(images), images // 10 if rules == 1 else 0)
+    return partition_of(found, by_permutation(rows, count), labelled, notes)

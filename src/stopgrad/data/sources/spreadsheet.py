@@ -1,0 +1,116 @@
+"""Read a table of text as spreadsheets save it: in any usual encoding, and with any usual separator."""
+
+import codecs
+import csv
+import io
+import json
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+
+from stopgrad.errors import UsageError
+
+Row = tuple[int, list[str]]
+"""The number of a line, and its cells."""
+
+_MARKS = {
+    codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32", codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}  # fmt: skip
+_CODE_PAGES = ("cp1252", "mac_roman", "cp850", "cp1250", "cp1251", "cp932", "gbk", "cp949")
+_BINARY = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"PAR1", b"\x1f\x8b")
+LOOKED_AT = 200
+"""Number of rows from which the separator and the header are found."""
+
+
+def read_text(path: Path, expected: Iterable[str]) -> tuple[str, str | None]:
+    """Return the text of a file, and its encoding if that had to be guessed.
+
+    Of the encodings that a file does not declare, the one is taken that gives most of the ``expected`` names.
+
+    Raises:
+        UsageError: if the file cannot be read, or is not text.
+    """
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        raise UsageError(error.strerror or str(error)) from error
+    declared = next((name for mark, name in _MARKS.items() if content.startswith(mark)), None)
+    if declared is None and b"\0" in content[:2]:
+        declared = "utf-16-le" if content[0] else "utf-16-be"
+    texts = {}
+    for encoding in (
+        () if content.startswith(_BINARY) else [declared] if declared else ["utf-8", *_CODE_PAGES]
+    ):
+        with suppress(UnicodeError):
+            if "\0" not in (text := content.decode(encoding).replace("\ufeff", "").rstrip("\x1a\0")):
+                if encoding not in _CODE_PAGES:
+                    return text, None
+                texts[encoding] = text
+    if not texts:
+        raise UsageError("not a table of text; save it as CSV")
+    foreign = list(islice((unicodedata.normalize("NFC", one) for one in expected if not one.isascii()), 50))
+    best = max(texts, key=lambda encoding: sum(name in texts[encoding] for name in foreign))
+    return texts[best], best
+
+
+def rows_of(text: str) -> Iterator[Row]:
+    """Yield the rows that are not empty, of separated values or of JSON lines, without spaces around cells.
+
+    Raises:
+        UsageError: if a quotation mark is not closed, or a line of JSON is wrong.
+    """
+    if re.match(r'\s*\[?\s*\{\s*"', text):
+        return _json_rows(text)
+    if stated := re.match(r'"?sep=(.)"?(?=[\r\n])', text, re.IGNORECASE):
+        return _separated(text[stated.end() :], stated[1])
+    lines = text[:100_000].splitlines()[:LOOKED_AT]
+
+    def fit(separator: str) -> tuple[int, int]:
+        """Return how many rows have the most common number of cells above 1, and that number."""
+        widths = Counter(len(next(csv.reader([line], delimiter=separator))) for line in lines)
+        return max(((count, width) for width, count in widths.items() if width > 1), default=(0, 0))
+
+    best = max("\t;,|", key=fit)
+    return _separated(text, best if 2 * fit(best)[0] > fit(" ")[0] or fit(best)[0] > 2 else " ")
+
+
+def _separated(text: str, separator: str) -> Iterator[Row]:
+    # an open quotation mark swallows the rest of the file, and with it this last line
+    reader = csv.reader(io.StringIO(f"{text}\n\0", newline=""), delimiter=separator, skipinitialspace=True)
+    line = 1
+    with suppress(csv.Error):
+        for cells in reader:
+            if cells == ["\0"]:
+                return
+            if cells and cells[-1].endswith("\0"):
+                break
+            if any(cleaned := [_clean(cell) for cell in cells]):
+                yield line, cleaned
+            line = reader.line_num + 1
+    raise UsageError(f"line {line}: a quotation mark is not closed, or a cell is too long")
+
+
+def _clean(cell: str) -> str:
+    if not cell.isascii():
+        cell = unicodedata.normalize("NFC", cell).replace("\xa0", " ").replace("\u200b", "")
+    cell = cell.strip()
+    return cell[2:-1] if cell.startswith('="') and cell.endswith('"') else cell  # Excel keeps zeros this way
+
+
+def _json_rows(text: str) -> Iterator[Row]:
+    records = {}
+    for line, content in enumerate(text.split("\n"), 1):
+        try:
+            if content.strip():
+                records[line] = {**json.loads(content)}
+        except (ValueError, TypeError, RecursionError):
+            raise UsageError(f"line {line}: not a JSON object; write one on each line, or use CSV") from None
+    names = list(dict.fromkeys(name for record in records.values() for name in record))
+    yield 0, names
+    for line, record in records.items():
+        yield line, ["" if record.get(name) is None else _clean(str(record[name])) for name in names]

@@ -1,0 +1,130 @@
+"""Tables of labels, as people and spreadsheets write them."""
+
+import json
+
+import pytest
+
+from stopgrad.data.sources import load_dataset, survey
+from stopgrad.errors import UsageError
+
+from .trees import at, fill, read, write
+
+LABELS = {f"img/{i:03}.jpg": ("café", "big dog")[i % 2] for i in range(12)}
+PLAIN = "file_name,label\n" + "".join(f"{name},{label}\n" for name, label in LABELS.items())
+BODY = PLAIN.partition("\n")[2]
+FORMS = {
+    "plain": PLAIN,
+    **{code: PLAIN.encode(code) for code in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252")},
+    **{f"separator {one!r}": PLAIN.replace(",", one) for one in (";", "\t", "|", " , ")},
+    **{f"line end {one!r}": PLAIN.replace("\n", one) for one in ("\r\n", "\r", "\n\n,\n", ",,\n")},
+    "stated separator": "sep=;\n" + PLAIN.replace(",", ";"),
+    "title": "Pets, checked, 2024\n\nExported;today\n" + PLAIN.replace(",", ";"),
+    "other headings": " File Name ,CLASS\n" + BODY,
+    "foreign headings": "Tiere,\nDatei,Klasse\n" + BODY,
+    "no headings": BODY,
+    "joined": PLAIN + PLAIN,
+    "backslashes": PLAIN.replace("img/", ".\\img\\"),
+    "another machine": PLAIN.replace("img/", "C:\\Users\\me\\img\\"),
+    "names alone": PLAIN.replace("img/", "").replace(".jpg", ".JPG"),
+    "numbers": PLAIN.replace("img/00", "").replace("img/0", "").replace(".jpg", ""),
+    "converted": PLAIN.replace(".jpg", ".dcm"),
+    "spelling": PLAIN.replace("big dog", "Big\xa0 Dog", 1).replace("é", "e\u0301", 1),
+    "pandas": ",label,path\n" + "".join(f"{11 - i},{v},{k}\n" for i, (k, v) in enumerate(LABELS.items())),
+    "R": '"file" "label"\n' + "".join(f'"{i + 1}" "{k}" "{v}"\n' for i, (k, v) in enumerate(LABELS.items())),
+    "JSON lines": "".join(json.dumps({"file_name": k, "label": v}) + "\n" for k, v in LABELS.items()),
+}
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    write(folder := tmp_path_factory.mktemp("images"), *LABELS, "a/x.jpg", "b/x.jpg")
+    return folder
+
+
+@pytest.fixture
+def table(tmp_path):
+    def saved(content, name="labels.csv"):
+        (tmp_path / name).write_bytes(content if isinstance(content, bytes) else content.encode())
+        return tmp_path / name
+
+    return saved
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_every_form_gives_the_same_labels(form, root, table):
+    labels, _, notes = read(root, labels=table(FORMS[form]))
+    assert labels == LABELS | {"a/x.jpg": None, "b/x.jpg": None}
+    assert "without a file" not in notes
+
+
+@pytest.mark.parametrize(
+    ("content", "says"),
+    [
+        (PLAIN + "img/000.jpg,fox", "line 14: img/000.jpg has the label 'fox', but 'café'"),
+        (PLAIN + "x.jpg,fox", r"line 14: x.jpg fits several images \(a/x.jpg, b/x.jpg\)"),
+        (PLAIN + "a/x.jpg,fox, red", "line 14: more cells than headings"),
+        (PLAIN.replace("café", '"café', 1), "line 2: a quotation mark"),
+        ("file,label,split\na/x.jpg,fox,tset", "line 2: the split 'tset'"),
+        ("file,size,age\na/x.jpg,1,2", "data.label=COLUMN; columns: file, size, age"),
+        ("file,label,label\na/x.jpg,1,2", "two columns called 'label'"),
+        ("file,label\nother.jpg,fox", "no row names an image of the folder: other.jpg"),
+        (b"PK\x03\x04", "save it as CSV"),
+        ("", "needs a column"),
+    ],
+)
+def test_a_wrong_table_is_refused_with_its_line(content, says, root, table):
+    with pytest.raises(UsageError, match=f"labels.csv: .*{says}"):
+        read(root, labels=table(content))
+
+
+def test_rows_without_a_file_are_counted_and_images_without_a_label_are_trained_on(root, table):
+    settings = at(root, labels=table(PLAIN + "gone.jpg,fox\nc/x.jpg,fox\na/x.jpg,NA\nb/x.jpg\n"))
+    assert survey(settings).read["rows_without_file"] == 2
+    data = load_dataset(settings)
+    assert set(data.train.ids) - set(data.probe.ids) == {"a/x.jpg", "b/x.jpg"}
+    assert list(data.train.take(data.probe_rows).ids) == list(data.probe.ids)
+    parts = (data.probe, data.val, data.test)
+    assert {k: data.classes[v] for one in parts for k, v in zip(one.ids, one.labels, strict=True)} == LABELS
+
+
+def test_metadata_is_found_in_each_split(tmp_path, table):
+    fill(tmp_path, "train", "test")
+    for shift, split in enumerate(("train", "test")):
+        rows = "".join(f"{i:03}.jpg,{9 + (i + shift) % 2}\n" for i in range(10))
+        table("file_name,label\n" + rows, f"{split}/metadata.csv")
+    data = load_dataset(at(tmp_path))
+    assert (data.classes, data.test.labels.tolist(), data.skipped) == (("9", "10"), [1, 0] * 5, ())
+    assert load_dataset(at(tmp_path, labels="none")).classes is None
+
+
+def test_metadata_with_captions_leaves_the_classes_of_the_folders(tmp_path, table):
+    fill(tmp_path, "cat", "dog")
+    table("file_name,text\ncat/000.jpg,a cat\ndog/000.jpg,a dog\n", "metadata.csv")
+    labels, _, notes = read(tmp_path)
+    assert set(labels.values()) == {"cat", "dog"}
+    assert "metadata.csv: not used" in notes
+
+
+def test_rows_of_a_neighbouring_folder_label_nothing(tmp_path, table):
+    fill(tmp_path, "train")
+    labels = read(tmp_path / "train", labels=table("file,label\ntrain/000.jpg,a\ntest/001.jpg,b"))[0]
+    assert {name: label for name, label in labels.items() if label} == {"000.jpg": "a"}
+
+
+def test_the_file_names_tell_the_encoding(tmp_path, table):
+    write(tmp_path, "кот.jpg")
+    assert read(tmp_path, labels=table("file;label\nкот.jpg;да".encode("cp1251")))[0] == {"кот.jpg": "да"}
+
+
+def test_a_group_follows_the_split_of_any_of_its_rows(tmp_path, table):
+    fill(tmp_path, ".", count=40)
+    rows = [f"{i:03}.jpg,{'ab'[i % 2] * (i != 3)},{'Testing' * (i == 0)},P{i // 4}\n" for i in range(40)]
+    text = "image,class,Set,Patient ID\n" + "".join(rows)
+    splits = list(read(tmp_path, labels=table(text))[1].values())
+    assert splits[:4] == ["test", "test", "test", "unused"]
+    assert set(splits[4:]) == {"train", "val"}
+    assert all(len(set(splits[i : i + 4])) == 1 for i in range(4, 40, 4))
+    torn = table(text.replace("001.jpg,b,", "001.jpg,b,train"))
+    with pytest.raises(UsageError, match=r"'P0' is in test \(000.jpg\) and in train .* data.group=none"):
+        read(tmp_path, labels=torn)
+    assert read(tmp_path, labels=torn, group="none")[1]["001.jpg"] in ("train", "val")
