@@ -133,7 +133,7 @@ def opacity(values: Values) -> Values | None:
     """Return the last band of (C, H, W) scaled to 0..1, or None if it looks like data and not like alpha."""
     band = np.nan_to_num(values[-1])
     top = float(band.max())
-    if top not in (1, 255, 65535) or np.mean((band == 0) | (band == top)) < 0.25:
+    if top not in (1, 255, 65535) or 3 * np.sum(band == top) < np.count_nonzero(band):
         return None
     return band / np.float32(top)
 
