@@ -3,9 +3,10 @@
 All formats turn a picture into a vector in the same way. The shorter side is resized, as the encoder's
 setting ``resize`` says. The S x S pixels in the middle are cut out, scaled to [0, 1], normalised per channel,
 ``(pixels - mean) / std``, and encoded. timm and transformers read these steps from ``config.json``;
-``torch`` and ``onnx`` models contain them.
+``torch`` and ``onnx`` models contain them. For images with other bands or more than 8 bits, the steps of
+`RawInput` come first: these two models contain them too, and the example for timm shows them.
 
-Shapes: B batch, C channels (1 or 3), H W a picture, S image side, D features.
+Shapes: B batch, C channels, H W a picture, S image side, D features.
 """
 
 import copy
@@ -16,7 +17,7 @@ import sys
 import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args
@@ -29,7 +30,10 @@ from safetensors.torch import load_file, save
 from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
-from stopgrad.data.sources.decode import UnreadableImage, read_image, to_pixels
+from stopgrad.data.pictures import pixels_of
+from stopgrad.data.raw_input import RawInput
+from stopgrad.data.sources.formats.raster import Values
+from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
@@ -114,6 +118,31 @@ session = onnxruntime.InferenceSession("model.onnx")
 The description file of each export includes its example.
 """
 
+_VALUES = """\
+import tifffile
+
+with tifffile.TiffFile("image.tif") as file:
+    values, last = file.asarray().astype("float32"), file.series[0].axes[-1]
+values = np.array(values if last == "X" else np.moveaxis(values, -1, 0), ndmin=3)  # bands, height, width
+"""
+_BAND_BY_BAND = """\
+config = timm.data.resolve_model_data_config(model)
+resize = timm.data.create_transform(**config, normalize=False)
+mean, std = (torch.tensor(config[key])[:, None, None] for key in ("mean", "std"))
+def transform(pixels):
+    return (torch.cat([resize(Image.fromarray(band)) for band in pixels]) / 255 - mean) / std
+"""
+_TIMM_FOR_BANDS = f"""\
+import numpy as np
+import timm
+import torch
+from PIL import Image
+{_VALUES}{{steps}}
+model = timm.create_model("local-dir:.", pretrained=True).eval()
+{_BAND_BY_BAND}with torch.no_grad():
+    vectors = model(transform(pixels)[None])
+"""
+
 _READERS: dict[Format, str] = {
     "torch": """
 import torch
@@ -122,14 +151,14 @@ def encode(images):
     with torch.no_grad():
         return program(torch.from_numpy(images)).numpy()
 """,
-    "timm": """
+    "timm": f"""
 import timm, torch
-from torchvision.transforms.functional import to_pil_image
+from PIL import Image
 model = timm.create_model("local-dir:.", pretrained=True).eval()
-transform = timm.data.create_transform(**timm.data.resolve_model_data_config(model))
+{_BAND_BY_BAND}
 def encode(images):
     with torch.no_grad():
-        return model(torch.stack([transform(to_pil_image(x)) for x in torch.from_numpy(images)])).numpy()
+        return model(torch.stack([transform(x) for x in images])).numpy()
 """,
     "onnx": """
 import onnxruntime
@@ -159,30 +188,22 @@ class Transform:
     mean: tuple[float, ...]
     std: tuple[float, ...]
     resize: Resize = PLAIN
+    reading: Reading = field(default_factory=Reading, hash=False)
 
-    def __call__(self, picture: "str | Path | Image | Tensor") -> Tensor:
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "reading", self.reading.but(channels=len(self.mean)))
+
+    def __call__(self, picture: "str | Path | Image | Values | Tensor") -> Tensor:
         """Return the middle of a picture, resized and normalised: float32 (C, S, S).
 
         Args:
-            picture: the path of an image file, a Pillow image, or a uint8 tensor (C, H, W).
+            picture: the path of an image file, a Pillow image or a NumPy array, which are read with the bands
+                and the range of the training; or a uint8 tensor (C, H, W) of finished pixels.
 
         Raises:
             UsageError: if the file is not an image, or the tensor has another dtype or shape.
         """
-        if isinstance(picture, Tensor):
-            pixels = picture
-            if pixels.dtype != torch.uint8 or pixels.ndim != 3 or len(pixels) != len(self.mean):
-                raise UsageError(
-                    f"transform: expected uint8 pixels of shape ({len(self.mean)}, H, W), "
-                    f"got {pixels.dtype} {tuple(pixels.shape)}"
-                )
-        elif isinstance(picture, str | Path):
-            try:
-                pixels = torch.from_numpy(read_image(str(picture), len(self.mean)))
-            except UnreadableImage as error:
-                raise UsageError(f"{picture}: {error}") from error
-        else:
-            pixels = torch.from_numpy(to_pixels(picture, len(self.mean)))
+        pixels = pixels_of(picture, self.reading)
         return self.normalise(resize_square(pixels[None], self.size, self.resize))[0]
 
     def normalise(self, pixels: Tensor) -> Tensor:
@@ -226,8 +247,8 @@ def export_encoder(encoder: Encoder, folder: Path, format: Format, info: Mapping
         encoder: is not changed, nor are its mode, its device and the random state.
         folder: created if missing; the file names are in :data:`FILES`.
         format: see `stopgrad.jobs.export`. ``torch`` and ``onnx`` models take uint8 (B, C, H, W), any size.
-        info: ``mean`` and ``std`` (C floats each) of the training images in [0, 1], and any other entries
-            for the description.
+        info: ``mean`` and ``std`` (C floats each) of the training images in [0, 1], optionally their
+            ``reading`` (a `Reading`), and any other entries for the description.
 
     Raises:
         UsageError: if the format is unknown or cannot hold the architecture, or a feature is not finite.
@@ -243,13 +264,20 @@ def export_encoder(encoder: Encoder, folder: Path, format: Format, info: Mapping
             )
     mean, std = (tuple(float(value) for value in info[key]) for key in ("mean", "std"))
     encoder = copy.deepcopy(encoder).to(device="cpu", dtype=torch.float32).requires_grad_(False)
-    trained = PretrainedEncoder(encoder, Transform(encoder.image_size, mean, std, encoder.settings.resize))
+    transform = Transform(
+        encoder.image_size, mean, std, encoder.settings.resize, info.get("reading", Reading())
+    )
+    trained = PretrainedEncoder(encoder, transform)
     description = _describe(trained, format, {k: v for k, v in info.items() if k not in ("mean", "std")})
     # images that need no resizing, which each library rounds in its own way
     side = encoder.settings.resize.before_crop(encoder.image_size)
     shape = (5, encoder.channels, side, side)
     images = torch.randint(0, 256, shape, dtype=torch.uint8, generator=torch.Generator().manual_seed(0))
-    expected = trained(torch.stack([trained.transform(image) for image in images]))
+    pixels = images
+    if format in ("torch", "onnx") and (raw := RawInput.of(transform.reading)) is not None:
+        images = raw.random(5, side, side)
+        pixels = raw(images).to(torch.uint8)
+    expected = trained(torch.stack([trained.transform(image) for image in pixels]))
     if not torch.isfinite(expected).all():
         raise UsageError(
             "export: the encoder's features are NaN or infinite; train again with a lower learning rate"
@@ -294,7 +322,8 @@ def read_encoder(path: Path) -> PretrainedEncoder:
         settings = EncoderSettings.model_validate(config["stopgrad"]["encoder"])
         shown = config["pretrained_cfg"]
         channels, size, _ = map(int, shown["input_size"])
-        transform = Transform(size, tuple(shown["mean"]), tuple(shown["std"]), settings.resize)
+        reading = Reading.model_validate(config["stopgrad"].get("reading", {}))
+        transform = Transform(size, tuple(shown["mean"]), tuple(shown["std"]), settings.resize, reading)
     except (KeyError, TypeError, ValueError, ValidationError) as error:
         reason = first_line(error)
         raise UsageError(f"{text}: not the description of an exported encoder ({reason})") from error
@@ -315,11 +344,13 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         what = f"{settings.name} with a CIFAR stem" if settings.stem in CIFAR_STEMS else settings.name
         others = ", ".join(name for name in FORMATS if name != "timm")
         raise UsageError(f"export format 'timm': timm cannot build {what}; choose one of {others}")
-    example = EXAMPLES["timm" if call and format == "safetensors" else format]
+    raw = RawInput.of(encoder.transform.reading)
+    example = _example("timm" if call and format == "safetensors" else format, raw)
     about = {
         "example": example.format(mode=mode).splitlines(),
         "encoder": settings.model_dump(exclude={"weights"}),
         **info,
+        "reading": encoder.transform.reading.model_dump(mode="json", exclude_defaults=True),
         KEY: EXPORT.version,
         "version": VERSION,
     }
@@ -331,9 +362,9 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         "std": encoder.transform.std,
     }
     if format in ("torch", "onnx"):
+        pixels = f"uint8 (batch, {encoder.channels}, height, width), {mode} from 0 to 255"
         return {
-            "input": f"images: uint8 (batch, {encoder.channels}, height, width), {mode} from 0 to 255, "
-            "of any size",
+            "input": f"images: {raw.described if raw else pixels}, of any size",
             "output": f"features: float32 (batch, {encoder.width})",
             "inside": shown,
             **about,
@@ -348,6 +379,15 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         "pretrained_cfg": {**shown, "num_classes": classes, **_layers(encoder.body)},
         "stopgrad": about,
     }
+
+
+def _example(format: Format, raw: RawInput | None) -> str:
+    if raw is None:
+        return EXAMPLES[format]
+    if format == "timm":
+        return _TIMM_FOR_BANDS.format(steps=raw.code())
+    example = EXAMPLES[format].replace(_OPEN + _PIXELS, _VALUES + "pixels = values[None]\n")
+    return example.replace("photo.jpg", "image.tif")
 
 
 def _timm(encoder: Encoder) -> tuple[str, dict[str, Any]] | None:
@@ -378,14 +418,14 @@ class _Whole(nn.Module):
 
     def __init__(self, encoder: PretrainedEncoder) -> None:
         super().__init__()
-        self.encoder = encoder
+        self.encoder, self.raw = encoder, RawInput.of(encoder.transform.reading)
         self.eval()
 
     def forward(self, images: Tensor) -> Tensor:
         """Apply `resize_square` (here without branches), `Transform.normalise` and the encoder."""
         size, short = self.encoder.image_size, cast(int, torch.sym_min(*images.shape[-2:]))
         resize = self.encoder.settings.resize
-        wanted, pixels = resize.before_crop(size), images.float()
+        wanted, pixels = resize.before_crop(size), self.raw(images) if self.raw else images.float()
         if resize.interpolation == "legacy":
             wanted = cast(int, torch.sym_max(size, torch.sym_min(short, wanted)))
         sides = [side * wanted // short for side in images.shape[-2:]]
@@ -409,7 +449,10 @@ def _traceable(encoder: PretrainedEncoder) -> tuple[_Whole, tuple[Tensor], dict[
     images = torch.zeros(2, encoder.channels, 101, 77, dtype=torch.uint8)
     names = {0: "batch", 2: "height", 3: "width"}
     sizes = {axis: torch.export.Dim(name, min=1) for axis, name in names.items()}
-    return _Whole(encoder), (images,), {"images": sizes}
+    if (whole := _Whole(encoder)).raw is not None:
+        images, needed = whole.raw.random(2, 101, 77), whole.raw.needed
+        sizes[1] = torch.export.Dim("bands", min=needed if needed > 3 else 1)
+    return whole, (images,), {"images": sizes}
 
 
 def _write_torch(encoder: PretrainedEncoder, path: Path) -> None:

@@ -8,10 +8,11 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from stopgrad.adaptation.features import Features
+from stopgrad.adaptation.features import Features, make_views
 from stopgrad.adaptation.fit import Fitted
 from stopgrad.adaptation.plan import REPORT, held_out
 from stopgrad.config.adapt import RESIZE, AdaptSettings, checkpoint_settings
+from stopgrad.data.sample import Sample, in_colour
 from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
 from stopgrad.evaluation.measures import Embedding, measure
@@ -63,6 +64,9 @@ def finish(
     with phase("Saving the encoder"):
         result = _save(fitted, sources, settings, dataset, folder)
         _save_pictures(features, h, folder)
+        mild, _ = make_views(settings.view_size, settings.ignore, ())
+        sample = Sample.of(dataset, mild, RESIZE, settings.seed)
+        sample.show(folder.sheet)
     with phase("Measuring the encoder"):
         known = views = result.two_views(passes, dataset, viewed)
         nodes = dict.fromkeys(("h", "z", "z_train"), measure(h, *views))
@@ -96,7 +100,8 @@ def finish(
         "quality": figures["quality"],
         **nodes,
     }
-    write_text(folder.metrics, to_json(METRICS.stamped(row)) + "\n")
+    start = [{"kind": "start", "step": 0, "epoch": 0, "facts": sample.facts}] if sample.facts else []
+    write_text(folder.metrics, "".join(to_json(METRICS.stamped(one)) + "\n" for one in (*start, row)))
     run = Run(folder.path)
     found, seconds = run.examined(run.readings_with(nodes)).to_dict(), time.monotonic() - started
     chosen = fitted.about["chosen"]
@@ -141,7 +146,7 @@ def _save(
     facts = DataFacts.of(dataset)._replace(mean=(0.0,) * channels, std=(1.0,) * channels)
     content = {"settings": checkpoint_settings(settings, own), "data": list(facts), "step": 0}
     save_checkpoint(folder.checkpoint, content | {"learner": SolvedLearner(encoder).state_dict()})
-    info = {"mean": facts.mean, "std": facts.std, "method": settings.method}
+    info = {"mean": facts.mean, "std": facts.std, "method": settings.method, "reading": settings.data.reading}
     export_encoder(encoder, folder.exported, "safetensors", info)
     return Prepared(encoder, facts.mean, facts.std)
 
@@ -149,7 +154,7 @@ def _save(
 def _save_pictures(features: Features, h: Tensor, folder: RunFolder) -> None:
     part = features.dataset.test
     rows = drawn(part, len(h))
-    pixels = features.passes(lambda images: images, part, rows, THUMBNAIL, whole(THUMBNAIL, RESIZE))[:, 0]
+    pixels = features.passes(in_colour, part, rows, THUMBNAIL, whole(THUMBNAIL, RESIZE))[:, 0]
     shown = part.take(rows)
     pictures = ArrayPart(pixels.mul(255).round().to(torch.uint8), shown.labels, shown.ids)
     save_embedding(folder, pictures, Embedding(h, h, h), THUMBNAIL, features.dataset)

@@ -13,6 +13,7 @@ from stopgrad.config.machine import resolve_device
 from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Dataset
+from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import Shares
@@ -130,6 +131,11 @@ class LoadedRun:
     learner: Learner
     embedder: Embedder
     step: int
+
+    @property
+    def reading(self) -> Reading:
+        """How the run has read its files, and reads all others."""
+        return self.settings.data.reading.but(channels=self.facts.channels)
 
 
 def load_run(path: Path, device: str = "auto", precision: Precision | None = None) -> LoadedRun:

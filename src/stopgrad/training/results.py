@@ -18,6 +18,7 @@ from torch import Tensor
 from stopgrad import diagnostics
 from stopgrad.config.schema import EvaluationSettings, RunSettings
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
@@ -148,7 +149,12 @@ def evaluate_run(
     write_text(folder.summary, to_json(summary, indent=2) + "\n")
     save_embedding(folder, pictures, embedding, embedder.size, dataset)
     if finite:
-        info = {"mean": dataset.mean, "std": dataset.std, "method": settings.method}
+        info = {
+            "mean": dataset.mean,
+            "std": dataset.std,
+            "method": settings.method,
+            "reading": settings.data.reading,
+        }
         export_encoder(learners[exported].encoder, folder.exported, "safetensors", info)
     return summary
 
@@ -258,7 +264,7 @@ def save_embedding(
     folder: RunFolder, part: ArrayPart, embedding: Embedding, size: int, dataset: Dataset
 ) -> None:
     """Save test images for the report: features, projections, labels and small pictures."""
-    thumbnails = [images for _, images in evaluation_batches(part, min(size, THUMBNAIL))]
+    thumbnails = [in_colour(images) for _, images in evaluation_batches(part, min(size, THUMBNAIL))]
     arrays: dict[str, np.ndarray] = {
         "h": embedding.h.numpy(),
         "z": embedding.z.numpy(),

@@ -50,6 +50,8 @@ class Session:
         cls, settings: RunSettings, fabric: Fabric, dataset: Dataset, start: Start | None = None
     ) -> "Session":
         """Do the same as `open` with data that are already loaded."""
+        if dataset.decided:
+            settings = settings.but(data=settings.data.but(**dataset.decided))
         facts, dataset = DataFacts.of(dataset), dataset.with_labelled(settings.evaluation.labelled)
         learner = build_learner(settings, facts, start)
         embedder = build_embedder(settings, facts, fabric, learner)

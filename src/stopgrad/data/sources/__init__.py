@@ -12,19 +12,20 @@ from typing import Any
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from torch import Tensor
 
 from stopgrad.data.sources import earlier
 from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts
 from stopgrad.data.sources.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.digits import load_digits
 from stopgrad.data.sources.folder import find_folder
+from stopgrad.data.sources.formats.raster import luma
 from stopgrad.data.sources.holdout import divide, partition_of
 from stopgrad.data.sources.huggingface import find_huggingface
 from stopgrad.data.sources.index import has_images, listed_once, within_command
 from stopgrad.data.sources.kept import followed
 from stopgrad.data.sources.partition import PARTS, Partition
 from stopgrad.data.sources.parts import ArrayPart, Dataset, FilePart, Loaded, Part, Skipped
+from stopgrad.data.sources.reading import Reading
 from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.data.sources.stl10 import load_stl10
 from stopgrad.data.sources.tiny_imagenet import load_tiny_imagenet
@@ -83,6 +84,8 @@ class Survey:
     classes: tuple[str, ...] | None
     read: dict[str, Any] = field(default_factory=dict, compare=False)
     skipped: tuple[Skipped, ...] = ()
+    decided: dict[str, Any] = field(default_factory=dict, compare=False)
+    """As `Dataset.decided`."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -106,12 +109,13 @@ def is_data_set(name: str) -> bool:
 
 
 def survey(settings: DataSettings) -> Survey:
-    """Summarise the data set that ``load_dataset`` would load, in seconds: no image is decoded.
+    """Summarise the data set that ``load_dataset`` would load, in seconds: at most a sample is decoded.
 
     Raises:
         UsageError: as ``load_dataset``.
     """
-    settings, found = _find(settings)
+    given, (settings, found) = settings, _find(settings)
+    decided = _decided(found, given)
     if isinstance(found, Found):
         partition = _trainable(found, settings)
         rows = partition.used(settings.limit)
@@ -119,12 +123,12 @@ def survey(settings: DataSettings) -> Survey:
         height, width = (int(np.median(side[own])) for side in (found.checks.height, found.checks.width))
         held_out = len(rows["val"]) + len(rows["test"])
         return Survey(
-            len(own), held_out, height, width, partition.classes, partition.to_dict(), found.skipped
+            len(own), held_out, height, width, partition.classes, partition.to_dict(), found.skipped, decided
         )
     train, held_out = found.train, len(found.val) + len(found.test)
     count = min(len(train), settings.limit or len(train))
     if isinstance(train, FilePart):
-        return Survey(count, held_out, None, None, found.classes)
+        return Survey(count, held_out, None, None, found.classes, decided=decided)
     height, width = train.images.shape[2:]
     return Survey(count, held_out, height, width, found.classes)
 
@@ -138,7 +142,8 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
     Raises:
         UsageError: if the name is unknown, or files are missing, damaged or too few.
     """
-    settings, loaded = _find(settings)
+    given, (settings, loaded) = settings, _find(settings)
+    decided = _decided(loaded, given)
     partition = None
     if isinstance(loaded, Found):
         found, partition = loaded, _trainable(loaded, settings)
@@ -148,9 +153,10 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
         )
         _warn(partition)
         parts = build_parts(found, rows, partition.label if classes else None, settings, in_memory)
+        settings = settings.model_copy(update={"bands": None})  # they have been chosen
         loaded = Loaded(parts["train"], parts["val"], parts["test"], classes, found.skipped)
     train = _fit(loaded.train, settings, settings.limit)
-    measured = _statistics(train, loaded)
+    measured = _statistics(train, replace(loaded, statistics=None) if settings.bands else loaded)
     mean, std = (
         own if chosen is None else for_channels(chosen, train.channels)
         for chosen, own in zip((settings.mean, settings.std), measured, strict=True)
@@ -170,6 +176,7 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
         probe_rows=labelled if loaded.probe is None else None,
         left_out=loaded.skipped,
         partition=partition,
+        decided=decided,
     )
 
 
@@ -186,7 +193,10 @@ def load_all(settings: DataSettings) -> AllImages:
 
 
 def load_folder_part(
-    path: Path | str, channels: int | None = None, image_size: int | None = None, workers: int | None = None
+    path: Path | str,
+    channels: int | Reading | None = None,
+    image_size: int | None = None,
+    workers: int | None = None,
 ) -> tuple[Part, Classes, tuple[Skipped, ...]]:
     """Load all images below ``path`` as one part, sorted by path; also return classes and skipped files.
 
@@ -194,7 +204,10 @@ def load_folder_part(
         UsageError: as `load_all`.
     """
     settings = DataSettings(name="folder", dir=Path(path), image_size=image_size, workers=workers)
-    found, partition, part = _whole(settings.model_copy(update={"channels": channels}), in_memory=True)
+    settings = (
+        settings.read_as(channels) if isinstance(channels, Reading) else settings.but(channels=channels)
+    )
+    found, partition, part = _whole(settings, in_memory=True)
     return part, tuple(partition.names) or None, found.skipped
 
 
@@ -264,7 +277,18 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         settings = settings.model_copy(update={"dir": Path(os.path.expanduser(settings.dir))})
     if settings.name != "folder" and settings.for_folders:
         raise UsageError(f"data.{settings.for_folders[0]}: needs --data FOLDER, not the data set {kind}")
-    return settings, DATASETS[settings.name](settings)
+    found = DATASETS[settings.name](settings)
+    if isinstance(found, Found):
+        found = found.settled(settings)
+    return settings.model_copy(update=_decided(found, settings)), found
+
+
+def _decided(found: Loaded | Found, given: DataSettings) -> dict[str, Any]:
+    """Return the values that were chosen for the open settings of `Reading`."""
+    if isinstance(found, Found):
+        return found.contents.decided
+    reading = found.train.reading if isinstance(found.train, FilePart) else given.reading
+    return {name: value for name, value in reading if value != getattr(given, name)}
 
 
 def _fit(part: Part, settings: DataSettings, limit: int | None = None) -> Part:
@@ -274,8 +298,14 @@ def _fit(part: Part, settings: DataSettings, limit: int | None = None) -> Part:
     if limit is not None and limit < len(part):
         part = part.take(torch.arange(limit))
     images = part.images
-    if settings.channels is not None and settings.channels != part.channels:
-        images = images.expand(-1, 3, -1, -1).contiguous() if settings.channels == 3 else _luma(images)
+    if settings.bands or settings.channels not in (None, part.channels):
+        try:
+            images = images[:, settings.chosen(part.channels)]
+        except ValueError as error:
+            raise UsageError(f"data {settings.name}: {error}") from None
+        if settings.count == 1:
+            images = torch.cat([torch.from_numpy(luma(chunk.numpy())) for chunk in images.split(_CHUNK)])
+        images = images.expand(-1, settings.count, -1, -1).contiguous()
     if (size := settings.image_size) is not None and images.shape[2:] != (size, size):
         images = torch.cat([resize_square(chunk, size) for chunk in images.split(_CHUNK)])
     return replace(part, images=images)
@@ -286,24 +316,12 @@ def for_channels(values: tuple[float, ...], channels: int) -> tuple[float, ...]:
     return values if len(values) == channels else (sum(values) / len(values),) * channels
 
 
-def _luma(images: Tensor) -> Tensor:
-    """uint8 RGB (N,3,H,W) -> uint8 grey (N,1,H,W), ITU-R BT.601 in the fixed-point arithmetic of Pillow."""
-    weights = torch.tensor([19595, 38470, 7471], dtype=torch.int32)[:, None, None]
-    grey = [
-        ((chunk.int() * weights).sum(1, keepdim=True) + 0x8000 >> 16).to(torch.uint8)
-        for chunk in images.split(_CHUNK)
-    ]
-    return torch.cat(grey)
-
-
 def _statistics(train: Part, loaded: Loaded) -> tuple[tuple[float, ...], tuple[float, ...]]:
     """Return mean and std per channel: the usual ones of a known set, ImageNet's for files, else computed."""
     if loaded.statistics is not None and len(loaded.statistics[0]) == train.channels:
         return loaded.statistics
     if isinstance(train, FilePart):
-        if train.channels == 3:
-            return IMAGENET_MEAN, IMAGENET_STD
-        return for_channels(IMAGENET_MEAN, 1), for_channels(IMAGENET_STD, 1)
+        return for_channels(IMAGENET_MEAN, train.channels), for_channels(IMAGENET_STD, train.channels)
     counts = torch.zeros(train.channels, 256, dtype=torch.float64)
     for chunk in train.images.split(_CHUNK):
         for channel in range(train.channels):

@@ -2,12 +2,13 @@
 
 from array import array
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 import torch
 
 from stopgrad.data.sources.checks import Checks, Ints, Store
+from stopgrad.data.sources.contents import Contents, settle
 from stopgrad.data.sources.parts import (
     FilePart,
     Part,
@@ -32,7 +33,7 @@ class Found:
 
     ``rows`` are the readable rows of the store for each part, in order. ``label`` (int64) gives the index in
     ``names`` of the label of each row of the store, or -1 without a label. ``group`` and ``group_names``
-    do the same for groups, such as patients. For the last two fields see `Partition`.
+    do the same for groups, such as patients. For the next two fields see `Partition`.
     """
 
     store: Store
@@ -45,6 +46,19 @@ class Found:
     group_names: Sequence[str] = ()
     rows_without_file: int = 0
     notes: tuple[str, ...] = ()
+    contents: Contents = field(default_factory=Contents)
+
+    def settled(self, settings: DataSettings) -> "Found":
+        """Decide how the images are read, see `settle`, and skip those that cannot be read so."""
+        contents = settle(self.store, self.checks, np.concatenate(list(self.rows.values())), settings)
+        unfit = [Skipped(self.store.name(row), reason) for row, reason in sorted(contents.unfit.items())]
+        return replace(
+            self,
+            rows={name: own[~np.isin(own, list(contents.unfit))] for name, own in self.rows.items()},
+            skipped=(*self.skipped, *unfit),
+            notes=(*self.notes, *contents.warnings),
+            contents=contents,
+        )
 
     def require(self, part: str, fewest: int) -> None:
         """Raise `UsageError` if a part has fewer than ``fewest`` images."""
@@ -96,11 +110,11 @@ def build_parts(
 
     ``label`` has the class of each row of the store.
     """
-    channels, size = settings.channels or 3, settings.image_size
+    channels, size = settings.count, settings.image_size
     files: dict[str, FilePart] = {}
     for name, own in rows.items():
         labels = None if label is None else torch.from_numpy(label[own])
-        files[name] = FilePart(found.store, labels, channels, size, torch.from_numpy(own))
+        files[name] = FilePart(found.store, labels, settings.reading, size, torch.from_numpy(own))
     everything = np.concatenate(list(rows.values()))
     heights, widths = found.checks.height[everything], found.checks.width[everything]
     if size:

@@ -56,8 +56,9 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
         return Contents()
     if reading.decoder == 1:
         return Contents(unfit=files.unknown_to_pillow(), says="read as by versions before 0.3")
+    unfit = files.drop_tables()
     reading = files.with_channels(reading)
-    unfit = files.drop_unfit(reading)
+    unfit |= files.drop_unfit(reading)
     if (
         isinstance(reading.range, tuple)
         and reading.count > 1
@@ -142,6 +143,19 @@ class _Files:
         # forms of one number type share the sample: stacks may have hundreds of depths
         alike = sum(len(own) for other, own in self.groups.items() if other.type == form.type)
         return sorted(np.random.RandomState(0).permutation(rows)[: -(-count * len(rows) // alike)].tolist())
+
+    def drop_tables(self) -> dict[int, str]:
+        """Forget arrays beside pictures that have the size of none, such as saved vectors; return them."""
+        rows, name = np.concatenate(list(self.groups.values())), self.store.name
+        deep = [row for form, own in self.groups.items() if form.type for row in own.tolist()]
+        arrays = [row for row in deep if name(row).lower().endswith(".npy")]
+        if not 0 < len(arrays) <= len(rows) / 2:
+            return {}
+        size = self.checks.height << 32 | self.checks.width
+        tables = np.array(arrays)[~np.isin(size[arrays], size[np.setdiff1d(rows, arrays)])]
+        left = {form: np.setdiff1d(own, tables) for form, own in self.groups.items()}
+        self.groups = {form: own for form, own in left.items() if len(own)}
+        return dict.fromkeys(tables.tolist(), "an array with another size than all pictures")
 
     def drop_unfit(self, reading: Reading) -> dict[int, str]:
         """Forget the rows with too few bands, and return them with the reason."""

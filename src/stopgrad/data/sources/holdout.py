@@ -67,6 +67,7 @@ def partition_of(found: Found, rows: dict[str, Ints], labelled: bool, notes: Ite
         groups=0 if found.group is None else int((np.unique(found.group[everything]) >= 0).sum()),
         rows_without_file=found.rows_without_file,
         notes=(*found.notes, *notes),
+        pixels=found.contents.says,
     )
 
 

@@ -21,16 +21,10 @@ import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.checks import Checks, Ints, read_cache, write_cache
-from stopgrad.data.sources.decode import printable, reads_heic
+from stopgrad.data.sources.decode import SUFFIXES, is_dicom, printable, reads_heic
 from stopgrad.data.sources.parts import NO_IMAGES, Files, Skipped
 from stopgrad.errors import UsageError, install
 
-SUFFIXES = frozenset(
-    {
-        ".avif", ".bmp", ".gif", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff",
-        ".webp",
-    }
-)  # fmt: skip
 #: suffixes of images that need pillow-heif
 HEIC = frozenset({".heic", ".heif", ".hif"})
 #: folders that operating systems, file servers and photo programs add, in lower case
@@ -163,8 +157,10 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
         except OSError as error:
             skipped.append(Skipped(printable(folder) or ".", error.strerror or str(error)))
             continue
-        if not every and sum(entry.name in ("config.yaml", "train.log") for entry in entries) == 2 and folder:
-            continue  # a run
+        if sum(entry.name in ("config.yaml", "train.log") for entry in entries) == 2:  # a run
+            if folder and not every:
+                continue
+            entries = [entry for entry in entries if entry.name != "views.png"]
         for entry in entries:
             if entry.name.startswith(".") or entry.name == "__MACOSX":
                 continue
@@ -183,7 +179,8 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
                     folders.append(path)
             elif not stat.S_ISREG(info.st_mode):
                 continue
-            elif is_image:
+            # scanners name DICOM files by numbers, with dots or without
+            elif is_image or (not suffix.strip(".0123456789") and is_dicom(entry.path)):
                 paths.append(path)
                 size.append(info.st_size)
                 changed.append(info.st_mtime_ns)

@@ -29,6 +29,7 @@ class Partition:
         groups: number of groups, 0 if there are none.
         rows_without_file: rows of a table of labels that name no image.
         notes: what was guessed or left out, one line each.
+        pixels: bands, number types and range, in one line.
     """
 
     store: Store
@@ -40,6 +41,7 @@ class Partition:
     groups: int = 0
     rows_without_file: int = 0
     notes: tuple[str, ...] = ()
+    pixels: str = ""
 
     @property
     def split(self) -> NDArray[np.int8]:
@@ -66,6 +68,7 @@ class Partition:
             "unlabelled": sum(counts[part][0] for part in PARTS),
             "groups": self.groups,
             "rows_without_file": self.rows_without_file,
+            "pixels": self.pixels,
             "notes": list(self.notes),
         }
 

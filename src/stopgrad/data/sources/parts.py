@@ -7,10 +7,10 @@ import io
 import logging
 import os
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 import numpy as np
 import torch
@@ -334,6 +334,8 @@ class Dataset:
     probe_rows: Tensor | None
     left_out: tuple[Skipped, ...] = ()
     partition: Partition | None = None
+    decided: dict[str, Any] = field(default_factory=dict)
+    """The values that were chosen for open settings, such as ``range``. A run must store them."""
 
     def without_labels(self, part: Part) -> Part:
         """Return the images for measures that need no labels: a held-out part, unless it is too small.

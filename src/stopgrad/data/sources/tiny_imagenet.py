@@ -83,5 +83,5 @@ def _is_jpeg(name: str) -> bool:
 def _decode(read: Callable[[str], bytes], files: Named, settings: DataSettings) -> ArrayPart:
     names, labels = zip(*files, strict=True)
     store = Held(TINY_IMAGENET.archive, names, map(read, names))
-    part = FilePart(store, torch.tensor(labels), settings.channels or 3)
+    part = FilePart(store, torch.tensor(labels), 1 if settings.channels == 1 and not settings.bands else 3)
     return part.in_memory(SIDE, SIDE, settings.workers)

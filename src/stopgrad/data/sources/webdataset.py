@@ -30,8 +30,7 @@ import torch
 from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped, skipped_rows
 from stopgrad.data.sources.blobs import Columns, Texts
 from stopgrad.data.sources.checks import Checks, Ints, read_cache, write_cache
-from stopgrad.data.sources.decode import UnreadableImage, printable
-from stopgrad.data.sources.index import SUFFIXES
+from stopgrad.data.sources.decode import SUFFIXES, UnreadableImage, printable
 from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.errors import UsageError, require
@@ -288,7 +287,8 @@ def _label(content: bytes, key: str) -> str:
 
 def _image_of(sample: _Sample, suffix: str | None) -> tuple[str, int, int]:
     """Name, offset and size of the sample's image; offset -1 if it has none."""
-    for own, place in sample.members.items():
+    # an array beside a picture is usually its vector or its mask
+    for own, place in sorted(sample.members.items(), key=lambda member: member[0] == "npy"):
         if f".{own}" in SUFFIXES if suffix is None else own == suffix.lower():
             return place
     return sample.key, -1, 0
