@@ -38,6 +38,7 @@ class RunFolder:
         self.log = path / "train.log"
         self.checkpoint = path / "checkpoints" / "last.ckpt"
         self.healthy = path / "checkpoints" / "healthy.ckpt"
+        self.splits = path / "splits.json"
         self.rescues = path / "rescues.json"
         self.start = path / "start.safetensors"
         self.best = path / "checkpoints" / "best.safetensors"
@@ -242,11 +243,11 @@ class Run:
             return examine(readings, self.facts)
         if self.facts.get("blank"):
             return replace(examine(readings, {"blank": True}), first_bad_step=None)
-        found = examine(readings)
+        found = examine(readings, {"few_images": self.facts.get("few_images")})
         cause = "there are very few test images, or they differ in only a few ways"
         return (
             found
-            if found.verdict == "healthy"
+            if found.verdict in ("healthy", "too-few-images")
             else replace(found, first_bad_step=None, cause=cause, fixes=())
         )
 

@@ -83,7 +83,8 @@ def test_shorter_vectors_or_less_alike_views_alone_are_no_fault(first, later, de
 
 
 def test_every_class_has_a_rule_and_fixes():
-    assert {rule.verdict for rule in RULES} == set(VERDICTS) - {"healthy"} == set(FIXES) == set(BROKEN)
+    assert {rule.verdict for rule in RULES} == set(FIXES) - {"too-few-images"} == set(BROKEN)
+    assert set(FIXES) == set(VERDICTS) - {"healthy"}
 
 
 def test_what_has_passed_is_not_held_against_a_run():

@@ -43,13 +43,14 @@ def choose(
     Args:
         start: the rule's candidate.
         sample: what the heads are solved on, without labels.
-        features, labels: of labelled training images, (N, D) and (N,).
+        features, labels: of training images, (N, D) and (N,). Those with the label -1 are left out.
         settings: what the user has set is not changed.
 
     Returns:
         The best candidate, or None if the first source's own vectors are better; and all that were tried,
         each with its ``score`` (see `cross_validated`).
     """
+    features, labels = features[labels >= 0], labels[labels >= 0]
     hits: dict[Candidate, Tensor] = {}
 
     @lru_cache(maxsize=4)

@@ -37,7 +37,7 @@ def fit(features: Features, sources: list[Source], traits: Traits) -> Fitted:
     if dataset.probe.labels is not None:
         labelled = sample.features[:, 0]
         if dataset.probe is not dataset.train:
-            with phase("Computing the features of labelled images", len(labelled)):
+            with phase("Computing the features of labelled images", min(len(labelled), len(dataset.probe))):
                 labelled = torch.cat(list(features.blocks("probe", len(labelled))))[:, 0]
 
     def chosen() -> dict[str, Any]:

@@ -12,6 +12,7 @@ OnCollapse = Literal["warn", "stop", "rescue"]
 PATHS = {
     "data": "data.name",
     "data_dir": "data.dir",
+    "labels": "data.labels",
     "download": "data.download",
     "method": "method",
     "model": "encoder.name",

@@ -26,6 +26,7 @@ Verdict = Literal[
     "shrinking-vectors",
     "nothing-learned",
     "colour-shortcut",
+    "too-few-images",
 ]
 VERDICTS: tuple[str, ...] = get_args(Verdict)
 COLLAPSES: tuple[Verdict, ...] = ("complete-collapse", "dimensional-collapse", "predictor-collapse")
@@ -124,7 +125,8 @@ class Diagnosis:
         first = self.fixes[0] if self.fixes else None
         flags = f" ({first.flags})" if first and first.flags else ""
         fix = f"; first to change: {first.change}{flags}" if first else ""
-        return f"{self.verdict} since step {self.first_bad_step}{cause}{fix}"
+        since = "" if self.first_bad_step is None else f" since step {self.first_bad_step}"
+        return f"{self.verdict}{since}{cause}{fix}"
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields as a nested dictionary."""

@@ -22,6 +22,13 @@ CERTAIN = {
     "finite", "target_gradient", "target_moved", "view_distance", "zero_rows", "pull", "old_gradient",
     "moved", "evaluation_mode",
 }  # fmt: skip
+FEWEST_IMAGES = 64
+"""With fewer training images, about 8 are held out, and 8 vectors have a low rank whatever the encoder."""
+# Verdicts that a sound training gets too, if it has only a few images and therefore only a few steps
+OF_FEW_IMAGES = {
+    "dimensional-collapse", "predictor-collapse", "normalisation-leak", "nothing-learned",
+    "unchanged-weights", "unrelated-views", "colour-shortcut",
+}  # fmt: skip
 
 
 def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None) -> Diagnosis:
@@ -33,7 +40,9 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
             not depend on them: ``stops_gradient``, ``predictor`` (its kind), ``symmetric``, ``ema`` (tau or
             None), ``weight_decay``, ``sigma2``, ``tau``, and ``lr_scale`` (the factor for the predictor's
             learning rate). With ``settings``, the settings of the run as plain values, the fixes also have
-            flags for `stopgrad pretrain`. ``blank`` says that most images are blank.
+            flags for `stopgrad pretrain`. ``blank`` says that most images are blank. ``few_images``,
+            the number of training images if it is below `FEWEST_IMAGES`, is the one fact that can change
+            the verdict: to "too-few-images".
 
     Raises:
         ValueError: if there is no reading.
@@ -47,6 +56,11 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
         if first is None:
             continue
         evidence = tuple(rule.shows(course, last))
+        if facts and facts.get("few_images") and not facts.get("blank") and rule.verdict in OF_FEW_IMAGES:
+            few = f"too few images to judge: {facts['few_images']} were trained on"
+            return Diagnosis(
+                "too-few-images", 1.0, None, evidence, few, fixes_for("too-few-images", few, facts), measures
+            )
         cause = cause_of(rule.verdict, facts or {}, readings)
         return Diagnosis(
             rule.verdict, _confidence(evidence), readings[first].step, evidence, cause,

@@ -198,6 +198,9 @@ FIXES: dict[str, tuple[Fix, ...]] = {
         LAST_BN,
     ),
     "nothing-learned": (LOWER_LR, OTHER_METHOD, LONGER),
+    "too-few-images": (
+        Fix("add images, with or without labels", "a few hundred are enough to judge a training"),
+    ),
     "colour-shortcut": (STRONGER, OTHER_METHOD),
 }  # fmt: skip
 

@@ -32,10 +32,12 @@ def few_label_hits(queries: Tensor, truth: Tensor, bank: Tensor, labels: Tensor,
 
 
 def cross_validated(vectors: Tensor, labels: Tensor) -> Tensor:
-    """Return for each image (N,) the mean of its hits by kNN and by `few_label_hits`, with its fold held out.
+    """Return for each labelled image the mean of its hits by kNN and by `few_label_hits`.
 
-    The folds are stratified. At least two images are needed.
+    Its fold is held out; the folds are stratified. Images with the label -1 are left out. At least two others
+    are needed.
     """
+    vectors, labels = vectors[labels >= 0], labels[labels >= 0]
     folds = labels.argsort(stable=True).argsort() % FOLDS
     hits = torch.zeros(len(labels))
     for fold in folds.unique():

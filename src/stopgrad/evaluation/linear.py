@@ -19,6 +19,7 @@ from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 from torch import Tensor
 
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.balanced import balanced_accuracy
 from stopgrad.evaluation.vectors import check_labels, check_vectors
 
 GRID = tuple(10.0**exponent for exponent in range(-4, 3))
@@ -52,12 +53,14 @@ class ProbeResult:
         c: the chosen inverse regularisation strength: C of scikit-learn's ``LogisticRegression``, for the
             standardised features or, with ``standardise=False``, for the features as given.
         validation_accuracy: fraction in [0, 1] by which C was chosen.
+        balanced: mean of the accuracies of the classes of the test part.
     """
 
     accuracy: float
     top5: float
     c: float
     validation_accuracy: float
+    balanced: float | None = None
 
 
 @dataclass(frozen=True)
@@ -164,10 +167,12 @@ def linear_probe(
         if validation is None:
             standard = _moments(fit_part.features, standardise)
         classifier = solver.fit(fit_part, standard, strength)
-        accuracy, top5 = classifier.score(test_part), classifier.score(test_part, top=5)
+        hits, top5 = classifier.hits(test_part), classifier.score(test_part, top=5)
     # ||w / s||^2 / (2 C) = ||w||^2 / (2 C s^2): C in units of the features as given.
     c = strength if standardise else strength / float(standard[1]) ** 2
-    return ProbeResult(accuracy=accuracy, top5=top5, c=c, validation_accuracy=validation_accuracy)
+    return ProbeResult(
+        float(hits.double().mean()), top5, c, validation_accuracy, balanced_accuracy(hits, test_part.labels)
+    )
 
 
 def few_labels(labels: Tensor | None, per_class: int, seed: int) -> Tensor:
@@ -274,12 +279,16 @@ class _Classifier:
 
         Labels that were not in the training part count as errors.
         """
+        return float(self.hits(part, top).double().mean())
+
+    def hits(self, part: _Part, top: int = 1) -> Tensor:
+        """Return for each image whether `score` counts it as right."""
         best = []
         for x, _ in self.solver.rows(part, self.standard)._made():
             scores = _scores(x, self.weights.to(x))
             best.append(scores.argmax(dim=0)[None] if top == 1 else scores.topk(min(top, len(scores)), 0)[1])
         places = torch.cat(best, dim=1).cpu()
-        return float((self.solver.known[places] == part.labels).any(dim=0).double().mean())
+        return (self.solver.known[places] == part.labels).any(dim=0)
 
 
 def _minimise(rows: _Rows, strength: float, tolerance: float) -> Tensor:

@@ -75,12 +75,14 @@ def save_vectors(
     ids: Sequence[str],
     labels: Tensor | None = None,
     classes: Sequence[str] | None = None,
+    splits: Sequence[str] | None = None,
 ) -> None:
     """Write an embedding file; ``path`` is replaced in one step.
 
     ``.npz``: arrays ``vectors`` (N, D) float32, ``ids`` (N,) str, ``labels`` (N,) int64 and ``classes``
     (K,) str where given. ``.parquet``: columns ``id``, ``vector`` (lists of D floats), ``label`` and
-    ``class`` (its name) where given.
+    ``class`` (its name) where given. The label -1 means none, and has no class. ``splits`` (N,) becomes the
+    array ``splits`` or the column ``split``.
 
     Raises:
         UsageError: unknown suffix, or lengths that differ.
@@ -89,29 +91,42 @@ def save_vectors(
     if vectors.ndim != 2 or len(ids) != len(vectors):
         raise UsageError(f"{path}: {len(ids)} ids for vectors of shape {tuple(vectors.shape)}")
     if labels is not None:
-        labels = check_labels(labels, len(vectors), f"{path}: labels").cpu()
+        check_labels(labels.where(labels != -1, 0), len(vectors), f"{path}: labels")
+        labels = labels.long().cpu()
         if classes is not None and len(labels) and int(labels.max()) >= len(classes):
             raise UsageError(f"{path}: label {int(labels.max())} has no name among {len(classes)} classes")
     write = _write_npz if suffix == ".npz" else _write_parquet
     with whole_file(path) as temporary:
-        write(temporary, vectors.detach().float().cpu().numpy(), list(ids), labels, classes)
+        write(temporary, vectors.detach().float().cpu().numpy(), list(ids), labels, classes, splits)
 
 
 def _write_npz(
-    path: Path, vectors: np.ndarray, ids: list[str], labels: Tensor | None, classes: Sequence[str] | None
+    path: Path,
+    vectors: np.ndarray,
+    ids: list[str],
+    labels: Tensor | None,
+    classes: Sequence[str] | None,
+    splits: Sequence[str] | None,
 ) -> None:
     arrays: dict[str, Any] = {"vectors": vectors, "ids": np.array(ids, dtype=str)}
     if labels is not None:
         arrays["labels"] = labels.numpy()
     if classes is not None:
         arrays["classes"] = np.array(list(classes), dtype=str)
+    if splits is not None:
+        arrays["splits"] = np.array(splits, dtype=str)
     with path.open("wb") as file:  # given the name, numpy would append .npz to .NPZ
         np.savez(file, **arrays)
     stamp_npz(path)
 
 
 def _write_parquet(
-    path: Path, vectors: np.ndarray, ids: list[str], labels: Tensor | None, classes: Sequence[str] | None
+    path: Path,
+    vectors: np.ndarray,
+    ids: list[str],
+    labels: Tensor | None,
+    classes: Sequence[str] | None,
+    splits: Sequence[str] | None,
 ) -> None:
     arrow = require("pyarrow", "data")
     width = vectors.shape[1]
@@ -123,7 +138,10 @@ def _write_parquet(
     if labels is not None:
         columns["label"] = arrow.array(labels.numpy())
         if classes is not None:
-            columns["class"] = arrow.array([classes[label] for label in labels.tolist()], type=arrow.string())
+            names = [*classes, None]
+            columns["class"] = arrow.array([names[label] for label in labels.tolist()], type=arrow.string())
+    if splits is not None:
+        columns["split"] = arrow.array(splits, type=arrow.string())
     metadata = {TAG: str(VECTORS.version)}
     if classes is not None:
         # The column holds only the classes that occur, but labels are indices into all of them.

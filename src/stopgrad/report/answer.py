@@ -10,6 +10,7 @@ from typing import Any, Literal, TypeGuard
 
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, as_flags
+from stopgrad.report.cautions import cautions
 from stopgrad.report.published import comparison
 from stopgrad.run import Run
 
@@ -38,6 +39,7 @@ MEANING = {
     "unrelated-views": "The network finds nothing that two views of an image have in common.",
     "nothing-learned": "Measured without labels, the latest weights are worse than those before training.",
     "colour-shortcut": "The encoder tells images apart by their colours. It has learned little about shapes.",
+    "too-few-images": "There are too few images to judge the encoder.",
 }
 """What each verdict means, for the user."""
 OUTCOMES: dict[str, tuple[Tone, str]] = {
@@ -85,7 +87,7 @@ def answer(run: Run) -> Answer:
         return Answer("open", "adapting", "Nothing has been measured yet.", "The run has not ended.")
     if run.diagnosis is None:
         return Answer("open", "training", "Nothing has been measured yet.", "The first epoch has not ended.")
-    verdict, learned = run.diagnosis.verdict, _learned(run)
+    verdict, learned = run.diagnosis.verdict, " ".join([_learned(run), *cautions(run.summary)])
     if verdict != "healthy":
         return Answer("bad", verdict, MEANING[verdict], learned, _why(run.diagnosis))
     if run.facts.get("blank"):
@@ -225,7 +227,7 @@ def _gained(run: Run) -> str:
     before = figures.get("knn")
     if not finite(now):
         return _quality(run) + (
-            "Accuracy needs labels, that is, one folder of images for each class. Without labels, look at "
+            "Accuracy needs labels: a folder for each class, or --labels FILE. Without labels, look at "
             "the most similar images in the report: do they show the same kind of thing?"
         )
     says = (
@@ -320,7 +322,11 @@ def _images(run: Run) -> str:
     name, place = str(data.get("name", "")), data.get("dir")
     if not name or ":" in name:
         return ""
-    return f" --data {quote(name)}" + (f" --data-dir {quote(str(place))}" if place else "")
+    flags = [("--data", name), ("--data-dir", place), ("--labels", data.get("labels"))]
+    for key in ("image", "label", "layout", "group", "exclude", "held_out"):
+        if data.get(key) not in (None, "auto", []):
+            flags.append(("--set", f"data.{key}={json.dumps(data[key], ensure_ascii=False)}"))
+    return "".join(f" {flag} {quote(str(value))}" for flag, value in flags if value)
 
 
 def _reading(run: Run) -> str:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from stopgrad.files import JsonObject
 from stopgrad.report import adapted, diagnosed, sections
+from stopgrad.report.data import what_was_read
 from stopgrad.report.figures import curves, embedding, spectra
 from stopgrad.report.figures.eigenvalues import Eigenvalues, draw_eigenvalues
 from stopgrad.report.figures.style import as_number
@@ -68,6 +69,7 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
         )
     return sections.header(run) + sections.skipped(run), (
         section("key-figures", "Accuracy", sections.key_figures(run)),
+        *([section("read", "What was read", read)] if (read := what_was_read(run)) else []),
         *own,
         *sheet(run),
         section("neighbours", "Nearest neighbours", sections.neighbour_grid(run.evaluation)),

@@ -38,6 +38,9 @@ def comparison(run: Run) -> Comparison | None:
     )
     if labelled and found["train_images"] < found.get("train_images_of", 0):
         says += " With all training images, the difference may be much smaller."
+    if "balanced" in found["result"]:
+        ours, theirs = (100 * found[name]["balanced"] for name in ("result", "frozen"))
+        says += f" The balanced accuracy is {ours:.1f} %, and {theirs:.1f} % for the frozen network."
     rows: list[tuple[str, ...]] = [
         (name, f"{scale * one['score']:.1f} {unit}", str(one["size"]), f"{one['images_per_second']:,.1f}")
         for name, one in (("this encoder", found["result"]), ("frozen, as published", found["frozen"]))

@@ -22,7 +22,9 @@ from stopgrad.run import Evaluation, Run
 
 PROBES = (
     ("knn", "kNN"),
+    ("knn_balanced", "kNN, balanced"),
     ("linear_probe", "linear probe, all labels, standardised"),
+    ("linear_probe_balanced", "linear probe, all labels, standardised, balanced"),
     ("linear_probe_raw", "linear probe, all labels, raw"),
     ("linear_probe_20", "linear probe, 20 labels per class, standardised"),
     ("linear_probe_20_raw", "linear probe, 20 labels per class, raw"),
@@ -167,12 +169,17 @@ def skipped(run: Run) -> str:
     files = [item for item in run.summary.get("skipped") or () if isinstance(item, Mapping)]
     if not files:
         return ""
-    rows = [[text(item.get("path")), text(item.get("reason"))] for item in files[:SKIPPED_SHOWN]]
+    rows = [[_files(item), text(item.get("reason"))] for item in files[:SKIPPED_SHOWN]]
     more = len(files) - len(rows)
     rest = note(f"… and {more} more, listed in summary.json.") if more else ""
-    count = f"{len(files)} file{'s' if len(files) > 1 else ''} skipped"
+    every = sum(item.get("count") or 1 for item in files)
+    count = f"{every} file{'s' if every > 1 else ''} skipped"
     listed = table(["file", "reason"], rows)
     return f'<details class="skipped"><summary>{count}</summary>{listed}{rest}</details>'
+
+
+def _files(item: Mapping[str, Any]) -> str:
+    return (f"{text(item['count'])} " if item.get("count") else "") + text(item.get("path"))
 
 
 def neighbour_grid(evaluation: Evaluation | None) -> str:

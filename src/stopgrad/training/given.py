@@ -11,6 +11,9 @@ from stopgrad.errors import UsageError
 from stopgrad.run import ADAPT, RunFolder
 from stopgrad.stored.settings import FIRST_RESIZE
 from stopgrad.training.rescue import read_rescues
+from stopgrad.training.run_data import (
+    resumed_data,
+)
 
 
 def given_settings(
@@ -31,6 +34,8 @@ def given_settings(
     if config is not None:  # the file does not have the changes of a rescue
         stored = read_rescues(folder)[1] or stored
     given, encoder = _over(stored, given), stored["encoder"]
+    if isinstance(given["data"], Mapping):
+        given["data"] = resumed_data(stored["data"], given["data"])
     # version 0.1 did not store where its first weights came from, and ignored them if it had a checkpoint
     if encoder["resize"] == FIRST_RESIZE and encoder["weights"] is None and folder.checkpoint.is_file():
         given["encoder"] = {**section(given, "encoder"), "weights": None}

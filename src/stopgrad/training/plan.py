@@ -5,11 +5,13 @@ All times are in seconds.
 
 import math
 import re
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.sources import Skipped
+from stopgrad.data.sources.describe import describe
 from stopgrad.errors import UsageError
 from stopgrad.progress import clock
 
@@ -79,7 +81,7 @@ class Plan:
     of trained weights. ``spent`` is the time from the start of the command until the images are loaded.
     ``labelled`` says whether the images have labels; without them no neighbours are searched.
     ``timed`` says whether the settings were fitted to a time that the user gave. ``comparison`` is the time
-    for the comparison with the starting weights as published.
+    for the comparison with the starting weights as published. ``read`` and ``skipped`` are of the `Survey`.
     """
 
     settings: RunSettings
@@ -91,6 +93,15 @@ class Plan:
     labelled: bool = True
     timed: bool = False
     comparison: float = 0.0
+    read: dict[str, Any] | None = None
+    skipped: tuple[Skipped, ...] = ()
+
+    @property
+    def searched(self) -> int:
+        """Number of labelled training images that are embedded at the end."""
+        classes = (self.read or {}).get("classes", {})
+        labelled = sum(counts["train"] for counts in classes.values()) or self.images
+        return min(self.images, labelled, self.settings.evaluation.labelled or labelled)
 
     @property
     def steps(self) -> int:
@@ -166,8 +177,7 @@ class Plan:
     @property
     def evaluation(self) -> float:
         """Time of everything after the last epoch."""
-        images = min(self.images, self.settings.evaluation.labelled or self.images)
-        return images * (self.embedding + self.comparing) + self.rest
+        return self.searched * (self.embedding + self.comparing) + self.rest
 
     @property
     def seconds(self) -> float:
@@ -196,7 +206,7 @@ class Plan:
             limit = int(self.steps * exact / epochs) * self.settings.batch_size
             return {"epochs": epochs, "data": {"limit": limit}}
         batch, embedded = self.settings.batch_size, self.embedding + self.comparing
-        look, labelled = self.pace.teacher + embedded, self.settings.evaluation.labelled or self.images
+        look, labelled = self.pace.teacher + embedded, self.searched
         for epochs in range(fewest, 0, -1):
             # teacher and training use fewer images; at most `labelled` of them are embedded at the end
             each, room = epochs * self.pace.step / batch, left - self.rest - epochs * self.look
@@ -220,6 +230,7 @@ class Plan:
         shrunk = "" if stored is None else f", shrunk to {stored}x{stored} pixels"
         return [
             f"{self.images:,} images to train on and {self.held_out:,} to evaluate with{shrunk}",
+            *describe(self.read, self.skipped),
             f"{own.method} trains {own.encoder.name} ({self.weights / 1e6:.1f} million weights) at "
             f"{own.view_size}x{own.view_size} pixels for {own.epochs} epoch{'s' if own.epochs > 1 else ''}",
             f"{own.batch_size / self.pace.step:,.0f} images per second on this machine: done in about "
@@ -233,6 +244,8 @@ class Plan:
         return {
             "images": self.images,
             "held_out": self.held_out,
+            "read": self.read or None,
+            "skipped": [asdict(file) for file in self.skipped],
             "method": own.method,
             "model": own.encoder.name,
             "weights": self.weights,

@@ -8,17 +8,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.machine import resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.data.sources import load_dataset, survey
+from stopgrad.data.sources.places import moved
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError
-from stopgrad.frozen import Frozen
 from stopgrad.progress import display, phase
 from stopgrad.run import RunFolder
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
+from stopgrad.training.build import DataFacts
 from stopgrad.training.compiled import check_compile
 from stopgrad.training.distributed import launch, peers
 from stopgrad.training.fabric import Fabric
@@ -30,6 +32,9 @@ from stopgrad.training.plan import Plan, TimeLimit, comparison_time
 from stopgrad.training.published import MOST, published_start
 from stopgrad.training.recovery import rescued
 from stopgrad.training.rescue import read_rescues
+from stopgrad.training.run_data import (
+    as_it_began,
+)
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer, introduce
 from stopgrad.training.start import Start, read_start, saved_start
@@ -83,7 +88,7 @@ def run(
         start = read_start(settings)
     fabric = launch(settings)  # no process writes before all have read the folder
     limit = None
-    with freed_memory_kept(), peers(fabric), display(show_progress) as shown:
+    with freed_memory_kept(), peers(fabric), display(show_progress) as shown, as_it_began(folder):
         if checkpoint is None and (show_progress or seconds is not None):  # the same on all processes
             planned = prepare(settings, fabric, seconds, again)
             settings = planned.settings
@@ -94,6 +99,8 @@ def run(
             shown.note(start.says)
         with phase("Loading the images"):
             session = Session.open(settings, fabric, start)
+        if checkpoint is not None:
+            _check_images(DataFacts(*checkpoint["data"]), session.facts)
         return _run(session, folder, checkpoint, check, limit, comparison_time(seconds))
 
 
@@ -121,6 +128,7 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
         loading = LOADING * (found.images + found.held_out)
         spent = fabric.broadcast(time.monotonic() - shown.started + loading)
     planned = Plan(settings, found.images, found.held_out, weights, pace, spent, found.classes is not None)
+    planned = replace(planned, read=found.read, skipped=found.skipped)
     if (published := published_start(settings)) is not None:
         each = pace.image * (1 + (published.size / settings.view_size) ** 2)
         images = min(2 * MOST, found.held_out + planned.labelled * found.images)
@@ -205,8 +213,10 @@ def _where_to_resume(
     if not holds_run(folder, resume):
         return settings, None
     before = validate(read_yaml(folder.config))
-    if settings.model_dump(mode="json") == read_rescues(folder)[1]:
-        settings = before
+    if (first := read_rescues(folder)[1]) is not None:
+        began = validate(first)
+        if settings == began.but(data=moved(began.data, settings.data)):
+            settings = before.but(data=moved(before.data, settings.data))
     check_resumed(folder, before, settings)
     return settings, load_checkpoint(folder.checkpoint) if folder.checkpoint.exists() else None
 
@@ -222,12 +232,27 @@ def holds_run(folder: RunFolder, resume: bool) -> bool:
     return folder.config.exists()
 
 
-def check_resumed(folder: RunFolder, before: Frozen, settings: Frozen) -> None:
+def check_resumed(
+    folder: RunFolder, before: RunSettings | AdaptSettings, settings: RunSettings | AdaptSettings
+) -> None:
     """Raise a `UsageError` that names the first setting that differs from those of the run."""
+    before = before.but(data=moved(before.data, settings.data))
     if before != settings:
         name = _first_difference(before.model_dump(mode="json"), settings.model_dump(mode="json"))
         raise UsageError(
             f"--resume: {name} differs from {folder.config}; remove it to continue with the old value"
+        )
+
+
+def _check_images(then: DataFacts, now: DataFacts) -> None:
+    """Refuse to resume on other images. Runs of earlier releases store no splits that would show this."""
+    before, after = (
+        f"{one.images:,} training images in {len(one.classes or ())} classes" for one in (then, now)
+    )
+    if before != after:
+        raise UsageError(
+            f"--resume: the run began with {before}, but now there are {after}; undo this change, or start "
+            "a new run with another --out"
         )
 
 

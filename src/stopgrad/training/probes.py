@@ -16,6 +16,8 @@ from torch import Tensor
 from stopgrad.config.schema import EvaluationSettings
 from stopgrad.data.sources import Dataset
 from stopgrad.data.sources.parts import fixed_permutation
+from stopgrad.evaluation.balanced import balanced_accuracy, is_uneven
+from stopgrad.evaluation.copies import count_copies
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.linear import ProbeResult, few_labels, linear_probe
 from stopgrad.evaluation.measures import Embedder
@@ -37,6 +39,8 @@ LINEAR = {
 """Linear probe -> whether it gets few labels (`LABELS_A_CLASS`), and whether standardised features."""
 TOP5 = "linear_probe_top5"
 ACCURACIES = ("knn", *LINEAR, TOP5)
+BALANCED = ("knn_balanced", "linear_probe_balanced")
+"""Accuracies that results have only if the classes are uneven."""
 
 
 @dataclass(frozen=True)
@@ -88,6 +92,14 @@ class Probed:
             settings.knn_temperature, device,
         )  # fmt: skip
 
+    def copies(self, dataset: Dataset) -> dict[str, int] | None:
+        """Count the copies of labelled training images in the test part; None for sets with fixed parts."""
+        if dataset.partition is None:
+            return None
+        with phase("Looking for copies", kept=False):
+            found = count_copies(dataset.test, dataset.probe, self.test, self.fit)
+        return {**found._asdict(), "of": len(dataset.test)}
+
     def fit_probe(
         self, name: str, dataset: Dataset, settings: EvaluationSettings, device: torch.device | str = "cpu"
     ) -> ProbeResult | None:
@@ -97,6 +109,8 @@ class Probed:
             rows = few_labels(labels, LABELS_A_CLASS, seed=0)
             fit, labels = fit[rows], None if labels is None else labels[rows]
         elif not standardise and not settings.raw:
+            return None
+        if labels is not None and len(labels.unique()) < 2:  # a small sample of very uneven classes
             return None
         chosen_on = None if dataset.val.labels is None else (self.val, dataset.val.labels)
         truth = dataset.test.labels
@@ -142,16 +156,18 @@ def probe_teacher(
 
 def probe_features(
     learner: Learner, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
-) -> dict[str, float | None]:
+) -> dict[str, Any]:
     """Return accuracies of kNN and linear probes on the encoder's features h, in [0, 1], on the test part.
 
     kNN searches among the labelled training images. The linear probes choose their regularisation on the
     validation part. Probes with ``_20`` are fitted with 20 labels per class, those with ``_raw`` without
     standardising. ``linear_probe_top5`` counts an image as right if its class is among the five best of
-    ``linear_probe``. All values are None if there are no labels or the features are not finite.
+    ``linear_probe``. All values are None if there are no labels or the features are not finite. See also
+    `BALANCED`, and `Probed.copies` for the entry ``copies``.
     """
-    found = probe_learners([learner], embedder, dataset, settings)[:1]
-    return figures_of(found, dataset, settings, embedder.device)[0]
+    found, pixels = probe_learners([learner], embedder, dataset, settings)
+    figures = figures_of([found], dataset, settings, embedder.device)[0]
+    return {**figures, "copies": copies} if pixels and (copies := pixels.copies(dataset)) else figures
 
 
 def figures_of(
@@ -165,6 +181,10 @@ def figures_of(
     figures: list[dict[str, float | None]] = [
         {**dict.fromkeys(ACCURACIES), "knn": None if one is None else one.knn} for one in encoders
     ]
+    uneven = is_uneven(dataset)
+    for row, one in zip(figures, encoders, strict=True):
+        if uneven and one is not None and dataset.test.labels is not None:
+            row["knn_balanced"] = balanced_accuracy(one.hits, dataset.test.labels)
     jobs = [(i, name) for name in LINEAR for i, one in enumerate(encoders) if one is not None]
 
     def fit(job: tuple[int, str]) -> ProbeResult | None:
@@ -179,6 +199,7 @@ def figures_of(
                 figures[i][name] = fitted.accuracy
                 if name == "linear_probe":
                     figures[i][TOP5] = fitted.top5
+                    figures[i] |= {"linear_probe_balanced": fitted.balanced} if uneven else {}
             fitting.advance()
     return figures
 

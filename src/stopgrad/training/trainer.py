@@ -348,7 +348,10 @@ class Trainer:
             return
         joint = torch.cat([h.float() for h in nodes.h])
         scores = state.probe(joint)
-        self.fabric.backward(torch.nn.functional.cross_entropy(scores, labels.repeat(len(nodes.h))))
+        # divided by all images, since the batch of a process may have no label at all
+        truth = labels.repeat(len(nodes.h))
+        total = torch.nn.functional.cross_entropy(scores, truth, ignore_index=-1, reduction="sum")
+        self.fabric.backward(total / len(truth))
         state.probe_optimizer.step()
         state.probe_optimizer.zero_grad(set_to_none=True)
 

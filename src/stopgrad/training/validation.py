@@ -25,6 +25,8 @@ def evaluator(session: Session, state: TrainState) -> Callable[[], dict[str, Any
     """
     own, size = session.settings.evaluation, session.settings.view_size
     val = materialise(session.dataset.val, own.images, size)
+    others = session.dataset.without_labels(session.dataset.val)
+    judged = val if others is session.dataset.val else materialise(others, own.images, size)
     labelled = None not in (val.labels, session.dataset.probe.labels, session.dataset.classes)
     bank = materialise(session.dataset.probe, own.images, size) if labelled else None
     classes = len(session.dataset.classes or ())
@@ -37,10 +39,12 @@ def evaluator(session: Session, state: TrainState) -> Callable[[], dict[str, Any
             return measures(session.evaluated())
 
     def measures(learner: Learner) -> dict[str, Any]:
-        plain, nodes, modes, quality = measure_learner(learner, session.embedder, val, session.views)
+        plain, nodes, modes, quality = measure_learner(learner, session.embedder, judged, session.views)
         row: dict[str, Any] = {**nodes, "quality": quality, **({"modes": modes} if modes else {})}
-        if val.images.shape[1] == 3 and len(val) >= FEWEST_FOR_COLOURS:
-            row["colour_share"] = colour_share(plain.h, val.images)
+        if judged.images.shape[1] == 3 and len(judged) >= FEWEST_FOR_COLOURS:
+            row["colour_share"] = colour_share(plain.h, judged.images)
+        if judged is not val:
+            plain = session.embedder.embed_evaluating(learner, val)
         if bank is None or val.labels is None or not torch.isfinite(plain.h).all():
             return row
         bank_h = session.embedder.embed_evaluating(learner, bank).h

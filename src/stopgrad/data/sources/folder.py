@@ -124,7 +124,7 @@ def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
         named = Path(os.path.expanduser(settings.labels))
         files = [root / named if not os.path.exists(named) and os.path.exists(root / named) else named]
     if not files or not rows:
-        if rows and (name := settings.label or settings.group_column):
+        if rows and settings.labels != NONE and (name := settings.label or settings.group_column):
             raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
         return LabelTable()
     paths = list(index.store.paths)

@@ -66,7 +66,9 @@ def read_tables(
                 notes.append(f"read as {guessed}; if names look wrong, save it as UTF-8")
         except UsageError as error:
             if settings.labels is not None or not isinstance(error, _Unusable):
-                way_out = "" if settings.labels else " (--labels none ignores this table)"
+                way_out = (
+                    "" if settings.labels and os.path.exists(file) else " (--labels none reads no table)"
+                )
                 raise UsageError(f"{file}: {error}{way_out}") from error
             notes = [f"not used: {error}"]
         table.notes += [f"{some([f'{below}/{file.name}'.lstrip('/')])}: {note}" for note in notes]

@@ -1,5 +1,6 @@
 """What ``--data`` names: a folder or a data set, the images of a run or others."""
 
+import glob
 import logging
 import os
 from pathlib import Path
@@ -39,9 +40,11 @@ def moved(before: DataSettings, now: DataSettings) -> DataSettings:
     A table that lay in the folder, or beside it, has moved with it.
     """
     old, new = folder_of(before), folder_of(now)
-    if (old is None or new is None) and before.name.partition(":")[0] != now.name.partition(":")[0]:
+    kind, _, place = now.name.partition(":")
+    on_hub = kind == "hf" and not glob.glob(place or str(now.dir))
+    if (old is None or new is None) and (on_hub or kind != before.name.partition(":")[0]):
         return before
-    labels = now.labels or before.labels
+    labels = before.labels and (now.labels or before.labels)
     if old and new and labels and labels == before.labels and not os.path.exists(os.path.expanduser(labels)):
         table = Path(os.path.realpath(os.path.expanduser(labels)))
         for then, here in ((old, new), (old.parent, new.parent)):

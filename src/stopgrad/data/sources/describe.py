@@ -1,0 +1,27 @@
+"""What was read, in a few lines for plans and logs."""
+
+from collections.abc import Sequence
+
+from stopgrad.data.sources.parts import Skipped, summarise
+from stopgrad.data.sources.words import counted, some
+from stopgrad.files import JsonObject
+
+
+def describe(read: JsonObject | None, skipped: Sequence[Skipped] = ()) -> list[str]:
+    """Return lines about classes, splits, pixels and skipped files; ``read`` is `Partition.to_dict`."""
+    if not read:
+        return []
+    classes = [f"{name} ({sum(counts.values()):,})" for name, counts in read["classes"].items()]
+    bare = f"; {counted(read['unlabelled'])} without a label" if read["unlabelled"] else ""
+    drawn = {"val", "test"} - set(read["given"])
+    splits = [
+        f"{count:,} {name}{' (drawn)' * (name in drawn)}" for name, count in read["splits"].items() if count
+    ]
+    groups = f"; {counted(read['groups'], 'group')}, each in one split" if read["groups"] else ""
+    return [
+        f"{len(classes):,} classes: {some(classes, 10)}{bare}" if classes else "no classes",
+        f"splits: {', '.join(splits)}{groups}",
+        *([f"pixels: {read['pixels']}"] if read.get("pixels") else []),
+        *([f"skipped: {summarise(skipped)}"] if skipped else []),
+        *(f"note: {note}" for note in read["notes"]),
+    ]

@@ -1,0 +1,27 @@
+"""What a reader should know beside an accuracy: uneven classes, copies, and few test images. No HTML."""
+
+from stopgrad.files import JsonObject
+
+FEW_TESTED = 50
+"""With fewer test images, the 95 % interval of an accuracy can be wider than 14 points to each side."""
+
+
+def cautions(result: JsonObject) -> list[str]:
+    """Return sentences about the accuracy in a run's summary, or in the result of a probe."""
+    if result.get("knn") is None:
+        return []
+    said, read, copies = [], result.get("read") or {}, result.get("copies") or {}
+    if (balanced := result.get("knn_balanced")) is not None:
+        said.append(f"The classes are uneven: the balanced accuracy, their mean, is {100 * balanced:.1f} %.")
+    if count := copies.get("exact", 0) + copies.get("near", 0):
+        said.append(
+            f"Copies of training images are among the test images: at least {count:,} of {copies['of']:,} "
+            f"({copies['exact']:,} exact, {copies['near']:,} near), so the accuracy may be too high. "
+            "data.group keeps related images in one split."
+        )
+    if read and (tested := read["splits"]["test"]) < FEW_TESTED:
+        more = "" if "test" in read["given"] else "; data.held_out sets their share"
+        said.append(f"The test images are few ({tested}), so the accuracy is rough{more}.")
+    if untested := sum(not counts["test"] for counts in read.get("classes", {}).values()):
+        said.append(f"No test image shows {untested:,} of the {len(read['classes']):,} classes.")
+    return said

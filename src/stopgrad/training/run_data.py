@@ -1,0 +1,93 @@
+"""The images of a run: store their splits, and follow these when the run is resumed or used."""
+
+import logging
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import Any
+
+from pydantic import ValidationError
+
+from stopgrad.config import parse
+from stopgrad.data.sources import Dataset, DataSettings
+from stopgrad.data.sources.describe import describe
+from stopgrad.data.sources.kept import Kept, following, keep_splits
+from stopgrad.data.sources.places import folder_of, is_own, moved
+from stopgrad.diagnostics.doctor import FEWEST_IMAGES
+from stopgrad.errors import UsageError
+from stopgrad.progress import display
+from stopgrad.run import RunFolder
+
+log = logging.getLogger(__name__)
+
+
+def store_splits(folder: RunFolder, dataset: Dataset, settings: DataSettings) -> None:
+    """Write the splits of a run that has none yet. Call it before the settings are written."""
+    if not (folder.config.exists() and folder.splits.exists()):
+        keep_splits(folder.splits, dataset.partition, settings.workers)
+
+
+def what_was_read(dataset: Dataset) -> dict[str, Any] | None:
+    """Return the entry ``read`` of a summary; None for a data set with fixed parts."""
+    return None if dataset.partition is None else dataset.partition.to_dict()
+
+
+def log_read(dataset: Dataset, show: bool) -> None:
+    """Log what was read, and perhaps show it: a resumed run has no plan that would."""
+    with display() as shown:
+        for line in describe(what_was_read(dataset), dataset.skipped):
+            log.info("%s", line)
+            if show and shown.visible:
+                shown.note(line)
+
+
+def size_facts(dataset: Dataset) -> dict[str, int]:
+    """Return the doctor's fact ``few_images``, if the user has too few."""
+    count = FEWEST_IMAGES if dataset.partition is None else len(dataset.partition.rows["train"])
+    return {"few_images": count} if count < FEWEST_IMAGES else {}
+
+
+def as_it_began(folder: RunFolder) -> AbstractContextManager[None]:
+    """Return a context in which data are loaded as the run in ``folder`` had them, if there is one."""
+    return following(Kept.read(folder.splits) if folder.config.exists() else None, exactly=True)
+
+
+def resumed_data(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the data settings of a resumed run, whose folder may have moved; `UsageError` if it is gone."""
+    now = with_changes(DataSettings(), given)
+    there = moved(with_changes(DataSettings(), stored), now)
+    if there.name == now.name:
+        now = now.but(dir=there.dir, labels=there.labels or now.labels)
+    if (place := folder_of(now)) is not None and not os.path.isdir(place):
+        raise UsageError(f"--resume: no folder {place}; if the images have moved, add --data NEW_PLACE")
+    return now.model_dump(mode="json")
+
+
+def with_changes(settings: DataSettings, changes: Mapping[str, Any]) -> DataSettings:
+    """Return changed data settings; `UsageError` names a wrong one."""
+    try:
+        return DataSettings.model_validate({**dict(settings), **changes})
+    except ValidationError as error:
+        raise UsageError(f"data.{parse.describe(error, DataSettings)}") from None
+
+
+@contextmanager
+def run_data(
+    folder: RunFolder,
+    own: DataSettings,
+    asked: DataSettings,
+    labels: str | Path | None = None,
+    changes: Mapping[str, Any] | None = None,
+) -> Iterator[DataSettings]:
+    """Yield the settings to load ``asked`` with, for the encoder of a run that has the data ``own``.
+
+    The run's own images, also in a new place, keep its table of labels, its layout and its splits.
+    """
+    kept = Kept.read(folder.splits)
+    same = is_own(own, kept, asked)
+    settings = moved(own, asked) if same else asked
+    if same and asked is not own:  # images that the user names are read whole
+        settings = settings.but(image_size=asked.image_size, limit=asked.limit)
+    with following(kept if same else None):
+        yield with_changes(settings, {**(changes or {}), **({} if labels is None else {"labels": labels})})
