@@ -1,7 +1,6 @@
 """`stopgrad adapt` beside frozen networks, whitening, `pretrain` and a training with lightly.
 
-    cd benchmarks
-    python -m adapt --data FOLDER --work WORK [--sets cells signs] [--sides adapt dino]
+    python -m benchmarks.adapt --data FOLDER --work WORK [--sets cells signs] [--sides adapt dino]
 
 FOLDER has a subfolder for each set, with train/CLASS/* and test/CLASS/*. docs/measurements/adapt.md says how
 they are drawn. Runs and vectors go into WORK. What stands in results/adapt.json is not run again. The tables
@@ -9,19 +8,17 @@ of that page are written at the end; without --data, nothing else is done.
 """
 
 import argparse
-import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import torch
 
-from adapt import more_time, ours, rivals, tables
-from adapt.sets import Vectors, scores
-from stopgrad.files import write_text
+from benchmarks.adapt import more_time, ours, rivals, tables
+from benchmarks.adapt.sets import Vectors, scores
+from benchmarks.harness import ROOT, load, save
 from stopgrad.training.memory import freed_memory_kept
 
-RESULTS = Path(__file__).parents[1] / "results/adapt.json"
 USUAL = ("adapt", "dino", "resnet", "pretrain")
 RUNS = {
     "adapt": ("--time", "5m"),
@@ -63,14 +60,10 @@ def measured(side: str, folder: Path, work: Path) -> Iterator[tuple[str, Any]]:
         yield from scores(Vectors(*torch.load(file))).items()
 
 
-def stored() -> dict[str, Any]:
-    return json.loads(RESULTS.read_text(encoding="utf-8")) if RESULTS.exists() else {}
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--data", type=Path)
-    parser.add_argument("--work", type=Path, default=Path("../runs/adapt-benchmark"))
+    parser.add_argument("--work", type=Path, default=ROOT / "runs/adapt-benchmark")
     parser.add_argument("--sets", nargs="+", default=list(tables.SETS))
     sides = sorted({*USUAL, *RUNS, "lightly", "variants", "memory"})
     parser.add_argument("--sides", nargs="+", default=USUAL, choices=sides)
@@ -78,16 +71,16 @@ def main() -> None:
     given = parser.parse_args()
     for side in given.sides if given.data else ():
         for name in given.sets:
-            if name not in stored().get(side, {}):
+            if name not in load("adapt").get(side, {}):
                 (given.work / name).mkdir(parents=True, exist_ok=True)
                 with freed_memory_kept():
                     found = dict(measured(side, given.data / name, given.work / name))
-                results = stored()
+                results = load("adapt")
                 results.setdefault(side, {})[name] = found
-                write_text(RESULTS, json.dumps(results, indent=1) + "\n")
-    tables.write(stored())
+                save("adapt", data=results)
+    tables.write(load("adapt"))
     if given.draw:
-        tables.draw(stored())
+        tables.draw(load("adapt"))
 
 
 if __name__ == "__main__":

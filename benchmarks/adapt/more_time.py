@@ -10,8 +10,8 @@ from unittest.mock import patch
 import torch
 from torch import Tensor, nn
 
-from adapt.rivals import RESNET
-from adapt.sets import Vectors
+from benchmarks.adapt.rivals import RESNET
+from benchmarks.adapt.sets import Vectors
 from stopgrad.adaptation.choice import usual
 from stopgrad.adaptation.features import Cache, make_views
 from stopgrad.adaptation.head import Head, Pairing, Sample

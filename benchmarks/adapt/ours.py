@@ -14,7 +14,7 @@ import numpy as np
 import torch
 
 import stopgrad as sg
-from adapt.sets import Vectors, files_of
+from benchmarks.adapt.sets import Vectors, files_of
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit, sample_of
 from stopgrad.adaptation.head import Candidate, Head

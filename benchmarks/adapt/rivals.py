@@ -11,7 +11,7 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 
-from adapt.sets import Vectors, files_of
+from benchmarks.adapt.sets import Vectors, files_of
 
 RESNET, DINO = "timm/resnet18.a1_in1k", "facebook/dinov2-small"
 

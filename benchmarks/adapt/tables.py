@@ -3,14 +3,14 @@
 import re
 from collections.abc import Iterable, Sequence
 from itertools import pairwise, product
-from pathlib import Path
 from statistics import mean
 from typing import Any
 
+from benchmarks.harness import ROOT, markdown
 from stopgrad.adaptation.rule import MIXTURES, Traits
 from stopgrad.files import write_text
 
-PAGE = Path(__file__).parents[2] / "docs/measurements/adapt.md"
+PAGE = ROOT / "docs/measurements/adapt.md"
 SETS = {
     "cells": "blood cells", "eurosat": "EuroSAT", "signs": "traffic signs", "omniglot": "Omniglot",
     "imagenette": "Imagenette", "cifar": "CIFAR-10",
@@ -33,8 +33,7 @@ Results = dict[str, Any]
 
 
 def table(head: Iterable[str], rows: Iterable[Sequence[object]]) -> str:
-    names = ["", *head]
-    return "".join(f"| {' | '.join(map(str, row))} |\n" for row in (names, ["---"] * len(names), *rows))
+    return markdown([["", *head], *rows])
 
 
 def accuracy(results: Results, rows: dict[str, tuple[str, str | None]], sets: Sequence[str]) -> str:

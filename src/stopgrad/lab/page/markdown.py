@@ -28,13 +28,13 @@ CLAIMS = "\n## Its ledger\n"
 def render(rows: Sequence[Row]) -> str:
     """Return the whole page; the same rows give the same text."""
     facts = "\n".join(f"- {plain(name)}: {plain(value)}" for name, value in tables.facts(rows))
-    blocks = [HEAD, facts, _table(tables.counts(rows))]
+    blocks = [HEAD, facts, table(tables.counts(rows))]
     for paper, own in tables.by_paper(rows).items():
-        blocks += [f"## {plain(tables.NAMES[paper])}", _table(tables.claims(own), link="")]
+        blocks += [f"## {plain(tables.NAMES[paper])}", table(tables.claims(own), link="")]
         blocks += [block for row in own for block in _experiment(row)]
     blocks += [f"## {theory_vs_runs.HEADING}", plain(theory_vs_runs.ABOUT)]
     for heading, text, numbers, _ in theory_vs_runs.content(rows):
-        blocks += [f"### {heading}", plain(text), *map(_table, numbers)]
+        blocks += [f"### {heading}", plain(text), *map(table, numbers)]
     return "\n\n".join(blocks) + "\n"
 
 
@@ -50,7 +50,7 @@ def paper(page: str, rows: Sequence[Row]) -> str:
     head = ("claim", "", "verdict", "on photographs")
     claims = tables.Table(head, tuple(line[: len(head)] for line in tables.claims(rows).rows))
     said = f"Written by `{tables.COMMAND}`; the numbers are in [the ledger]({LEDGER})."
-    return f"{words}{heading}\n{said}\n\n{_table(claims, link=LEDGER)}\n"
+    return f"{words}{heading}\n{said}\n\n{table(claims, link=LEDGER)}\n"
 
 
 def plain(text: str) -> str:
@@ -61,7 +61,7 @@ def plain(text: str) -> str:
     return re.sub(r"(?<![^\W_])_|_(?![^\W_])", r"\\_", text)
 
 
-def _table(content: tables.Table, link: str | None = None) -> str:
+def table(content: tables.Table, link: str | None = None) -> str:
     """Return a table. With ``link``, the first cell of each row links to its heading on that page."""
     cells = [list(map(plain, row)) for row in (content.head, *content.rows)]
     if link is not None:
@@ -82,7 +82,7 @@ def _experiment(row: Row) -> Iterator[str]:
     for heading, text in tables.notes(row).items():
         yield f"{heading}: {plain(text)}"
     if len((arms := tables.arms(row)).head) > 1:
-        yield _table(arms)
+        yield table(arms)
     yield _judged(tables.origin(row), row)
     if row.photographs is not None:
         yield _judged("Rule on photographs", row.photographs)

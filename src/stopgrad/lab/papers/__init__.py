@@ -1,6 +1,7 @@
 """The experiments of the ledger: a folder for each paper, and `methods` for our own claim.
 
-Every `Experiment` in these files is in the ledger. To add a claim, add a file.
+Every `Experiment` in these files is in the ledger, except those in the folders `findings`.
+To add a claim, add a file.
 """
 
 import re
@@ -15,6 +16,8 @@ def collect(package: ModuleType) -> dict[str, Experiment]:
     """Return the experiments in all files of a package by id, fig2 before fig10."""
     found: dict[str, Experiment] = {}
     for module in walk_packages(package.__path__, f"{package.__name__}."):
+        if "findings" in module.name.split("."):
+            continue
         for value in vars(import_module(module.name)).values():
             if isinstance(value, Experiment) and found.setdefault(value.id, value) is not value:
                 raise ValueError(f"{module.name}: another experiment already has the id '{value.id}'")

@@ -1,0 +1,1 @@
+"""How good the encoders of `stopgrad pretrain` are."""

@@ -1,0 +1,1 @@
+"""Speed of the theory's solver, the explorer and the ledger."""

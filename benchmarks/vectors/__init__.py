@@ -1,0 +1,1 @@
+"""Computing, searching and probing vectors."""

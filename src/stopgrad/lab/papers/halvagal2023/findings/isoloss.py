@@ -1,0 +1,30 @@
+"""IsoLoss and DirectPred on photographs, for docs/papers/halvagal2023.md.
+
+    python -m stopgrad.lab.papers.halvagal2023.findings.isoloss --write
+
+It trains nothing, but reads the trials of `halvagal2023-isoloss` in results/ledger. It prints the table.
+`--write` also draws docs/img/isoloss.svg.
+"""
+
+from stopgrad.lab.findings import arguments, draw, gain, show, stored, table
+from stopgrad.lab.papers.halvagal2023.isoloss import ISOLOSS
+
+SHOWN = ("z.std", "z.effective_rank")
+COMPARED = (
+    ("IsoLoss", "DirectPred"),
+    ("IsoLoss, no EMA", "DirectPred, no EMA"),
+    ("DirectPred, no EMA", "DirectPred"),
+)
+
+
+def main() -> None:
+    """Print the finding."""
+    given = arguments(__doc__)
+    row = stored(ISOLOSS)
+    gains = [f"{arm} minus {other}, points: {gain(row, arm, other)}" for arm, other in COMPARED]
+    figure = draw(row, SHOWN, list(row.records), "IsoLoss and DirectPred, on CIFAR-10")
+    show("\n".join([table(row, SHOWN), *gains]), {"isoloss": figure}, given.write)
+
+
+if __name__ == "__main__":
+    main()
