@@ -72,13 +72,13 @@ ledger-photographs: $(READY)
 # how long that takes on this machine, from measured training steps
 ledger-time: $(READY)
 	$(if $(DATA),,$(error name the folder of photographs: make ledger-time DATA=FOLDER))
-	$(BIN)/python benchmarks/ledger_time.py $(CLAIMS) --data "$(DATA)" --store "$(STORE)" --write
+	$(BIN)/python -m benchmarks.lab.ledger_time $(CLAIMS) --data "$(DATA)" --store "$(STORE)" --write
 
 # side by side with lightly, torchvision and kornia, installed here for the purpose
 bench: $(READY)
 	$(BIN)/pip install --quiet --constraint constraints.txt --editable '.[bench]'
-	$(BIN)/python benchmarks/augment.py --write
-	$(BIN)/python benchmarks/train_step.py --write
+	$(BIN)/python -m benchmarks.data.augment --write
+	$(BIN)/python -m benchmarks.training.train_step --write
 
 $(READY): constraints.txt pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Python 3.11 or newer is needed, this is " + sys.version.split()[0] + "; try make PYTHON=python3.12")'

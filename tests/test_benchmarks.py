@@ -60,7 +60,9 @@ def test_the_named_scripts_and_paths_exist():
     named = {name for text in (everywhere | CODE).values() for name, _ in COMMAND.findall(text)}
     assert len(named) > 30
     assert named <= set(SCRIPTS)
-    paths = [(at, path) for at, text in everywhere.items() for path in re.findall(r"benchmarks/[\w./-]*\w", text)]
+    paths = [
+        (at, path) for at, text in everywhere.items() for path in re.findall(r"benchmarks/[\w./-]*\w", text)
+    ]
     assert len(paths) > 10
     assert [(at, path) for at, path in paths if not (ROOT / path).exists()] == []
 
@@ -73,7 +75,10 @@ def test_the_readme_lists_every_benchmark():
 
 def test_subjects_share_only_the_harness():
     for name, text in CODE.items():
-        assert set(re.findall(r"(?:from|import) benchmarks\.(\w+)", text)) <= {"harness", name.split(".")[1]}, name
+        assert set(re.findall(r"(?:from|import) benchmarks\.(\w+)", text)) <= {
+            "harness",
+            name.split(".")[1],
+        }, name
 
 
 def test_sides_take_turns_in_both_orders():

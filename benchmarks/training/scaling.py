@@ -140,8 +140,7 @@ def table(results: list[dict[str, Any]]) -> str:
         "# Weak scaling",
         "",
         "Written by `python -m benchmarks.training.scaling --write`, "
-        "whose docstring says how it is measured. "
-        + machine("torch", "lightning-fabric", threads=1),
+        "whose docstring says how it is measured. " + machine("torch", "lightning-fabric", threads=1),
         "",
         "| | images/s of 1 process, median (min..max) | of 2 | efficiency |",
         "|---|---|---|---|",

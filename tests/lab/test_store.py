@@ -13,7 +13,7 @@ from stopgrad.lab.ledger.control import SEEN, untrained
 from stopgrad.lab.ledger.prediction import trial_for
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.source import commit
-from stopgrad.lab.ledger.store import FORMAT, TrialStore, here
+from stopgrad.lab.ledger.store import TrialStore, here
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.lab.papers.tian2021.lemma1 import lemma1
 
@@ -98,8 +98,8 @@ def test_a_damaged_file_is_named(store):
 
 def test_a_newer_format_is_refused_whatever_else_it_holds(store):
     path = store.put(TRIAL, Result({}), 1.0)
-    path.write_text(json.dumps({"format": FORMAT + 1, "trial": []}))
-    with pytest.raises(UsageError, match=f"{path.name}: .*format {FORMAT + 1}.*upgrade stopgrad"):
+    path.write_text(json.dumps({"format": 99, "trial": []}))
+    with pytest.raises(UsageError, match=f"{path.name}: .*format 99.*upgrade stopgrad"):
         store.get(TRIAL)
 
 

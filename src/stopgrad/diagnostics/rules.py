@@ -1,7 +1,7 @@
 """The doctor's rules: one check for each kind of failure. `RULES` at the end lists them in order.
 
-The thresholds were chosen on one half of the runs of `benchmarks/doctor.py`, on `digits` and on photographs,
-and tested on the other half. docs/measurements/diagnosis.md has the results.
+The thresholds were chosen on one half of the runs of `benchmarks/diagnosis/doctor.py`, on `digits` and
+on photographs, and tested on the other half. docs/measurements/diagnosis.md has the results.
 """
 
 import math
@@ -50,7 +50,7 @@ RISEN = 0.5
 # or if its absolute value exceeds this many times (1 + that of the first loss)
 HUGE = 1e4
 # An encoder has learned nothing if its quality without labels is lower than before the training by more than
-# this, in bits. Chosen on short runs on CIFAR-10, not on the runs of `benchmarks/doctor.py`
+# this, in bits. Chosen on short runs on CIFAR-10, not on the runs of `benchmarks/diagnosis/doctor.py`
 QUALITY_LOST = 0.25
 # An encoder has learned little but colours if they explain at least COLOURS of the variance of its features,
 # and MORE_COLOURS more than before the training. Chosen on 26 short runs on CIFAR-10 and Imagenette

@@ -18,7 +18,7 @@ RELIABILITY = {
     "among": 8,
     "points_lost": 0.5,
     "points_lost_by_chance": 10.8,
-    "source": "benchmarks/quality.py",
+    "source": "benchmarks/diagnosis/quality.py",
 }
 """How much accuracy is lost if the quality chooses among some of these runs, measured with labels: the mean
 number of points from the chosen run to the best one, and the same for a random choice. The runs are on

@@ -8,7 +8,7 @@ from stopgrad.diagnostics.diagnosis import Evidence
 
 SpreadVerdict = Literal["healthy", "complete-collapse", "dimensional-collapse", "diverged"]
 
-# Chosen on those runs of `benchmarks/doctor.py` that are for choosing thresholds. With a linear predictor,
+# Chosen on one half of the runs of `benchmarks/diagnosis/doctor.py`. With a linear predictor,
 # vectors start in a narrow cone and leave it later, so the spread of a healthy run can be as low as 0.06 for
 # a few hundred steps. The rank's threshold is above 3, so vectors with three equal directions have collapsed.
 STD_COLLAPSED = 0.05

@@ -2,7 +2,7 @@
 
 PyTorch uses a slow general algorithm for these gradients if the input is smaller than the kernel. In the last
 layers of a network that sees 64 pixels, it is. An input that is padded beforehand gets the fast algorithm,
-and the same result. `benchmarks/depthwise.py` measures the gain.
+and the same result. `benchmarks/training/depthwise.py` measures the gain.
 """
 
 import torch

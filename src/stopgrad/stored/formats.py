@@ -51,6 +51,7 @@ METRICS = Format("metrics", 1)
 RESCUES = Format("rescues", 1)
 VECTORS = Format("vectors", 1)
 SPLITS = Format("splits", 1)
+TRIAL = Format("trial", 2)
 CACHE = Format("cache", 3)
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.page import html
-from stopgrad.lab.page.markdown import _table, plain
+from stopgrad.lab.page.markdown import plain, table
 from stopgrad.lab.page.theory_vs_runs import pairs as compared
 from stopgrad.lab.page.theory_vs_runs import section
 from stopgrad.report import page
@@ -19,7 +19,7 @@ def markdown(rows: Sequence[Row]) -> str:
     """Return the comparison in Markdown."""
     blocks = [f"## {section.HEADING}", plain(section.ABOUT)]
     for heading, text, tables, _ in section.content(rows):
-        blocks += [f"### {heading}", plain(text), *map(_table, tables)]
+        blocks += [f"### {heading}", plain(text), *map(table, tables)]
     return "\n\n".join(blocks) + "\n"
 
 

@@ -22,9 +22,8 @@ from stopgrad.errors import UsageError
 from stopgrad.files import to_json, write_text
 from stopgrad.lab.ledger.schema import Result, Trial, canonical
 from stopgrad.lab.ledger.source import commit, source_of
+from stopgrad.stored.formats import KEY, TRIAL
 
-FORMAT = 2
-"""Version of the files. Those without the key ``format`` have version 1."""
 DEFAULT = Path("results/ledger")
 THREADS = 1
 """Threads of a trial. Rounding depends on their number."""
@@ -130,7 +129,7 @@ class TrialStore:
             hardware,
         )
         path = self.path(trial)
-        write_text(path, to_json({"format": FORMAT, **asdict(record)}) + "\n")
+        write_text(path, to_json(TRIAL.stamped(asdict(record))) + "\n")
         vars(self).pop("_records", None)  # `get` must read the folder again
         return path
 
@@ -172,17 +171,16 @@ def _read(path: Path) -> Record | None:
 
     try:
         content = json.loads(path.read_text(encoding="utf-8-sig"))
-        stored = content.pop("format", 1)
-        if stored <= FORMAT:
-            content = upgraded(content, stored)
-            record = Record(**{**content, "result": Result(**content["result"])})
-            datetime.fromisoformat(record.finished)  # raises an error if it is not a time
-            return record
-        problem = f"a trial of format {stored}, and this version reads up to {FORMAT}; upgrade stopgrad"
+        content = upgraded(content, TRIAL.check(content.pop(KEY, None), path))
+        record = Record(**{**content, "result": Result(**content["result"])})
+        datetime.fromisoformat(record.finished)  # raises an error if it is not a time
+        return record
+    except UsageError as error:
+        problem = str(error)
     except OSError as error:
-        problem = f"cannot be read: {error.strerror}"
+        problem = f"{path}: cannot be read: {error.strerror}"
     except (ValueError, TypeError, KeyError, AttributeError):
-        problem = "not a finished trial; delete it to have it run again"
+        problem = f"{path}: not a finished trial; delete it to have it run again"
     if re.fullmatch(f"[0-9a-f]{{{DIGITS}}}", path.stem):
-        raise UsageError(f"{path}: {problem}")
+        raise UsageError(problem)
     return None

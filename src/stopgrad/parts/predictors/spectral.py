@@ -45,7 +45,7 @@ class SpectralRule(PredictorOptions):
     solver: Literal["auto", "eigh", "products"] = "auto"
     """How W_p is computed. eigh: by an eigendecomposition. products: by matrix products, which needs
     settings that never clip an eigenvalue (exponent 0.5 or 1, offset at most 0, floor out of reach). auto:
-    products if possible and faster, otherwise eigh (`benchmarks/predictor.py`)."""
+    products if possible and faster, otherwise eigh (`benchmarks/training/predictor.py`)."""
 
     @model_validator(mode="after")
     def _check_solver(self) -> Self:
