@@ -21,7 +21,8 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
 from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined
-from stopgrad.training.checkpoint import load_checkpoint, save_checkpoint
+from stopgrad.stored.checkpoint import load_tensors, save_tensors
+from stopgrad.stored.formats import CACHE
 from stopgrad.training.fabric import Fabric
 
 BLOCK = 256
@@ -46,12 +47,14 @@ class Cache:
     def read(self, name: str) -> Any:
         """Return what was written under a name, or None."""
         file = self.folder / f"{name}.pt"
-        return on_first(self.fabric, lambda: load_checkpoint(file)["value"] if file.is_file() else None)
+        return on_first(
+            self.fabric, lambda: load_tensors(file, CACHE)[1]["value"] if file.is_file() else None
+        )
 
     def write(self, name: str, value: Any) -> None:
         """Save tensors and plain values, whole or not at all."""
         if self.fabric.is_global_zero:
-            save_checkpoint(self.folder / f"{name}.pt", {"value": value})
+            save_tensors(self.folder / f"{name}.pt", CACHE, {"value": value})
 
     def once(self, name: str, compute: Callable[[], Any]) -> Any:
         """Return the saved value, or let the first process compute and save it."""

@@ -3,12 +3,11 @@
 from collections.abc import Mapping
 from typing import Any, ClassVar, Literal
 
-import yaml
 from pydantic import Field, ValidationError
 
 from stopgrad.config.flags import Device
 from stopgrad.config.messages import describe
-from stopgrad.config.schema import EvaluationSettings, RunSettings, validate
+from stopgrad.config.schema import EvaluationSettings, RunSettings, StoredSettings, validate
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.frozen import Frozen
@@ -32,7 +31,7 @@ class SourceSettings(Frozen):
     """Side in pixels of the images that it gets. null: chosen for the images and the time."""
 
 
-class AdaptSettings(Frozen):
+class AdaptSettings(StoredSettings):
     """All settings of `stopgrad adapt`. Those that are null are chosen for the images and the time."""
 
     precision: ClassVar[str] = "fp32"
@@ -71,10 +70,6 @@ class AdaptSettings(Frozen):
     def view_size(self) -> int:
         """Side in pixels of the encoder's images: that of its largest source."""
         return max(source.size or 0 for source in self.sources)
-
-    def to_yaml(self) -> str:
-        """Return the settings as in `config.yaml`."""
-        return yaml.safe_dump(self.model_dump(mode="json", exclude_none=True), sort_keys=False)
 
 
 def validate_adapt(settings: Mapping[str, Any]) -> AdaptSettings:

@@ -24,6 +24,8 @@ from stopgrad.parts.gradient import GradientSettings
 from stopgrad.parts.pairing import Pair
 from stopgrad.parts.predictors import PredictorSettings
 from stopgrad.parts.target import Ema, ExtraTeacher, Target, Teacher
+from stopgrad.stored.formats import KEY, SETTINGS
+from stopgrad.stored.settings import migrate_settings
 
 AXES = ("target", "predictor", "gradient", "pairing", "distance")
 OPTIONS = (*AXES, "teacher")
@@ -54,7 +56,22 @@ class EvaluationSettings(Frozen):
     second fit takes six times as long."""
 
 
-class RunSettings(Frozen):
+class StoredSettings(Frozen):
+    """Settings that a run stores in its `config.yaml`, together with the version of that file."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _without_version(cls, given: Any) -> Any:
+        """Accept the content of a `config.yaml` that the caller has parsed."""
+        return migrate_settings(given, "settings") if isinstance(given, Mapping) and KEY in given else given
+
+    def to_yaml(self) -> str:
+        """Return the complete settings as YAML, as in `config.yaml`."""
+        content = SETTINGS.stamped(self.model_dump(mode="json", exclude_none=True))
+        return yaml.safe_dump(content, sort_keys=False)
+
+
+class RunSettings(StoredSettings):
     """All settings of a run. The same settings and the same data give the same run.
 
     The five parts of the method (target, predictor, gradient, pairing, distance) are None for ``supervised``.
@@ -196,10 +213,6 @@ class RunSettings(Frozen):
             return self.views
         views = preset(self.views, self.view_size)
         return views.for_bands() if self.data.spectral else views
-
-    def to_yaml(self) -> str:
-        """Return the complete settings as YAML, as in `config.yaml`."""
-        return yaml.safe_dump(self.model_dump(mode="json", exclude_none=True), sort_keys=False)
 
 
 def validate(settings: Mapping[str, Any]) -> RunSettings:
