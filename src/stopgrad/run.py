@@ -18,6 +18,9 @@ from stopgrad.diagnostics.rules import SETTLED_AFTER
 from stopgrad.diagnostics.series import Series, evidence_series
 from stopgrad.errors import UsageError
 from stopgrad.files import JsonObject, json_lines
+from stopgrad.stored.formats import KEY, METRICS, SUMMARY, check_npz
+from stopgrad.stored.metrics import unlogged_facts
+from stopgrad.stored.settings import migrate_settings
 
 ADAPT = "adapt"
 """The method in the settings of a run of `stopgrad adapt`."""
@@ -110,14 +113,14 @@ class Run:
 
     @cached_property
     def settings(self) -> dict[str, Any]:
-        """The settings as plain values, empty if there is no `config.yaml`."""
+        """The settings as plain values of the current version, empty if there is no `config.yaml`."""
         import yaml
 
         try:
             content = yaml.safe_load(self.config)
         except yaml.YAMLError:
             raise UsageError(f"{self.folder.config}: not YAML") from None
-        return content if isinstance(content, dict) else {}
+        return migrate_settings(content, self.folder.config) if isinstance(content, dict) else {}
 
     @cached_property
     def summary(self) -> JsonObject:
@@ -131,6 +134,7 @@ class Run:
             raise UsageError(f"{file}: not JSON ({error}); resume the run to write it again") from None
         if not isinstance(summary, dict):
             raise UsageError(f"{file}: not a JSON object; resume the run to write it again")
+        SUMMARY.check(summary.get(KEY), file)
         return summary
 
     @property
@@ -187,6 +191,7 @@ class Run:
         if not file.is_file():
             return None
         try:
+            check_npz(file)
             with np.load(file, allow_pickle=False) as arrays:
                 classes = arrays.get("classes")
                 return Evaluation(
@@ -196,6 +201,8 @@ class Run:
                     labels=arrays.get("labels"),
                     classes=None if classes is None else tuple(map(str, classes)),
                 )
+        except UsageError:
+            raise
         except (ValueError, KeyError, OSError, EOFError, zipfile.BadZipFile) as error:
             raise UsageError(f"{file}: cannot be read ({error}); resume the run to write it again") from error
 
@@ -228,9 +235,12 @@ class Run:
 
     @cached_property
     def facts(self) -> JsonObject:
-        """Facts about the method for `stopgrad.diagnostics.examine`. Old runs have only the settings."""
+        """Facts about the method for `stopgrad.diagnostics.examine`."""
         starts = self._of_kind("start")
-        return {**(starts[-1]["facts"] if starts else {}), "settings": self.settings}
+        return {
+            **(starts[-1]["facts"] if starts else unlogged_facts(self.settings)),
+            "settings": self.settings,
+        }
 
     @cached_property
     def diagnosis(self) -> Diagnosis | None:
@@ -294,6 +304,8 @@ class Run:
         read, unreadable = json_lines(self.folder.metrics.read_text(encoding="utf-8", errors="replace"))
         rows: dict[tuple[str, float], JsonObject] = {}
         for row in read:
+            if isinstance(row, dict):
+                METRICS.check(row.get(KEY), self.folder.metrics)
             if _is_row(row):
                 rows[row["kind"], row["step"]] = row
             else:

@@ -73,4 +73,4 @@ def _from_first(old: dict[str, Any]) -> dict[str, Any]:
 
 
 def _from_second(old: dict[str, Any]) -> dict[str, Any]:
-    return {**old, "stopgrad": EXPORT.stamped(old["stopgrad"])}
+    return {**old, "stopgrad": EXPORT.stamped({"reading": {"decoder": 1}, **old["stopgrad"]})}

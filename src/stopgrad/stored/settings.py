@@ -20,7 +20,7 @@ ADDED_IN_2: dict[str, Any] = {
     "evaluation": {"calibrated": False, "labelled": None, "raw": True},
 }
 ADDED_IN_3: dict[str, Any] = {
-    "data": {"rules": 2},
+    "data": {"rules": 2, "decoder": 1},
 }
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3}
 

@@ -28,8 +28,8 @@ from stopgrad.parts.precision import threads_of_an_operation
 from stopgrad.progress import phase
 from stopgrad.ranks import all_gather_with_grad
 from stopgrad.run import COMPARED, Run, RunFolder, changes_since
+from stopgrad.stored.checkpoint import save_checkpoint
 from stopgrad.training.build import DataFacts
-from stopgrad.training.checkpoint import save_checkpoint
 from stopgrad.training.compiled import Compiled
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.folder import MetricsLog

@@ -31,7 +31,7 @@ from stopgrad.data.sources.stl10 import load_stl10
 from stopgrad.data.sources.tiny_imagenet import load_tiny_imagenet
 from stopgrad.data.sources.webdataset import find_webdataset
 from stopgrad.errors import UsageError, unknown
-from stopgrad.resize import resize_square
+from stopgrad.resize import legacy_square, resize_square
 
 __all__ = [
     "DATASETS",
@@ -280,6 +280,8 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
     found = DATASETS[settings.name](settings)
     if isinstance(found, Found):
         found = found.settled(settings)
+        if settings.rules_in_use == 1:
+            found = earlier.without_damaged(found, settings)
     return settings.model_copy(update=_decided(found, settings)), found
 
 
@@ -307,7 +309,8 @@ def _fit(part: Part, settings: DataSettings, limit: int | None = None) -> Part:
             images = torch.cat([torch.from_numpy(luma(chunk.numpy())) for chunk in images.split(_CHUNK)])
         images = images.expand(-1, settings.count, -1, -1).contiguous()
     if (size := settings.image_size) is not None and images.shape[2:] != (size, size):
-        images = torch.cat([resize_square(chunk, size) for chunk in images.split(_CHUNK)])
+        square = legacy_square if settings.rules == 1 else resize_square
+        images = torch.cat([square(chunk, size) for chunk in images.split(_CHUNK)])
     return replace(part, images=images)
 
 

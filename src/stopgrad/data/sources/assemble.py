@@ -23,6 +23,8 @@ PART_NAMES = {"train": "train", "val": "val", "valid": "val", "validation": "val
 FEWEST = 8
 #: images are kept in memory if all have the same size and at most this many bytes (uint8, all parts)
 MEMORY = 2**32
+#: the same in version 0.1. Its runs depend on it, because images in memory get another mean and std.
+FIRST_MEMORY = 2**30
 
 Classes = tuple[str, ...] | None
 
@@ -110,11 +112,13 @@ def build_parts(
 
     ``label`` has the class of each row of the store.
     """
-    channels, size = settings.count, settings.image_size
+    channels, size, first = settings.count, settings.image_size, settings.rules == 1
     files: dict[str, FilePart] = {}
     for name, own in rows.items():
         labels = None if label is None else torch.from_numpy(label[own])
-        files[name] = FilePart(found.store, labels, settings.reading, size, torch.from_numpy(own))
+        files[name] = FilePart(
+            found.store, labels, settings.reading, size, torch.from_numpy(own), legacy_resize=first
+        )
     everything = np.concatenate(list(rows.values()))
     heights, widths = found.checks.height[everything], found.checks.width[everything]
     if size:
@@ -123,6 +127,6 @@ def build_parts(
         height, width = int(heights[0]), int(widths[0])
     else:
         return {**files}
-    if not in_memory or len(everything) * channels * height * width > MEMORY:
+    if not in_memory or len(everything) * channels * height * width > (FIRST_MEMORY if first else MEMORY):
         return {**files}
     return {name: part.in_memory(height, width, settings.workers) for name, part in files.items()}

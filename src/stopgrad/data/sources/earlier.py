@@ -1,16 +1,20 @@
 """How earlier releases found labels and splits (``data.rules`` 1 and 2). Their runs depend on it."""
 
+import hashlib
 import os
 from dataclasses import replace
 
 import numpy as np
 
 from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped
-from stopgrad.data.sources.decode import printable
+from stopgrad.data.sources.checks import read_cache, write_cache
+from stopgrad.data.sources.decode import UnreadableImage, printable, read_image
 from stopgrad.data.sources.holdout import by_permutation, partition_of
 from stopgrad.data.sources.index import Index
+from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.partition import PARTS, UNUSED, Partition
-from stopgrad.data.sources.parts import held_out_count
+from stopgrad.data.sources.parts import Files, Skipped, held_out_count
+from stopgrad.data.sources.settings import DataSettings
 
 _FIRST = {".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp"}
 _SUFFIXES = {1: _FIRST, 2: _FIRST | {".avif", ".gif", ".heic", ".heif", ".hif"}}
@@ -31,6 +35,34 @@ def read_folder(index: Index, rules: int) -> Found:
     return Found(index.store, index.checks, by_part, label, list(map(printable, names)), index.skipped)
 
 
+def without_damaged(found: Found, settings: DataSettings) -> Found:
+    """Leave out the images that cannot be decoded. Version 0.1 tried all of them before it divided them."""
+    store, reading = found.store, settings.reading
+    rows = np.concatenate(list(found.rows.values())).tolist()
+
+    def is_damaged(row: int) -> bool:
+        try:
+            read_image(store.open(row), reading, lambda height, width: 8)
+        except UnreadableImage:
+            return True
+        return False
+
+    key, state = os.path.realpath(store.place), hashlib.sha256()
+    for row in rows:
+        changed = os.stat(store.open(row)).st_mtime_ns if isinstance(store, Files) else None
+        state.update(repr((row, store.name(row), changed)).encode())
+    known = read_cache("damaged", key)
+    if str(known.get("state")) != state.hexdigest():
+        bad = np.array(list(in_parallel(is_damaged, rows, "Checking images", settings.workers)), bool)
+        known = {"state": np.array(state.hexdigest()), "rows": np.array(rows, np.int64)[bad]}
+        write_cache("damaged", key, known)
+    return replace(
+        found,
+        rows={name: own[~np.isin(own, known["rows"])] for name, own in found.rows.items()},
+        skipped=(*found.skipped, *(Skipped(store.name(row), "damaged") for row in known["rows"].tolist())),
+    )
+
+
 def divide(found: Found, rules: int) -> Partition:
     """Use labels only if all training images have one, and a part only if it is labelled like them."""
     rows, notes = {**found.rows, UNUSED: found.rows["train"][:0]}, []
@@ -42,6 +74,5 @@ def divide(found: Found, rules: int) -> Partition:
             rows[UNUSED], rows[name] = np.concatenate([rows[UNUSED], rows[name]]), rows[name][:0]
     if not labelled:
         found = replace(found, label=np.full_like(found.label, -1))
-    images = len(rows["train"])
-    count = max(held_out_count(images), images // 10 if rules == 1 else 0)
+    count = held_out_count(len(rows["train"]), capped=rules != 1)
     return partition_of(found, by_permutation(rows, count), labelled, notes)

@@ -31,7 +31,7 @@ from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.partition import Partition
 from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError
-from stopgrad.resize import resize_square
+from stopgrad.resize import legacy_square, resize_square
 
 log = logging.getLogger(__name__)
 
@@ -46,15 +46,16 @@ def fixed_permutation(count: int) -> Tensor:
     return torch.from_numpy(np.random.RandomState(0).permutation(count).astype(np.int64))
 
 
-def held_out_count(count: int) -> int:
+def held_out_count(count: int, capped: bool = True) -> int:
     """Return how many of ``count`` training images are set aside for a missing validation or test part.
 
-    This is a tenth, but at most `HELD`: an accuracy on so many images is known to 2 points.
+    This is a tenth, but at most `HELD`: an accuracy on so many images is known to 2 points. In version 0.1
+    it was not ``capped``.
 
     >>> [held_out_count(n) for n in (8, 20, 200, 50_000)]
     [2, 5, 20, 2500]
     """
-    return max(1, min(8, count // 4), min(HELD, count // 10))
+    return max(1, min(8, count // 4), min(HELD if capped else count, count // 10))
 
 
 @dataclass(frozen=True)
@@ -122,9 +123,9 @@ class ArrayPart:
         return ArrayPart(self.images[rows], labels, [self.ids[i] for i in rows.tolist()], self.damaged)
 
 
-def hold_out(part: ArrayPart) -> tuple[ArrayPart, ArrayPart]:
+def hold_out(part: ArrayPart, capped: bool = True) -> tuple[ArrayPart, ArrayPart]:
     """Set images aside for validation, a fixed choice. Return the others, and then these."""
-    order, count = fixed_permutation(len(part)), held_out_count(len(part))
+    order, count = fixed_permutation(len(part)), held_out_count(len(part), capped)
     return part.take(order[count:].sort().values), part.take(order[:count].sort().values)
 
 
@@ -182,6 +183,7 @@ class FilePart:
         size: images are resized to this (see ``DataSettings.image_size``); None keeps their own size.
         rows: rows of the store to use, int64 (N,); all by default.
         bad: bool, whether each row of the store was found damaged; shared by all processes.
+        legacy_resize: whether images are resized to ``size`` as in version 0.1.
     """
 
     def __init__(
@@ -192,9 +194,10 @@ class FilePart:
         size: int | None = None,
         rows: Tensor | None = None,
         bad: Tensor | None = None,
+        legacy_resize: bool = False,
     ) -> None:
         self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
-        self.channels = self.reading.count
+        self.channels, self.legacy_resize = self.reading.count, legacy_resize
         self._rows = torch.arange(len(store)) if rows is None else rows
         self._bad = torch.zeros(len(store), dtype=torch.bool).share_memory_() if bad is None else bad
 
@@ -220,7 +223,9 @@ class FilePart:
     def take(self, rows: Tensor) -> "FilePart":
         """Return a part with only the images ``rows`` (int64), in that order."""
         labels = None if self.labels is None else self.labels[rows]
-        return FilePart(self.store, labels, self.reading, self.size, self._rows[rows], self._bad)
+        return FilePart(
+            self.store, labels, self.reading, self.size, self._rows[rows], self._bad, self.legacy_resize
+        )
 
     def __getitem__(self, i: int) -> Tensor:
         return self.read(i)
@@ -275,6 +280,9 @@ class FilePart:
 
     def _decode(self, i: int, shrink: Shrink | None) -> Pixels:
         row = int(self._rows[i])
+        if self.size is not None and self.legacy_resize:
+            whole = torch.from_numpy(read_image(self.store.open(row), self.reading))
+            return legacy_square(whole[None], self.size)[0].numpy()
         if self.size is not None:
             shrink = partial(shrink_to, self.size)
         image = read_image(self.store.open(row), self.reading, shrink)

@@ -32,7 +32,10 @@ def load_tiny_imagenet(settings: DataSettings) -> Loaded:
         wnids = _lines(read, "wnids.txt", names)
         train = _training_images(names, wnids)
         test = _annotated_images(read, names, wnids)
-        order, count = fixed_permutation(len(train)).tolist(), held_out_count(len(train))
+        order, count = (
+            fixed_permutation(len(train)).tolist(),
+            held_out_count(len(train), capped=settings.rules != 1),
+        )
         chosen = {
             "train": [train[i] for i in order[count:]][: settings.limit],
             "val": [train[i] for i in sorted(order[:count])],

@@ -1,0 +1,196 @@
+"""Files that earlier commits wrote give what they gave then."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+import yaml
+from PIL import Image
+from safetensors.torch import load_file
+from starlette.testclient import TestClient
+
+import stopgrad as sg
+from stopgrad.config.parse import read_yaml
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import facts_of, validate
+from stopgrad.errors import UsageError
+from stopgrad.explorer.app import create_app
+from stopgrad.report import write_report
+from stopgrad.run import Run
+
+FIRST, BETWEEN, SECOND, ADAPT = "405c27a0", "6d9ab097", "4063960f", "abf9c3e0"
+RELEASES = (FIRST, SECOND)
+TRAININGS = [
+    *((commit, name) for commit in RELEASES for name in ("digits", "memory", "folder", "shrunk")),
+    (BETWEEN, "memory"),
+    (SECOND, "distilled"),
+    (SECOND, "taught"),
+]
+RUNS = [*TRAININGS, (ADAPT, "adapted")]
+
+
+@pytest.fixture
+def quick(monkeypatch):
+    """Leaves out the report and most of the linear probes' work."""
+    monkeypatch.setattr("stopgrad.jobs._write_report", lambda folder: None)
+    monkeypatch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
+    monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 2)
+
+
+def assert_same(now, then, name=""):
+    """The head of an adapted encoder enlarges the rounding, which differs between processors."""
+    tolerance = 2e-4 if name == "adapted" else 1e-6
+    np.testing.assert_allclose(now, then, rtol=0, atol=tolerance * max(1, np.abs(then).max()))
+
+
+def result(name, file):
+    return json.loads(Path(f"{name}-results", file).read_text(encoding="utf-8"))
+
+
+def assert_same_weights(run, whole):
+    now, then = (torch.load(Path(name, "checkpoints/last.ckpt")) for name in (run, whole))
+    assert now["step"] == then["step"]
+    weights = {key: now["learner"][key] for key in then["learner"]}
+    torch.testing.assert_close(weights, dict(then["learner"]), rtol=1e-4, atol=1e-4)
+
+
+def assert_encodes(path, name):
+    encoder = sg.load_encoder(path)
+    with np.load(f"{name}-results/images.npz") as then, torch.no_grad():
+        now = encoder(torch.stack([encoder.transform(f"images/{file}") for file in then["ids"]]))
+        assert_same(now, then["vectors"], name)
+
+
+@pytest.mark.parametrize(("commit", "name"), RUNS)
+def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, embedding):
+    written_by(commit, name)
+    files = {file: file.read_bytes() for file in Path(name).rglob("*") if file.is_file()}
+    asked = {"test.npz": {}, "z.parquet": {"part": "train", "layer": "z"}, "images.npz": {"data": "images"}}
+    for file, arguments in asked.items():
+        sg.embed(name, file, quiet=True, **arguments)
+        now, then = embedding(Path(file)), embedding(Path(f"{name}-results", file))
+        # more kinds of files are read today, but they must not enter the parts of the run
+        known = np.isin(now["ids"], then["ids"]) | ("data" not in arguments)
+        assert now["ids"][known].tolist() == then["ids"].tolist()
+        assert now["classes"][now["labels"][known]].tolist() == then["classes"][then["labels"]].tolist()
+        assert_same(now["vectors"][known], then["vectors"], name)
+    sg.export(name, out="again")
+    for path in (name, f"{name}/exported", "again"):
+        assert_encodes(path, name)
+    assert files == {file: file.read_bytes() for file in Path(name).rglob("*") if file.is_file()}
+
+
+@pytest.mark.parametrize(("commit", "name"), TRAININGS)
+def test_a_stopped_run_ends_with_the_weights_of_the_whole_one(commit, name, written_by, quick):
+    written_by(commit, name, "folder/")
+    stopped = Path(f"{name}-stopped")
+    before, logged = validate(read_yaml(stopped / "config.yaml")), Run(stopped).steps
+    sg.pretrain(out=stopped, resume=True, quiet=True)
+    assert_same_weights(stopped, name)
+    assert Run(stopped).steps[: len(logged)] == logged  # with their speed: it did not start again
+    assert validate(read_yaml(stopped / "config.yaml")) == before
+
+
+def test_a_stopped_adaptation_uses_its_cache(written_by, quick, embedding):
+    written_by(ADAPT, "adapted", "shrunk/")
+    sg.adapt(out="adapted-stopped", resume=True, quiet=True)
+    sg.embed("adapted-stopped", "now.npz", quiet=True)
+    now, then = (embedding(Path(file))["vectors"] for file in ("now.npz", "adapted-results/test.npz"))
+    assert_same(now @ now.T, then @ then.T, "adapted")  # the signs of the modes are arbitrary
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+@pytest.mark.parametrize("in_a_file", [False, True])
+def test_the_first_command_resumes_although_defaults_have_changed(commit, in_a_file, written_by, quick):
+    written_by(commit, "shrunk")
+    arguments = result("shrunk", "arguments.json")
+    if in_a_file:
+        Path("mine.yaml").write_text(yaml.safe_dump(arguments), encoding="utf-8")
+        arguments = {"config": "mine.yaml"}
+    with pytest.raises(UsageError, match=r"seed \(0 then, 1 now\)"):
+        sg.pretrain(out="shrunk-stopped", resume=True, quiet=True, seed=1, **arguments)
+    sg.pretrain(out="shrunk-stopped", resume=True, quiet=True, **arguments)
+    assert_same_weights("shrunk-stopped", "shrunk")
+
+
+def test_the_first_release_did_not_store_its_starting_weights(written_by, quick):
+    written_by(FIRST, "shrunk")
+    sg.pretrain(out="shrunk-stopped", resume=True, weights="shrunk", quiet=True)
+    assert_same_weights("shrunk-stopped", "shrunk")
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+def test_config_and_weights_start_a_new_run(commit, written_by, quick):
+    written_by(commit, "folder")
+    sg.pretrain(config="folder/config.yaml", weights="folder", out="longer", quiet=True)
+    then = torch.load("folder/checkpoints/last.ckpt")["learner"]
+    start = load_file("longer/start.safetensors")
+    assert all(torch.equal(start[key], then[key]) for key in then if key.startswith("encoder.body.0"))
+    old, new = Run(Path("folder")), Run(Path("longer"))
+    assert new.evaluation.ids == old.evaluation.ids
+    assert len(sg.compare("folder", "longer", quiet=True)["ranking"]) == 2
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+def test_an_export_describes_itself_as_starting_weights(commit, written_by):
+    written_by(commit, "folder")
+    sg.export("folder", out="again")
+    own = sg.load_encoder("folder").transform
+    for source in ("folder/exported", *Path("folder/exported").glob("*.safetensors"), "again"):
+        settings = resolve({"data": {"name": "images"}, "encoder": {"weights": str(source)}})
+        assert (settings.encoder.name, settings.view_size) == ("convnet-s", 8)
+        assert (settings.encoder.resize, settings.data.mean) == (own.resize, own.mean)
+
+
+def test_the_two_files_of_a_first_export_may_be_renamed(written_by):
+    written_by(FIRST, "folder")
+    for suffix in ("safetensors", "json"):
+        shutil.move(f"folder/exported/encoder.{suffix}", f"cells.{suffix}")
+    assert_encodes("cells.safetensors", "folder")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("format", ["torch", "onnx"])
+def test_a_traced_export_resizes_as_the_first_release(format, written_by, embedding):
+    written_by(FIRST, "folder")
+    model = sg.export("folder", format)["model"]
+    then = embedding(Path("folder-results/images.npz"))
+    for file, vector in zip(then["ids"][-5:], then["vectors"][-5:], strict=True):  # one of each size
+        pixels = np.array(Image.open(f"images/{file}")).transpose(2, 0, 1)[None]
+        if format == "torch":
+            now = torch.export.load(model).module()(torch.from_numpy(pixels))
+        else:
+            (now,) = pytest.importorskip("onnxruntime").InferenceSession(model).run(None, {"images": pixels})
+        assert_same(now[0], vector)
+
+
+@pytest.mark.parametrize(("commit", "name"), [(FIRST, "folder"), (SECOND, "folder"), (ADAPT, "adapted")])
+def test_probe_diagnose_report_and_explorer(commit, name, written_by, quick, tmp_path):
+    written_by(commit, name)
+    knn = result(name, "probe.json")["knn"]
+    assert sg.probe(name)["knn"] == knn
+    summary = json.loads(Path(name, "summary.json").read_text(encoding="utf-8"))
+    assert sg.diagnose(name)["measures"]["std"] == summary["z_train"]["std"]
+    for file in ("test.npz", "z.parquet"):
+        assert sg.diagnose(f"{name}-results/{file}")["measures"]["std"] > 0
+    assert f"{100 * summary['knn']:.1f} %" in write_report(Path(name)).read_text(encoding="utf-8")
+    client = TestClient(create_app([Path(name), Path(f"{name}-stopped")], tmp_path), "http://127.0.0.1")
+    assert [run["knn"] for run in client.get("/api/runs").json()["runs"]] == [summary["knn"], None]
+    assert client.get(f"/api/runs/{name}").status_code == 200
+
+
+def test_runs_of_both_releases_are_compared(written_by):
+    for commit in RELEASES:
+        written_by(commit, "digits", to=commit)
+    ranking = sg.compare(*(f"{commit}/digits" for commit in RELEASES), quiet=True)["ranking"]
+    assert ranking[0]["score"] == pytest.approx(ranking[1]["score"], abs=1e-3)  # the same training
+
+
+def test_the_doctor_knows_the_method_of_a_run_that_did_not_log_it(written_by):
+    names = ("digits", "memory", "folder", "shrunk")
+    written_by(FIRST, *names)
+    for run in (Run(Path(name)) for name in names):
+        assert run.facts == {**facts_of(validate(run.settings)), "settings": run.settings}
