@@ -19,7 +19,7 @@ PACKAGE = Path(stopgrad.__file__).parent
 # each other. A new top-level module or folder needs a place here.
 LAYERS = (
     ("errors", "frozen", "files", "citations", "progress", "ranks", "devices"),
-    ("diagnostics", "resize", "stored"),
+    ("diagnostics", "resize", "yaml_files", "stored"),
     ("parts", "networks", "data", "run"),
     ("method",),
     ("catalog", "evaluation", "exports", "losses", "lightning"),

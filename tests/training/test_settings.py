@@ -215,11 +215,11 @@ def test_mutated_settings_are_settings_or_one_line_with_the_path(seeds):
 
 
 def test_a_file_that_yaml_cannot_read(tmp_path):
-    (tmp_path / "c.yaml").write_text("epochs: 2026-13-01")  # a date without such a month
+    (tmp_path / "c.yaml").write_text("epochs: !!int many")
     with pytest.raises(UsageError, match="not YAML"):
         read_yaml(tmp_path / "c.yaml")
     with pytest.raises(UsageError, match="--set"):
-        assignment("epochs=2026-13-01")
+        assignment("epochs=!!int many")
 
 
 def test_the_order_of_sets_does_not_matter():

@@ -1,14 +1,14 @@
 """Read settings from files and from `--set`, and merge them, as nested dictionaries."""
 
+import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from stopgrad.errors import UsageError
 from stopgrad.frozen import named
 from stopgrad.stored.settings import migrate_settings
+from stopgrad.yaml_files import MOST_DEPTH, parse_yaml, read_mapping
 
 NAMED = {"target", "predictor", "gradient", "distance"}
 """Axes that also accept a plain name, which selects that kind with its default settings."""
@@ -39,18 +39,7 @@ def read_yaml(path: Path) -> dict[str, Any]:
     Raises:
         UsageError: if the file is missing, is not YAML or does not contain a mapping.
     """
-    try:
-        content = yaml.safe_load(path.read_text())
-    except OSError as error:
-        raise UsageError(f"--config {path}: {error.strerror}") from None
-    except (yaml.YAMLError, ValueError) as error:  # ValueError: not UTF-8, or a date like 2026-13-01
-        where = getattr(error, "problem_mark", None)
-        line = f" in line {where.line + 1}" if where else ""
-        raise UsageError(f"--config {path}: not YAML{line}") from None
-    if not isinstance(content, dict):
-        raise UsageError(
-            f"--config {path}: has no settings; write a mapping of names to values, such as epochs: 10"
-        )
+    content = _as_meant(read_mapping(path, f"--config {path}"))
     return migrate_settings(content, path)
 
 
@@ -63,18 +52,32 @@ def assignment(text: str) -> dict[str, Any]:
     path, equals, value = text.partition("=")
     if not equals or not path.strip():
         raise UsageError(f"--set {text}: needs the form path=value, for example predictor.eps=0.1")
-    try:
-        nested: Any = _scalar(value)
-    except (yaml.YAMLError, ValueError):  # ValueError: for a date like 2026-13-01
-        raise UsageError(f"--set {text}: the value is not YAML") from None
+    if path.count(".") >= MOST_DEPTH:
+        raise UsageError(f"--set {text[:200]}: nested more than {MOST_DEPTH} levels deep")
+    nested = _number(parse_yaml(value, f"--set {text[:200]}: the value is"))
     for key in reversed(path.strip().split(".")):
         nested = {key: nested}
-    return nested
+    return _as_meant(nested)
 
 
-def _scalar(value: str) -> Any:
-    """Parse a YAML scalar, and also 1e-3, which YAML 1.1 reads as a string because it has no point."""
-    parsed = yaml.safe_load(value)
+def _as_meant(settings: dict[str, Any]) -> dict[str, Any]:
+    """Read ``data: photos`` as ``--data photos``, and ``~`` as a shell does."""
+    short = {
+        key: {"name": settings[key]} for key in ("data", "encoder") if isinstance(settings.get(key), str)
+    }
+    return {key: _at_home(value) for key, value in (settings | short).items()}
+
+
+def _at_home(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _at_home(inner) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_at_home(inner) for inner in value]
+    return os.path.expanduser(value) if isinstance(value, str) and value[:2] in ("~/", "~\\") else value
+
+
+def _number(parsed: Any) -> Any:
+    """Convert 1e-3 too, which YAML 1.1 reads as a string because it has no point."""
     if isinstance(parsed, str):
         try:
             return float(parsed)

@@ -115,7 +115,7 @@ def test_a_bad_file_is_one_line_that_names_the_key(tmp_path, changes, message):
 
 
 @pytest.mark.parametrize(
-    ("text", "message"), [("[1, 2]", "holds no mapping"), ("a: [1", "not YAML"), (None, "No such file")]
+    ("text", "message"), [("[1, 2]", "has no settings"), ("a: [1", "not YAML"), (None, "No such file")]
 )
 def test_a_file_that_is_no_mapping_is_named(tmp_path, text, message):
     path = tmp_path / "flow.yaml"
