@@ -111,6 +111,15 @@ def test_rows_of_a_neighbouring_folder_label_nothing(tmp_path, table):
     assert {name: label for name, label in labels.items() if label} == {"000.jpg": "a"}
 
 
+@pytest.mark.parametrize(
+    "content",
+    ["id,class\n0,1.0\n1,0.0", "0 1.000e+00\n1 0.000e+00", "id,file,class\n1,000.dcm,1\n0,001.dcm,0"],
+)
+def test_numbers_in_other_columns_are_not_taken_for_files(content, tmp_path, table):
+    fill(tmp_path, ".", count=2)
+    assert read(tmp_path, labels=table(content))[0] == {"000.jpg": "1", "001.jpg": "0"}
+
+
 def test_the_file_names_tell_the_encoding(tmp_path, table):
     write(tmp_path, "кот.jpg")
     assert read(tmp_path, labels=table("file;label\nкот.jpg;да".encode("cp1251")))[0] == {"кот.jpg": "да"}

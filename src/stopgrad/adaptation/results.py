@@ -31,6 +31,9 @@ from stopgrad.training.plan import comparison_time
 from stopgrad.training.probes import Probed, figures_of
 from stopgrad.training.published import Prepared, Published, compare_with_published
 from stopgrad.training.results import THUMBNAIL, save_embedding
+from stopgrad.training.run_data import (
+    what_was_read,
+)
 from stopgrad.version import VERSION
 
 LAST = 4.0
@@ -68,8 +71,13 @@ def finish(
         sample = Sample.of(dataset, mild, RESIZE, settings.seed)
         sample.show(folder.sheet)
     with phase("Measuring the encoder"):
-        known = views = result.two_views(passes, dataset, viewed)
-        nodes = dict.fromkeys(("h", "z", "z_train"), measure(h, *views))
+        judged, plain = dataset.without_labels(dataset.test), h
+        if judged is not dataset.test:
+            viewed = held_out(settings.images or 0, 0, len(judged), labelled=True)[2]
+            network = result.on(passes.device)
+            plain = passes(network, judged, drawn(judged, viewed), result.size, result.unchanged)[:, 0]
+        known = views = result.two_views(passes, replace(dataset, test=judged), viewed)
+        nodes = dict.fromkeys(("h", "z", "z_train"), measure(plain, *views))
     after = before = None
     if labelled is not None:
         parts.insert(0, [fitted.head(labelled), fitted.unchanged(labelled)])
@@ -79,7 +87,7 @@ def finish(
         after, before = (Probed.of(own, dataset, settings.evaluation) for own in zip(*parts, strict=True))
     (figures,) = figures_of([after], dataset, settings.evaluation, passes.device)
     figures["quality"] = quality(*views) if viewed > 1 else math.nan
-    compared = None
+    copies, compared = before and before.copies(dataset), None
     if published is None:
         speed = 1 / passes.pace(result.on(passes.device), dataset.train, result.size, result.unchanged)[0]
     else:
@@ -127,6 +135,8 @@ def finish(
         },
         **{key: found[key] for key in ("verdict", "first_bad_step", "cause", "evidence", "fixes")},
         **nodes,
+        "copies": copies,
+        "read": what_was_read(dataset),
         "skipped": [asdict(file) for file in features.dataset.skipped],
         "run": str(folder.path),
         "stopgrad": VERSION,

@@ -7,16 +7,16 @@ from typing import NamedTuple
 
 import torch
 from torch import Tensor
-from torch.nn.functional import interpolate, normalize
+from torch.nn.functional import affine_grid, avg_pool2d, grid_sample, interpolate, normalize
 
 from stopgrad.data.sources.parts import FilePart, Part
 from stopgrad.evaluation.passes import read
 
-SIDE, SHIFT = 32, 2
-"""Images are compared at this size in pixels, moved by up to so many pixels in each direction."""
+SIDE, MARGIN = 32, 2
+"""Images are compared at this size in pixels, without a margin, by which they may be moved or cropped."""
 NEAR = 0.95
 """Correlation of their edges above which two images are near copies (docs/measurements/data.md)."""
-_PAIRS, _AT_ONCE = 32, 4096
+_PAIRS, _AT_ONCE, _STEPS = 32, 4096, 4
 
 
 class Copies(NamedTuple):
@@ -44,27 +44,53 @@ def count_copies(test: Part, train: Part, queries: Tensor, bank: Tensor) -> Copi
 
 
 def likeness(first: list[Tensor], second: list[Tensor]) -> Tensor:
-    """Return the highest correlation (N,) of the edges of N pairs of images (C, H, W), over small shifts."""
-    one, other = _edges(first), _edges(second)
-    inner, shifts = normalize(one[..., SHIFT:-SHIFT, SHIFT:-SHIFT].flatten(1)), range(2 * SHIFT + 1)
-    side = one.shape[-1] - 2 * SHIFT
-    moved = (normalize(other[..., y : y + side, x : x + side].flatten(1)) for y in shifts for x in shifts)
-    return torch.stack([(inner * window).sum(1) for window in moved]).amax(0)
+    """Return the correlation (N,) of the edges of N pairs of images (C, H, W), after aligning each pair.
+
+    Brightness would not do: it is alike in all cells, faces or X-rays. Shift and zoom are found by
+    Gauss-Newton steps, as by Lucas and Kanade (1981).
+    """
+    fixed, moving, motion = _inner(_grey(first)), _grey(second), torch.zeros(len(first), 3)
+    place = (torch.arange(MARGIN, SIDE - MARGIN) + 0.5) * 2 / SIDE - 1
+    down, right = torch.gradient(fixed, spacing=2 / SIDE, dim=(1, 2))
+    slopes = torch.stack([right, down, right * place + down * place[:, None]], dim=1).flatten(2)
+    solve = torch.linalg.solve(slopes @ slopes.mT + 1e-3 * torch.eye(3), slopes)
+    moved, edges, most = _inner(moving), _edges(fixed), 2 * MARGIN / SIDE
+    best = (edges * _edges(moved)).sum(1)
+    for _ in range(_STEPS):
+        motion = (motion + (solve @ (fixed - moved).flatten(1)[..., None])[..., 0]).clamp(-most, most)
+        matrix = torch.cat([(1 + motion[:, 2, None, None]) * torch.eye(2), motion[:, :2, None]], dim=2)
+        grid = affine_grid(matrix, list(moving.shape), align_corners=False)
+        moved = _inner(grid_sample(moving, grid, padding_mode="border", align_corners=False))
+        best = best.maximum((edges * _edges(moved)).sum(1))
+    return best
 
 
-def _edges(images: list[Tensor]) -> Tensor:
-    """Return differences of neighbouring pixels. Brightness alone is alike in all cells, faces or X-rays."""
-    x = torch.cat([interpolate(one[None].float(), SIDE, mode="bilinear", antialias=True) for one in images])
-    edges = torch.cat([x.diff(dim=2)[..., 1:], x.diff(dim=3)[..., 1:, :]], dim=1)
-    return edges.where(edges.abs() > 1e-3, 0)  # rounding would give all blank images the same edges
+def _grey(images: list[Tensor]) -> Tensor:
+    greys = (image.float().mean(0)[None, None] for image in images)
+    return torch.cat([interpolate(x, 2 * SIDE, mode="bilinear", antialias=True) for x in greys])
+
+
+def _inner(greys: Tensor) -> Tensor:
+    """Return images at half their size, without the margin, standardised. Blank ones become zero."""
+    x = avg_pool2d(greys, 2)[:, 0, MARGIN:-MARGIN, MARGIN:-MARGIN]
+    std, mean = torch.std_mean(x, (1, 2), keepdim=True)
+    return ((x - mean) / std).where(std > 1e-2, 0)
+
+
+def _edges(x: Tensor) -> Tensor:
+    return normalize(torch.cat([x.diff(dim=1).flatten(1), x.diff(dim=2).flatten(1)], dim=1))
+
+
+def _standard(vectors: Tensor) -> Tensor:
+    return normalize((vectors - vectors.mean(1, keepdim=True)).float())
 
 
 def _nearest(queries: Tensor, bank: Tensor) -> tuple[Tensor, Tensor]:
-    """Return the cosine (M,) of each centred query with its nearest row of the bank, and that row."""
-    centre, cosines, rows = bank.mean(0), [], []
+    """Return the correlation (M,) of each query with its nearest row of the bank, and that row."""
+    cosines, rows = [], []
     for some in queries.split(_AT_ONCE):
-        asked = normalize((some - centre).float())
-        found = [(asked @ normalize((part - centre).float()).T).max(1) for part in bank.split(_AT_ONCE)]
+        asked = _standard(some)
+        found = [(asked @ _standard(part).T).max(1) for part in bank.split(_AT_ONCE)]
         values, places = (torch.stack(column) for column in zip(*found, strict=True))
         best, part = values.max(0)
         cosines.append(best)

@@ -323,9 +323,11 @@ def _images(run: Run) -> str:
     if not name or ":" in name:
         return ""
     flags = [("--data", name), ("--data-dir", place), ("--labels", data.get("labels"))]
-    for key in ("image", "label", "layout", "group", "exclude", "held_out"):
-        if data.get(key) not in (None, "auto", []):
-            flags.append(("--set", f"data.{key}={json.dumps(data[key], ensure_ascii=False)}"))
+    flags += [
+        ("--set", f"data.{key}={json.dumps(data[key], ensure_ascii=False)}")
+        for key in ("image", "label", "layout", "group", "exclude", "held_out")
+        if data.get(key) not in (None, "auto", [])
+    ]
     return "".join(f" {flag} {quote(str(value))}" for flag, value in flags if value)
 
 

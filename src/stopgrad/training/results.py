@@ -38,9 +38,12 @@ from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.stored.formats import SUMMARY, stamp_npz
 from stopgrad.training.plan import SHOWN, comparison_time
-from stopgrad.training.probes import ACCURACIES, Probed, figures_of, probe_learners, probe_teacher
+from stopgrad.training.probes import ACCURACIES, BALANCED, Probed, figures_of, probe_learners, probe_teacher
 from stopgrad.training.published import Prepared, compare_with_published, published_start
 from stopgrad.training.rescue import read_rescues
+from stopgrad.training.run_data import (
+    what_was_read,
+)
 from stopgrad.version import VERSION
 
 log = logging.getLogger(__name__)
@@ -87,7 +90,7 @@ def evaluate_run(
     own, device = settings.evaluation, embedder.device
     bare: Candidate = "untrained" if "untrained" in learners else "start"
     with phase("Measuring the encoder"):
-        shown = materialise(dataset.test, own.images, embedder.size)
+        shown = materialise(dataset.without_labels(dataset.test), own.images, embedder.size)
         measured = measure_learner(learners["trained"], embedder, shown, views)
         nodes = measured.nodes
         others: dict[Candidate, Learner] = {k: one for k, one in learners.items() if k != "trained"}
@@ -126,6 +129,8 @@ def evaluate_run(
         "loss": loss,
         **{name: z[name] for name in ("std", "effective_rank", "alignment", "uniformity")},
         **{name: figures[exported][name] for name in (*ACCURACIES, "quality")},
+        **{name: value for name, value in figures[exported].items() if name in BALANCED},
+        "copies": pixels and pixels.copies(dataset),
         "learned": {
             **_learned(probed[exported], probed.get(bare), qualities[exported], qualities.get(bare)),
             "minutes": _minutes(run, settings.batch_size),
@@ -141,6 +146,7 @@ def evaluate_run(
         "teacher": figures.get("teacher"),
         "untrained": figures.get("untrained"),
         "raw_pixels": None if pixels is None else {"knn": pixels.knn},
+        "read": what_was_read(dataset),
         "skipped": [asdict(file) for file in dataset.skipped],
         "run": str(folder.path),
         "stopgrad": VERSION,

@@ -1,9 +1,10 @@
 """Build the objects of a run from its settings: data, networks and starting weights."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
+import torch
 from torch.optim.swa_utils import update_bn
 
 from stopgrad.config.schema import RunSettings
@@ -52,6 +53,10 @@ class Session:
         """Do the same as `open` with data that are already loaded."""
         if dataset.decided:
             settings = settings.but(data=settings.data.but(**dataset.decided))
+        labels = dataset.train.labels
+        if not isinstance(settings.full_method, Method) and labels is not None and (labels < 0).any():
+            # the supervised reference learns from the labelled images alone
+            dataset = replace(dataset, train=dataset.probe, probe_rows=torch.arange(len(dataset.probe)))
         facts, dataset = DataFacts.of(dataset), dataset.with_labelled(settings.evaluation.labelled)
         learner = build_learner(settings, facts, start)
         embedder = build_embedder(settings, facts, fabric, learner)

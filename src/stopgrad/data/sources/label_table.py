@@ -16,6 +16,7 @@ from stopgrad.data.sources.words import UNLABELLED, counted, some, splits_among
 from stopgrad.errors import UsageError
 
 FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
+_SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$")
 _GROUPS = ("group", "patient", "subject", "case", "slide", "lesion", "video", "clip")
 HEADINGS = {
     "image": (
@@ -139,7 +140,7 @@ def _header(rows: list[Row], files: FileNames, settings: DataSettings) -> tuple[
         above = [
             at for at in wide
             if at < data and sum(map(bool, rows[at][1])) > 1 and seen.isdisjoint(enumerate(rows[at][1]))
-            and not any(re.search(r"\.[a-zA-Z]{3,4}$", cell) for cell in rows[at][1])
+            and not any(map(_SUFFIX.search, rows[at][1]))
         ]  # fmt: skip
         if not above:
             return [], [row for at, row in enumerate(rows) if at >= data or sum(map(bool, row[1])) > 1]
@@ -179,8 +180,11 @@ def _columns(
         return [at for at in (usual if role else filled) if at not in places.values()]
 
     def names_files(at: int) -> tuple[bool, bool, int]:
-        found = {cell for cell in cells[at] if files.knows(cell)}
-        return any(not cell.isdecimal() for cell in found), at in free("image"), len(found)
+        """Rank a column. Numbers and single words can equal the names of files by chance."""
+        found, usual = {cell for cell in cells[at] if files.knows(cell)}, at in free("image")
+        suffixed = any(map(_SUFFIX.search, cells[at] if usual else found))
+        worded = sum(any(map(str.isalpha, cell)) for cell in map(_plain, found))
+        return suffixed or 2 * worded > len(cells[at]), usual, len(found)
 
     def names_splits(at: int) -> bool:
         meant = _meanings("split", set(cells[at]))
@@ -228,11 +232,18 @@ def _meanings(role: str, cells: set[str]) -> dict[str, str]:
     """Return the value that each cell stands for, "" for none. Cells that are no split are left out."""
     if role == "split":
         return splits_among(cells) | {cell: "" for cell in cells if cell.casefold() in EMPTY}
-    meant = {cell: re.sub(r"^(-?\d+)[.,]00?$", r"\1", " ".join(cell.split())) for cell in cells}
+    meant = {cell: _plain(cell) for cell in cells}
     empty = set(EMPTY) - ({"-"} if "+" in cells else set())
     if role == "label" and set(meant.values()) - {""} != {"-1", "1"} and "+1" not in cells:
         empty.add("-1")
     return {cell: "" if value.casefold() in empty else value for cell, value in meant.items()}
+
+
+def _plain(cell: str) -> str:
+    """Return a cell with single spaces, and a whole number without the decimals that programs add."""
+    if re.fullmatch(r"-?\d{1,15}([.,]00?|\.\d+[eE]\+\d\d)", cell) or (len(cell) == 1 and cell.isdecimal()):
+        return f"{float(cell.replace(',', '.')):.15g}"
+    return " ".join(cell.split())
 
 
 def _same(value: str) -> str:

@@ -1,10 +1,9 @@
 """What the usual names of folders and splits mean, and short lists of names for messages."""
 
 import re
+import unicodedata
 from collections.abc import Iterable
 from functools import lru_cache
-
-from stopgrad.data.sources.decode import printable
 
 SPLITS = {
     **dict.fromkeys(("train", "training", "trainval", "trainset", "trainingset", "trn"), "train"),
@@ -32,7 +31,7 @@ def words(name: str) -> tuple[str, ...]:
     >>> words("TrainImages_2017"), words("traindata")
     (('train', 'images'), ('train', 'data'))
     """
-    spaced = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower()
+    spaced = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", unicodedata.normalize("NFKC", name)).lower()
     spaced = re.sub(r"\b(train|training|val|validation|test|testing)(?=data|images|annot)", r"\1 ", spaced)
     return tuple(re.findall(r"[^\W\d_]+", spaced))
 
@@ -73,7 +72,8 @@ def some(names: Iterable[str], most: int = 3) -> str:
     'a, b, c and 2 more'
     """
     every = list(names)
-    shown = ", ".join(" ".join(printable(name).split())[:120] for name in every[:most])
+    shown = ", ".join(name[:120] for name in every[:most])
+    shown = "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in shown)
     return shown + (f" and {len(every) - most:,} more" if len(every) > most else "")
 
 
