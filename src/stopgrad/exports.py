@@ -375,6 +375,8 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         "architecture": name,
         "num_classes": classes,
         "num_features": encoder.width,
+        # transformers' AutoModel drops that layer, so its `pooler_output` would be another vector
+        "do_pooling": not classes,
         "model_args": {k: v for k, v in arguments.items() if k not in ("pretrained", "num_classes")},
         "pretrained_cfg": {**shown, "num_classes": classes, **_layers(encoder.body)},
         "stopgrad": about,

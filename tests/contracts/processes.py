@@ -15,14 +15,17 @@ import torch.distributed as dist
 from lightning_fabric import Fabric
 from torch import Tensor
 
+from stopgrad.catalog import CATALOG
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import Embedder, measure_learner
 from stopgrad.evaluation.shares import Shares
+from stopgrad.training.batch_norm import join_batch_norm
 from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.distributed import join_batch_norm, launch, settle_buckets
+from stopgrad.training.distributed import launch, settle_buckets
+from stopgrad.training.dropout import join_dropout
 from stopgrad.training.optimizer import build_optimizer
 
 IMAGES, BATCH, STEPS = 96, 24, 2
@@ -32,6 +35,9 @@ EVALUATED = 70
 
 
 def settings(name: str) -> RunSettings:
+    """The settings of a method, or for the name of an encoder those of BYOL with it."""
+    if name not in CATALOG:
+        return settings("byol").but(encoder={"name": name}, view_size=16 if name == "resnet-s" else 32)
     out = {} if name in ("distil", "patches") else {"out": 8}  # there it follows the teacher
     changes = {"view_size": 8, "projector": {"hidden": (16,), **out}, "device": "cpu", "precision": "fp32"}
     return resolve({"method": name, "recipe": "digits-smoke", **changes})
@@ -49,6 +55,7 @@ def train(name: str, fabric: Fabric) -> dict[str, Any]:
     own = settings(name)
     bare = build_learner(own, FACTS).to(torch.float64)
     join_batch_norm(bare, fabric)
+    join_dropout(bare, fabric)
     learner, optimizer = fabric.setup(bare, build_optimizer(own.optimizer, bare))
     settle_buckets(learner)
     rows = slice(

@@ -10,6 +10,7 @@ from stopgrad.catalog import CATALOG
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.training.distributed import launch
 
+from .families import FAMILIES, RELATIVES
 from .methods import NEW
 
 SCRIPT = Path(__file__).with_name("processes.py")
@@ -41,6 +42,11 @@ def results(forks, tmp_path_factory):
 @pytest.fixture(scope="module")
 def two(results):
     return results("torchrun", 2, REST)
+
+
+@pytest.fixture(scope="module")
+def families(results):
+    return results("torchrun", 2, FAMILIES.values())
 
 
 @pytest.fixture(scope="module")
@@ -78,6 +84,17 @@ def assert_as_one(name, found):
 @pytest.mark.parametrize("name", REST)
 def test_two_processes_do_what_one_does_on_the_joint_batch(name, two):
     assert_as_one(name, two)
+
+
+@pytest.mark.parametrize("family", FAMILIES)
+def test_two_processes_train_each_family_of_encoders_as_one_does(family, families):
+    assert_as_one(FAMILIES[family], families)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", RELATIVES)
+def test_two_processes_train_related_encoders_as_one_does(name, results):
+    assert_as_one(name, results("torchrun", 2, [name]))
 
 
 @pytest.mark.parametrize("name", FEW)

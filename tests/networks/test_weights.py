@@ -7,14 +7,14 @@ import timm
 import torch
 import torchvision
 import transformers
-from huggingface_hub.errors import EntryNotFoundError
 from safetensors.torch import save_file
 from torch import nn
 
 from stopgrad.errors import UsageError
 from stopgrad.networks.descriptions import input_of
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
-from stopgrad.networks.weight_files import file_in, locate, read_weights
+from stopgrad.networks.hub import locate
+from stopgrad.networks.weight_files import file_in, read_weights
 from stopgrad.networks.weights import fill, timm_weights
 from stopgrad.resize import Resize, resize_square
 
@@ -197,24 +197,6 @@ def test_no_network_is_chosen_that_has_the_same_shapes_but_other_features(kind, 
     for changed in ({}, change):
         transformers.AutoConfig.for_model(kind, **changed).save_pretrained(tmp_path)
         assert ("encoder" in input_of(str(tmp_path), None)) == (not changed)
-
-
-def test_only_one_file_of_weights_is_downloaded(tmp_path, monkeypatch):
-    hub = {"a/both": {"config.json", "model.safetensors", "pytorch_model.bin"}, "a/none": {"config.json"}}
-    got = []
-
-    def download(model, name):
-        if name not in hub[model]:
-            raise EntryNotFoundError(name)
-        got.append(name)
-        return str(tmp_path / name)
-
-    monkeypatch.setattr("huggingface_hub.hf_hub_download", download)
-    assert locate("hf:a/both") == tmp_path
-    assert got == ["config.json", "model.safetensors"]
-    for source, says in (("hf:a/none", "found neither"), ("hf:a/typo", "could not be downloaded")):
-        with pytest.raises(UsageError, match=f"{source}: {says}"):
-            locate(source)
 
 
 @pytest.mark.slow

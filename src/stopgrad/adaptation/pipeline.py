@@ -22,7 +22,7 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
 from stopgrad.files import write_text
 from stopgrad.networks.adapted import Joined, Source
-from stopgrad.networks.weight_files import locate
+from stopgrad.networks.hub import locate
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.distributed import launch, peers

@@ -1,5 +1,7 @@
 """Turn the arguments of `stopgrad adapt` into its settings."""
 
+import os
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -8,14 +10,16 @@ from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.invariances import read_ignored
 from stopgrad.errors import UsageError
+from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
-from stopgrad.networks.weight_files import HUB
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.run import ADAPT, RunFolder
 from stopgrad.stored.exports import export_files
 from stopgrad.training.pretrain import check_resumed, holds_run
 
 Names = str | Path | Sequence[str | Path] | None
+_COMMA = re.compile(r",(?!(?:[^()]|\([^()]*\))*\))")
+"""A comma outside parentheses."""
 
 
 def sources_of(weights: Names, models: Names) -> list[dict[str, str]]:
@@ -73,10 +77,12 @@ def _read(config: Path) -> dict[str, Any]:
 
 
 def _listed(names: Names) -> list[str]:
-    """Split at commas, except in the name of an existing path."""
+    """Split at commas, except in the name of an existing path, and between the arguments of a network."""
     given = [] if names is None else [str(names)] if isinstance(names, str | Path) else map(str, names)
     return [
-        one for name in given for one in ([name] if Path(name).exists() else map(str.strip, name.split(",")))
+        one
+        for name in given
+        for one in ([name] if os.path.exists(name) else map(str.strip, _COMMA.split(name)))
     ]
 
 

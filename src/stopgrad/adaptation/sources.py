@@ -16,9 +16,8 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, drawn, read, whole
 from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
 from stopgrad.networks.encoders import EncoderSettings, build_encoder, patch_size
-from stopgrad.networks.hub import Download, Unreachable, about
+from stopgrad.networks.hub import HUB, Download, Unreachable, about
 from stopgrad.networks.patches import PATCHES, PatchEncoder
-from stopgrad.networks.weight_files import HUB
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.training.published import USUAL_SIZE, Published
 from stopgrad.training.start import read_into

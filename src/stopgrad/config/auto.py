@@ -8,7 +8,7 @@ from stopgrad.config.facts import Facts, Machine, Weights
 from stopgrad.config.recipes import OF_DATA, RECIPES
 from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError, unknown
-from stopgrad.networks.encoders import CONVNET_S, SMALL, EncoderSettings, patch_size, with_stem
+from stopgrad.networks.encoders import CONVNET_S, SMALL, EncoderSettings, with_stem
 from stopgrad.networks.patches import PATCHES
 from stopgrad.parts.target import Teacher
 
@@ -77,7 +77,7 @@ def of_weights(weights: Weights, machine: Machine) -> dict[str, Any]:
 def teacher(given: Teacher, resize: dict[str, Any], size: int, facts: Facts) -> Teacher:
     """Complete a teacher from its weights. ``resize`` has the user's choices, ``size`` is the run's own."""
     weights = facts.teacher or Weights()
-    name = given.name or weights.encoder.get("name", CONVNET_S)
+    name = weights.encoder.get("name") or given.name or CONVNET_S
     size = given.size or image_size(weights, facts.machine, TEACHER_SIZE) or size
     stem, usual = weights.encoder.get("stem"), with_stem(EncoderSettings(name=name), size).stem
     stem = given.stem or (None if stem in (usual, "auto") else stem)
@@ -94,6 +94,7 @@ def photographs(
     started: bool = False,
     own_teacher: bool = False,
     stop_when_flat: bool = False,
+    transformer: bool = False,
 ) -> dict[str, Any]:
     """Return default settings for users' own images, based on their number, their size, and the device.
 
@@ -107,6 +108,7 @@ def photographs(
         started: whether the encoder starts from pretrained weights.
         own_teacher: whether these weights are also its teacher.
         stop_when_flat: whether the run may end early. It is then evaluated more often.
+        transformer: whether the encoder has self-attention.
     """
     cpu = machine.device == "cpu"
     side = min(found.height or 224, found.width or 224)
@@ -122,7 +124,7 @@ def photographs(
     encoder = encoder or ("resnet-s" if cpu else "resnet18")
     if started:
         # a pretrained transformer collapses at the rates that suit convolutional networks
-        lr, taught_lr = (1e-5, 1e-5) if patch_size(encoder) else (1e-4, 1e-3)
+        lr, taught_lr = (1e-5, 1e-5) if transformer else (1e-4, 1e-3)
         optimizer = {"name": "adamw", "lr": lr, "weight_decay": 0.05}
         # on a CPU, small batches give more steps in about the same time
         taught |= {"optimizer": {"lr": taught_lr}, "batch_size": min(batch, 32) if cpu else batch}

@@ -42,6 +42,7 @@ class Facts:
     """The facts for one run. Those that none of its defaults depends on are None.
 
     ``start`` describes the starting weights, and ``teacher_width`` the length of the teacher's vectors.
+    ``transformer`` tells whether the encoder has self-attention.
     """
 
     machine: Machine
@@ -49,3 +50,4 @@ class Facts:
     start: Weights | None = None
     teacher: Weights | None = None
     teacher_width: int | None = None
+    transformer: bool | None = None

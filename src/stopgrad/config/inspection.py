@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, get_args
 
+from stopgrad.config.auto import CONTINUE
 from stopgrad.config.facts import Facts, Weights
 from stopgrad.config.flags import Device
 from stopgrad.config.layers import Request, layered, open_teacher, section, settings_from
@@ -11,9 +12,11 @@ from stopgrad.config.machine import inspect_machine, resolve_device
 from stopgrad.config.runs import of_run
 from stopgrad.data.sources import survey
 from stopgrad.errors import names_checked
-from stopgrad.networks.descriptions import input_of
+from stopgrad.networks.descriptions import input_of, network_of
 from stopgrad.networks.encoders import RESNETS, EncoderSettings, build_encoder, with_stem
 from stopgrad.networks.patches import PATCHES
+from stopgrad.networks.structure import is_transformer
+from stopgrad.networks.timm_names import completed
 from stopgrad.networks.weights import stem_in
 
 
@@ -32,6 +35,8 @@ def inspect(changes: Mapping[str, Any]) -> Facts:
     if (request := Request.of(changes, facts)).needs_images:
         checked = settings_from(changes, facts)
         resolve_device(checked.device)
+        if request.recipe == CONTINUE:
+            facts = replace(facts, transformer=is_transformer(checked.encoder.name))
         facts = replace(facts, images=survey(checked.data))
     return _with_teacher(replace(request, facts=facts))
 
@@ -41,6 +46,7 @@ def inspect_weights(source: str, name: str | None) -> Weights:
     if (checkpoint := of_run(source)) is not None:
         own, (_, mean, std, *_) = checkpoint["settings"], checkpoint["data"]
         built = with_stem(EncoderSettings(**own["encoder"]), own["view_size"])
+        name = name and completed(name, built.name)
         kept = {"name", "stem", "batch_norm", "resize"} if name in (None, built.name) else set()
         projector = own["projector"] if own.get("projector", {}).get("kind") == "mlp" else None
         return Weights(
@@ -52,7 +58,9 @@ def inspect_weights(source: str, name: str | None) -> Weights:
         )
     known = input_of(source, name)
     encoder = known.get("encoder", {})
-    if name in RESNETS:
+    if name is not None and (whole := network_of(source, name)) != name:
+        encoder = {"name": whole}
+    elif name in RESNETS:
         encoder = {"stem": encoder["stem"] if encoder.get("name") == name else stem_in(source, name)}
     elif name is not None:
         encoder = {}

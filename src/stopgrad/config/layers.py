@@ -49,6 +49,8 @@ class Request:
             stem = facts.start.encoder.get("stem")
             if encoder.get("stem") in ("auto", "cifar") and stem in CIFAR_STEMS and not _complete(changes):
                 given = merge(given, {"encoder": {"stem": stem}})  # the weights know which CIFAR stem
+            if "name" in facts.start.encoder and not _complete(changes):  # and which arguments of timm
+                given = merge(given, {"encoder": {"name": facts.start.encoder["name"]}})
         method = changes.get("method", auto.method(_data(changes), facts))
         if not isinstance(method, str):
             raise UsageError(
@@ -163,6 +165,7 @@ def _recipe(request: Request) -> Nested:
     if request.recipe == auto.CONTINUE:
         published = facts.start is not None and not facts.start.of_run
         chosen |= {"started": True, "own_teacher": published and given.get("teacher", {}) is not None}
+        chosen["transformer"] = bool(facts.transformer)
     count = min(facts.images.images, checked.data.limit or facts.images.images)
     return auto.photographs(replace(facts.images, images=count), facts.machine, **chosen)
 

@@ -99,10 +99,12 @@ def _normalisation(model: nn.Module, batch: Any, views: Views) -> list[Finding]:
         says = "one image per process: batch normalisation needs at least two"
         fix = "raise the batch size, or use another normalisation"
         findings.append(Finding("batch-of-one", "fault", says, fix))
-    plain = [norm for norm in norms if type(norm) in (nn.BatchNorm1d, nn.BatchNorm2d, nn.BatchNorm3d)]
+    plain = [norm for norm in norms if isinstance(norm, nn.BatchNorm1d | nn.BatchNorm2d | nn.BatchNorm3d)]
     if world_size() > 1 and plain:
         says = f"{len(plain)} batch normalisation layers use only the part of the batch in their own process"
-        fix = "torch.nn.SyncBatchNorm.convert_sync_batchnorm(model)"
+        # PyTorch's function would remove the activations that timm keeps inside these layers
+        of_timm = any(type(norm).__module__.startswith("timm.") for norm in plain)
+        fix = f"{'timm.layers' if of_timm else 'torch.nn.SyncBatchNorm'}.convert_sync_batchnorm(model)"
         findings.append(Finding("sync-batch-norm", "warning", says, fix))
     return findings
 

@@ -36,7 +36,7 @@ class SourceName(NamedTuple):
 
     def __str__(self) -> str:
         stem = "" if self.stem == "auto" else f"~{self.stem}"
-        network = f"({self.network})" if self.network.startswith(ADAPTED) else self.network
+        network = f"({self.network})" if re.search(r"[@(]", self.network) else self.network
         return f"{network}{stem}@{self.size}[{','.join(self.layers)}]"
 
 
@@ -44,14 +44,18 @@ def parse_name(name: str) -> tuple[int, list[SourceName]]:
     """Return the width and the sources of an adapted encoder; `UsageError` if the name has another form."""
     width, _, rest = name.removeprefix(ADAPTED).partition("/")
     parts: list[str] = []
-    for part in rest.split("+"):  # a source that is itself adapted stands in parentheses
+    for part in rest.split("+"):  # a source that is itself adapted, or has arguments, stands in parentheses
         inside = parts and parts[-1].count("(") > parts[-1].count(")")
         parts.append(f"{parts.pop()}+{part}" if inside else part)
     found = [_SOURCE.fullmatch(part) for part in parts]
     if not width.isdecimal() or not all(found):
         raise UsageError(f"encoder.name: {name} is not a name that `stopgrad adapt` has written")
     return int(width), [
-        SourceName(m[1].strip("()"), m[2] or "auto", int(m[3]), tuple(m[4].split(","))) for m in found if m
+        SourceName(
+            m[1].removeprefix("(").removesuffix(")"), m[2] or "auto", int(m[3]), tuple(m[4].split(","))
+        )
+        for m in found
+        if m
     ]
 
 

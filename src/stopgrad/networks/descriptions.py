@@ -6,8 +6,10 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.errors import UsageError, first_line, require
-from stopgrad.networks.encoders import RESNETS, SMALL, TIMM_PREFIX, patch_size
-from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, locate
+from stopgrad.networks.encoders import RESNETS, patch_size
+from stopgrad.networks.hub import locate
+from stopgrad.networks.timm_names import TIMM_PREFIX, completed, published_config, with_arguments
+from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, INDEXES
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.stored.exports import export_files, is_first_description, read_description
 
@@ -47,7 +49,7 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
         UsageError: if ``config.json`` is not valid JSON; see also `locate`.
     """
     path = locate(source)
-    folder = path if path.is_dir() else path.parent if path.name in FILES else None
+    folder = path if path.is_dir() else path.parent if path.name in (*FILES, *INDEXES) else None
     config, pictures = (_json(folder, file) for file in DESCRIPTIONS)
     description = export_files(path)[1]
     if "stopgrad" in config or is_first_description(description):
@@ -55,16 +57,24 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
     known: dict[str, Any] = {}
     if "architecture" in config:
         ours = config.get("stopgrad", {}).get("encoder")
-        known["encoder"] = ours or {"name": f"{TIMM_PREFIX}{config['architecture']}"}
+        if not isinstance(arguments := config.get("model_args") or {}, dict):
+            raise UsageError(f"{source}: model_args in {DESCRIPTIONS[0]} must map names to values")
+        known["encoder"] = ours or {
+            "name": with_arguments(f"{TIMM_PREFIX}{config['architecture']}", arguments)
+        }
     elif (same := _timm_name(config)) is not None:
         known["encoder"] = {"name": f"{TIMM_PREFIX}{same}"}
-    name = name or known.get("encoder", {}).get("name")
-    published = f"{name}.tv_in1k" if name in RESNETS and source != PRETRAINED else name
-    shown = config.get("pretrained_cfg") or _timm_knows(published)
+    trained = known.get("encoder", {}).get("name")
+    name = completed(name, trained) if name and trained else name or trained
+    published = f"{TIMM_PREFIX}{name}.tv_in1k" if name in RESNETS and source != PRETRAINED else name
+    flat = config if {"architecture", "mean"} <= config.keys() else None  # as early versions of timm wrote it
+    shown = config.get("pretrained_cfg") or flat or _timm_knows(published)
     known |= {key: shown[key] for key in ("mean", "std") if shown.get(key)}
     if shown.get("input_size"):
         known["size"] = shown["input_size"][-1]
-    if "image_mean" in pictures:
+    if pictures.get("do_normalize") is False:
+        known |= {"mean": [0.0] * 3, "std": [1.0] * 3}
+    elif "image_mean" in pictures:
         known |= {"mean": pictures["image_mean"], "std": pictures["image_std"]}
     if size := _side(pictures.get("crop_size") or config.get("image_size")):
         known["size"] = size
@@ -73,6 +83,11 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
     if resize := known.get("encoder", {}).get("resize") or _resize_of(shown, pictures):
         known["resize"] = resize
     return known
+
+
+def network_of(source: str, name: str) -> str:
+    """Return the name of an encoder, with the arguments that the ``config.json`` of its weights has."""
+    return completed(name, input_of(source, None).get("encoder", {}).get("name", name))
 
 
 def _resize_of(timm: Mapping[str, Any], processor: Mapping[str, Any]) -> dict[str, Any]:
@@ -114,10 +129,7 @@ def _timm_name(config: Mapping[str, Any]) -> str | None:
 
 
 def _timm_knows(name: str | None) -> Mapping[str, Any]:
-    if name is None or name in SMALL:
-        return {}
-    found = require("timm", "vision").get_pretrained_cfg(name.removeprefix(TIMM_PREFIX))
-    return {} if found is None else dict(found.to_dict())
+    return published_config(name) if name and (name in RESNETS or name.startswith(TIMM_PREFIX)) else {}
 
 
 def _json(folder: Path | None, name: str) -> dict[str, Any]:

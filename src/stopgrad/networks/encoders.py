@@ -14,6 +14,7 @@ from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.frozen import Frozen
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.patches import PATCHES, PatchEncoder
+from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name
 from stopgrad.resize import PLAIN, Resize
 
 Stem = Literal["auto", "imagenet", "cifar", "solo-learn", "lightly"]
@@ -30,7 +31,6 @@ SMALL: dict[str, tuple[str, dict[str, Any]]] = {
 
 They end in a linear layer, timm's classifier. So their vectors can have negative numbers, and can be equal to
 those of a teacher. For images above `SMALL_IMAGE`, see `timm_call`."""
-TIMM_PREFIX = "timm/"
 KNOWN = [CONVNET_S, *SMALL, *RESNETS, "timm/NAME"]
 SMALL_IMAGE = 48
 """Largest side in pixels of images that ResNets shrink less, because they have few details."""
@@ -41,8 +41,8 @@ class EncoderSettings(Frozen):
 
     name: str = CONVNET_S
     """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), convnet-s (for the bundled
-    digits), resnet18, resnet50, or timm/NAME for any model of timm. auto chooses one that suits the images
-    and the device."""
+    digits), resnet18, resnet50, or timm/NAME for any model of timm, also with arguments:
+    timm/resnet18(act_layer='silu'). auto chooses one that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
     table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). solo-learn, lightly:
@@ -109,7 +109,7 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
     """
     if settings.name in RESNETS:
         settings = with_stem(settings, image_size)
-        body = _timm_model(settings.name, channels, image_size)
+        body = timm_model(settings.name, channels, image_size)
         if settings.stem in CIFAR_STEMS:
             _set_cifar_stem(body, channels, settings.stem)
     elif settings.stem != "auto":
@@ -120,7 +120,7 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
     elif settings.name == CONVNET_S:
         body = _convnet_s(channels, image_size)
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
-        body = _timm_model(settings.name, channels, image_size)
+        body = timm_model(settings.name, channels, image_size)
     elif settings.name.startswith(ADAPTED):
         modes, sources = parse_name(settings.name)
         body = Adapted([_source(name, channels) for name in sources], modes)
@@ -139,16 +139,12 @@ def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[s
     Raises:
         UsageError: if timm has no model of this name.
     """
-    timm = require("timm", "vision")
-    name, own = SMALL.get(encoder, (encoder.removeprefix(TIMM_PREFIX), {}))
+    name, own = SMALL.get(encoder) or split_name(encoder)
     if encoder in SMALL and image_size > SMALL_IMAGE:
         # each stage but the first halves the resolution: the first one is left empty, the others come later
         own = {**own, "channels": [64, *own["channels"][:-1]], "layers": [0, *own["layers"][:-1]]}
-    if not timm.is_model(name):
-        raise _unknown_timm(name, timm.list_models())
     arguments: dict[str, Any] = {"pretrained": False, "num_classes": 0, "in_chans": channels, **own}
-    pretrained = timm.get_pretrained_cfg(name, allow_unregistered=True)
-    if pretrained is not None and pretrained.fixed_input_size:
+    if published_config(name).get("fixed_input_size"):
         arguments["img_size"] = image_size
     return name, arguments
 
@@ -156,12 +152,12 @@ def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[s
 def patch_size(encoder: str) -> int | None:
     """Return the side in pixels of the patches that a transformer cuts images into; None for other networks.
 
-    timm records it only in the name, so a transformer that is named otherwise is not recognised.
+    It is read from the name. Transformers with several stages mostly name none.
 
     >>> patch_size("timm/vit_small_patch14_dinov2"), patch_size("resnet18")
     (14, None)
     """
-    found = re.search(r"_patch(\d+)", encoder)
+    found = re.search(r"\bpatch_size=\[?(\d+)", encoder) or re.search(r"_patch(\d+)", encoder)
     return int(found[1]) if found else None
 
 
@@ -172,22 +168,26 @@ def _source(name: SourceName, channels: int) -> Source:
     return Source(name, build_encoder(settings, channels, name.size).body, channels)
 
 
-def _unknown_timm(name: str, models: list[str]) -> UsageError:
-    from difflib import get_close_matches
-
-    near = get_close_matches(name, models, n=3)
-    hint = f", similar names: {', '.join(TIMM_PREFIX + model for model in near)}" if near else ""
-    return UsageError(
-        f"encoder.name: timm has no model '{name}'{hint}; timm.list_models() lists all {len(models)}"
-    )
-
-
-def _timm_model(encoder: str, channels: int, image_size: int) -> nn.Module:
+def timm_model(encoder: str, channels: int, image_size: int) -> nn.Module:
+    """Build a network of timm with random weights; `UsageError` if it cannot be built for such images."""
     name, arguments = timm_call(encoder, channels, image_size)
     timm = require("timm", "vision")
     try:
         model: nn.Module = timm.create_model(name, **arguments)
-    except (AssertionError, RuntimeError, TypeError, ValueError, ZeroDivisionError) as error:
+    except (
+        ArithmeticError,
+        AssertionError,
+        AttributeError,
+        LookupError,
+        RuntimeError,
+        TypeError,
+        ValueError,
+    ) as error:
+        if split_name(encoder)[1]:
+            raise UsageError(
+                f"encoder.name: timm {timm.__version__} cannot build {encoder} for {image_size} pixels "
+                f"({first_line(error)}); check the arguments, or update timm"
+            ) from error
         raise _does_not_fit(encoder, channels, image_size, error) from error
     return model
 

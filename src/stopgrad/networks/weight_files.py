@@ -1,13 +1,12 @@
 """Read weight files of other libraries, without running any code that they contain."""
 
 import argparse
+import json
 import pickle
 import re
 import warnings
 import zipfile
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -16,17 +15,17 @@ from safetensors import SafetensorError
 from safetensors.torch import load_file
 from torch import Tensor
 
-from stopgrad.errors import UsageError, first_line, require
+from stopgrad.errors import UsageError, first_line
 from stopgrad.stored.exports import FIRST_WEIGHTS
 
 FILES = ("model.safetensors", "pytorch_model.bin")
 """Names that transformers and timm give the weight file in a folder, next to ``config.json``."""
+INDEXES = tuple(f"{name}.index.json" for name in FILES)
+"""What replaces them if the weights are split into several files, the shards: a list of these."""
 SUFFIXES = (".pt", ".pth", ".ckpt", ".bin", ".safetensors")
 """Allowed suffixes of weight files."""
 DESCRIPTIONS = ("config.json", "preprocessor_config.json")
 """Files next to the weights that describe the network and its images."""
-HUB = "hf:"
-"""Prefix for the name of a model on the Hugging Face hub."""
 CONTAINERS = ("state_dict", "model_state_dict", "model")
 """Keys under which frameworks store the weights in a checkpoint."""
 
@@ -61,47 +60,22 @@ TRANSFORMERS: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
 names. Applied in order."""
 
 
-def locate(source: str) -> Path:
-    """Return the file or folder of some weights. A model ``hf:OWNER/NAME`` is downloaded to the hub's cache.
+def shards_of(path: Path) -> list[Path]:
+    """Return the files that one of the :data:`INDEXES` lists. Any other file is its own only shard.
 
     Raises:
-        UsageError: if the model cannot be downloaded, or has none of the :data:`FILES`.
+        UsageError: if the index is damaged, or lists anything but weight files in its own folder.
     """
-    return _download(source) if source.startswith(HUB) else Path(source)
-
-
-def cached(source: str) -> Path | None:
-    """Return the weight file of ``hf:OWNER/NAME`` if the hub's cache has all that `locate` would download."""
-    find, model = require("huggingface_hub", "vision").try_to_load_from_cache, source.removeprefix(HUB)
-    try:  # each is a path, a mark that the model has no such file, or None if that is not known
-        config, processor, *weights = (find(model, name) for name in (*DESCRIPTIONS, *FILES))
-    except ValueError:  # not a valid name
-        return None
-    # timm describes its preprocessing in config.json
-    if not isinstance(config, str) or not (processor or b'"pretrained_cfg"' in Path(config).read_bytes()):
-        return None
-    return next((Path(file) for file in weights if isinstance(file, str)), None)
-
-
-@cache
-def _download(source: str) -> Path:
-    """Download the descriptions of a model and one file of weights, and return their folder."""
-    hub, errors = require("huggingface_hub", "vision"), require("huggingface_hub.errors", "vision")
-    model = source.removeprefix(HUB)
+    if path.name not in INDEXES:
+        return [path]
     try:
-        hub.hf_hub_download(model, DESCRIPTIONS[0])
-        for name in (*DESCRIPTIONS[1:], *FILES):
-            with suppress(errors.EntryNotFoundError):
-                file = Path(hub.hf_hub_download(model, name))
-                if name in FILES:
-                    return file.parent
-    except Exception as error:  # the libraries that download may raise any error
-        raise UsageError(
-            f"{source}: could not be downloaded ({first_line(error)}); check the name and the connection"
-        ) from None
-    raise UsageError(
-        f"{source}: found neither {' nor '.join(FILES)}; download the weights and give their file"
-    )
+        names = sorted(set(json.loads(path.read_bytes())["weight_map"].values()))
+        usable = all(re.fullmatch(r"[\w .-]+", name) and name.endswith(SUFFIXES) for name in names)
+    except (AttributeError, KeyError, TypeError, ValueError):
+        usable = False
+    if not usable or not names:
+        raise UsageError(f"{path}: damaged; its weight_map must name weight files in the same folder")
+    return [path.with_name(name) for name in names]
 
 
 def read_weights(path: Path) -> dict[str, Tensor]:
@@ -109,17 +83,24 @@ def read_weights(path: Path) -> dict[str, Tensor]:
 
     Args:
         path: a file that ends in one of :data:`SUFFIXES`: a state dict, or a checkpoint with one inside.
+            Or one of the :data:`INDEXES`.
 
     Raises:
         UsageError: if the file does not exist, has another format, or holds no tensors.
     """
     if not path.is_file():
         raise UsageError(f"{path}: no such file")
+    return _as_timm({key: w for shard in shards_of(path) for key, w in _read_shard(shard).items()})
+
+
+def _read_shard(path: Path) -> dict[str, Tensor]:
+    if not path.is_file():
+        raise UsageError(f"{path}: this part of the weights is missing; download it again")
     if path.suffix.lower() not in SUFFIXES:
         raise UsageError(f"{path}: the name of a checkpoint must end in {', '.join(SUFFIXES)}")
     if path.suffix.lower() == ".safetensors":
         try:
-            return _as_timm(load_file(path))
+            return load_file(path)
         except (SafetensorError, OSError) as error:
             raise UsageError(f"{path}: not a safetensors file, or damaged ({error})") from None
     content = read_torch(path)
@@ -134,7 +115,7 @@ def read_weights(path: Path) -> dict[str, Tensor]:
         raise UsageError(
             f"{path}: contains no state dict, neither at the top level nor under {', '.join(CONTAINERS)}"
         )
-    return _as_timm(tensors)
+    return tensors
 
 
 def read_torch(path: Path) -> Any:
@@ -172,7 +153,7 @@ def file_in(folder: Path) -> Path:
     Raises:
         UsageError: if there is none, or more than one candidate.
     """
-    usual = [folder / name for name in (*FILES, *FIRST_WEIGHTS) if (folder / name).is_file()]
+    usual = [folder / name for name in (*FILES, *INDEXES, *FIRST_WEIGHTS) if (folder / name).is_file()]
     files = usual[:1] or sorted(file for file in folder.iterdir() if file.suffix.lower() in SUFFIXES)
     if len(files) != 1:
         several = f"several weight files ({', '.join(file.name for file in files[:4])}); choose one"

@@ -15,7 +15,7 @@ from typing import NamedTuple, NoReturn
 import torch
 from torch import Tensor, nn
 
-from stopgrad.errors import UsageError, first_line, require
+from stopgrad.errors import UsageError, require
 from stopgrad.networks.encoders import (
     RESNETS,
     SMALL,
@@ -25,7 +25,9 @@ from stopgrad.networks.encoders import (
     build_encoder,
     timm_call,
 )
-from stopgrad.networks.weight_files import file_in, locate, read_weights
+from stopgrad.networks.hub import downloading, locate
+from stopgrad.networks.timm_names import published_config
+from stopgrad.networks.weight_files import file_in, read_weights
 
 PRETRAINED = "pretrained"
 """Name for the weights that timm itself provides for a network."""
@@ -74,10 +76,11 @@ def timm_weights(encoder: Encoder) -> dict[str, Tensor]:
             f"timm has no weights for {name}; choose one of timm's networks with --model timm/NAME"
         )
     called, arguments = timm_call(name, encoder.channels, encoder.image_size)
-    try:
+    published = published_config(called)
+    if not any(published.get(place) for place in ("hf_hub_id", "url", "file")):
+        raise UsageError(f"timm has no weights for {name}; timm.list_pretrained() lists those that it has")
+    with downloading(f"timm's weights of {name}", published.get("hf_hub_id") or name):
         network = require("timm", "vision").create_model(called, **{**arguments, "pretrained": True})
-    except Exception as error:  # the libraries that download may raise any error
-        raise UsageError(f"timm's weights of {name} could not be downloaded ({first_line(error)})") from None
     return dict(network.state_dict())
 
 

@@ -8,8 +8,10 @@ from pathlib import Path
 
 import torch
 
-from stopgrad.errors import UsageError, require
-from stopgrad.networks.encoders import RESNETS, TIMM_PREFIX, Encoder, EncoderSettings, build_encoder
+from stopgrad.errors import UsageError
+from stopgrad.networks.descriptions import network_of
+from stopgrad.networks.encoders import RESNETS, Encoder, EncoderSettings, build_encoder
+from stopgrad.networks.timm_names import TIMM_PREFIX, published_config
 from stopgrad.networks.weight_files import read_weights
 from stopgrad.networks.weights import ignored, library_of, load, recognise, stem_of
 
@@ -62,7 +64,7 @@ def load_foreign(path: Path, model: str, image_size: int | None = None) -> Forei
         MissingExtra: if timm is not installed.
     """
     weights = read_weights(path)
-    settings = _settings(model)
+    settings = _settings(network_of(str(path), model))
     encoder = _build(settings, 3, image_size or _usual_size(settings))
     weights, match, others = recognise(path, encoder, weights, model)
     first = next(name for name, w in encoder.body.state_dict().items() if w.ndim == 4)
@@ -96,9 +98,7 @@ def _settings(model: str) -> EncoderSettings:
 
 def _usual_size(settings: EncoderSettings) -> int:
     """Return the image size S that timm's pretrained weights of a model were trained for."""
-    timm = require("timm", "vision")
-    pretrained = timm.get_pretrained_cfg(settings.name.removeprefix(TIMM_PREFIX), allow_unregistered=True)
-    return IMAGENET_SIZE if pretrained is None else int(pretrained.input_size[-1])
+    return int(published_config(settings.name).get("input_size", [IMAGENET_SIZE])[-1])
 
 
 def _build(settings: EncoderSettings, channels: int, size: int) -> Encoder:

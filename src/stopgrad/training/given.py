@@ -8,6 +8,7 @@ from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import OPTIONS, validate
 from stopgrad.errors import UsageError
+from stopgrad.networks.timm_names import completed
 from stopgrad.run import ADAPT, RunFolder
 from stopgrad.stored.settings import FIRST_RESIZE
 from stopgrad.training.rescue import read_rescues
@@ -52,4 +53,9 @@ def _over(base: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]
     """Merge ``changes`` into ``base``; if they change the method, the parts of the old method are dropped."""
     if "method" in changes and changes["method"] != base.get("method", changes["method"]):
         base = {key: value for key, value in base.items() if key not in (*OPTIONS, "projector")}
+    for key in ("encoder", "teacher", "target"):  # a stored name has the arguments of its weights added
+        old, new = section(base, key), section(changes, key)
+        same = old.get("weights") and new.get("weights", old["weights"]) == old["weights"]
+        if same and old.get("name") and new.get("name"):
+            changes = merge(changes, {key: {"name": completed(str(new["name"]), str(old["name"]))}})
     return merge(base, changes)

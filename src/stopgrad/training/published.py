@@ -63,7 +63,7 @@ class Published(NamedTuple):
         """
         place = str(folder or weights)
         known = inspect_weights(place, model)
-        encoder = {**known.encoder, **({} if model is None else {"name": model})}
+        encoder = {**({} if model is None else {"name": model}), **known.encoder}
         if "name" not in encoder:
             raise UsageError(f"--weights {weights}: its network is unknown; name it with --model timm/NAME")
         statistics = {key: tuple(value) for key, value in known.data.items()}

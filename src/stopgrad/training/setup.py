@@ -13,11 +13,13 @@ from stopgrad.files import write_text
 from stopgrad.networks.depthwise import speed_up_depthwise
 from stopgrad.progress import display
 from stopgrad.run import Run, RunFolder
+from stopgrad.training.batch_norm import join_batch_norm
 from stopgrad.training.build import (
     uses_channels_last,
 )
 from stopgrad.training.compiled import Compiled
-from stopgrad.training.distributed import join_batch_norm, settle_buckets
+from stopgrad.training.distributed import settle_buckets
+from stopgrad.training.dropout import join_dropout
 from stopgrad.training.folder import MetricsLog, run_logger
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.progress import Progress
@@ -103,6 +105,7 @@ def _state(session: Session, each: Callable[..., Any] = map) -> TrainState:
     if fabric.device.type == "cpu":
         speed_up_depthwise(session.learner.encoder)
     join_batch_norm(session.learner, fabric)
+    join_dropout(session.learner, fabric)
     fabric.to_device(session.learner)
     learner, optimizer = fabric.setup(
         session.learner, build_optimizer(settings.optimizer, session.learner, each)

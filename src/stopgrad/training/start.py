@@ -15,7 +15,8 @@ from stopgrad.files import whole_file
 from stopgrad.method import Learner
 from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.networks.heads import build_projector
-from stopgrad.networks.weight_files import file_in, locate, read_weights
+from stopgrad.networks.hub import locate
+from stopgrad.networks.weight_files import file_in, read_weights
 from stopgrad.networks.weights import PRETRAINED, fill, timm_weights
 
 

@@ -49,7 +49,7 @@ def find_huggingface(settings: DataSettings) -> Found | Loaded:
     """
     if settings.dir is None:
         raise UsageError("data hf: needs the name or the path of a data set, such as --data hf:ylecun/mnist")
-    place = str(settings.dir)
+    place = settings.dir.as_posix()  # OWNER/NAME keeps its slash on Windows
     splits = _splits(_open(place, settings), place, settings)
     return (_load_stream if settings.streaming else _find_rows)(place, splits, settings)
 

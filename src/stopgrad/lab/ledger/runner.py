@@ -240,7 +240,10 @@ class Processes:
 
 
 class Ray:
-    """Workers on the Ray cluster at ``RAY_ADDRESS``, or on a new one with ``count`` CPUs on this machine."""
+    """Workers on the Ray cluster at ``RAY_ADDRESS``, or on a new one with ``count`` CPUs on this machine.
+
+    If the cluster has GPUs, each trial that can use one gets its own. Ray hides them from all other trials.
+    """
 
     def __init__(self, count: int):
         self._ray = require("ray", "ray")
@@ -249,6 +252,8 @@ class Ray:
             size = {} if "RAY_ADDRESS" in os.environ else {"num_cpus": count}
             self._ray.init(**size, runtime_env={"env_vars": _ENVIRONMENT}, log_to_driver=False)
         self._attempt = self._ray.remote(num_cpus=1, max_retries=0)(attempt)
+        # the worker ends with its trial, which frees the GPU's memory
+        self._attempt_on_gpu = self._ray.remote(num_cpus=1, num_gpus=1, max_retries=0, max_calls=1)(attempt)
 
     def __enter__(self) -> "Ray":
         return self
@@ -259,7 +264,9 @@ class Ray:
 
     def submit(self, trial: Trial) -> Future[Attempt]:
         """Start a trial."""
-        future: Future[Attempt] = self._attempt.remote(trial).future()
+        device = (trial.spec.get("settings") or trial.arguments.get("settings") or {}).get("device")
+        on_gpu = device in ("auto", "cuda") and self._ray.cluster_resources().get("GPU", 0) >= 1
+        future: Future[Attempt] = (self._attempt_on_gpu if on_gpu else self._attempt).remote(trial).future()
         return future
 
 

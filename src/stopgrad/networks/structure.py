@@ -1,0 +1,36 @@
+"""What kind of network an encoder is, judged by its layers."""
+
+import re
+
+import torch
+from torch import nn
+
+from stopgrad.networks.adapted import ADAPTED, parse_name
+from stopgrad.networks.encoders import timm_model
+from stopgrad.networks.timm_names import TIMM_PREFIX, published_config
+
+_QUERIES = re.compile(r"(to_)?(q|qk|qkv|query)(_proj)?")
+"""What timm calls the layer that computes the queries of self-attention."""
+
+
+def is_transformer(name: str) -> bool:
+    """Return whether an encoder has self-attention before its pooling. Hybrids with convolutions count too.
+
+    Raises:
+        UsageError: if timm cannot build the network.
+    """
+    if name.startswith(ADAPTED):
+        return any(is_transformer(source.network) for source in parse_name(name)[1])
+    if not name.startswith(TIMM_PREFIX):
+        return False
+    size = published_config(name).get("input_size", [224])[-1]
+    with torch.random.fork_rng(devices=[]), torch.device("meta"):  # no memory, and no time for random weights
+        network = timm_model(name, 3, size)
+    return any(
+        _attends(path, layer) for path, layer in network.named_modules() if not path.startswith("head")
+    )
+
+
+def _attends(path: str, layer: nn.Module) -> bool:
+    """Whether a layer has heads of attention, or computes their queries."""
+    return hasattr(layer, "num_heads") or _QUERIES.fullmatch(path.rpartition(".")[2]) is not None

@@ -1,0 +1,97 @@
+"""Names of timm's networks: ``timm/ARCHITECTURE[.TAG][(ARGUMENT=VALUE,...)]``.
+
+The arguments are those of ``timm.create_model``, as Python literals. They are part of the name, so that
+teachers, adapted encoders and exports build the same network again.
+"""
+
+import ast
+import json
+import re
+from collections.abc import Mapping
+from difflib import get_close_matches
+from typing import Any
+
+from stopgrad.errors import UsageError, nearest, require
+
+TIMM_PREFIX = "timm/"
+_NOT_ARCHITECTURE = re.compile(
+    r"num_classes|in_chans|img_size|features_only|out_indices|device|dtype|model_name"
+    r"|pretrained\w*|checkpoint_path|cache_dir|\w*drop\w*_rate"
+)
+"""Arguments that a run sets itself, that name other files, or that only add noise to a training."""
+
+
+def split_name(name: str) -> tuple[str, dict[str, Any]]:
+    """Return timm's own name of a network, and its arguments; `UsageError` if these cannot be used.
+
+    >>> split_name("timm/resnet18.a1_in1k(act_layer='silu')")
+    ('resnet18.a1_in1k', {'act_layer': 'silu'})
+    """
+    model, opened, rest = name.removeprefix(TIMM_PREFIX).partition("(")
+    if not opened:
+        return model, {}
+    try:
+        match ast.parse(f"f({rest}", mode="eval").body:
+            case ast.Call(func=ast.Name(), args=[], keywords=words) if all(word.arg for word in words):
+                arguments = {str(word.arg): ast.literal_eval(word.value) for word in words}
+            case _:
+                raise ValueError(rest)
+        json.dumps(arguments)  # an export stores them
+    except (SyntaxError, TypeError, ValueError):
+        raise UsageError(
+            f"encoder.name: cannot read the arguments in {name!r}; write them as in "
+            "timm/resnet18(act_layer='silu')"
+        ) from None
+    if refused := [key for key in arguments if _NOT_ARCHITECTURE.fullmatch(key)]:
+        raise UsageError(f"encoder.name: {refused[0]} cannot be set in the name of a network; remove it")
+    return model, arguments
+
+
+def with_arguments(name: str, stored: Mapping[str, Any]) -> str:
+    """Add the ``model_args`` of timm's ``config.json`` to a name. Arguments in the name override them.
+
+    >>> with_arguments("resnet18", {"act_layer": "silu", "num_classes": 10})
+    "timm/resnet18(act_layer='silu')"
+    """
+    model, own = split_name(name)
+    more = {
+        key: value for key, value in stored.items()
+        if key not in own and value is not None and not _NOT_ARCHITECTURE.fullmatch(key)
+        and (key, value) != ("global_pool", "")  # without pooling there is no vector
+    }  # fmt: skip
+    listed = ",".join(f"{key}={value!r}" for key, value in sorted({**more, **own}.items()))
+    return f"{TIMM_PREFIX}{model}({listed})" if more else name
+
+
+def completed(name: str, trained: str) -> str:
+    """Return a name with the arguments of the ``trained`` network, if both have the same architecture."""
+    same = trained.startswith(TIMM_PREFIX) and _architecture(name) == _architecture(trained)
+    return with_arguments(name, split_name(trained)[1]) if same else name
+
+
+def published_config(name: str) -> dict[str, Any]:
+    """Return timm's ``pretrained_cfg`` of a network; empty if it has none.
+
+    Raises:
+        UsageError: if timm has no such network, or no weights with this tag.
+    """
+    timm, (model, _) = require("timm", "vision"), split_name(name)
+    if not timm.is_model(model):
+        models = timm.list_models()
+        near = get_close_matches(model, models, n=3)
+        hint = f", similar names: {', '.join(TIMM_PREFIX + one for one in near)}" if near else ""
+        raise UsageError(
+            f"encoder.name: timm has no model '{model}'{hint}; timm.list_models() lists all {len(models)}"
+        )
+    try:
+        found = timm.get_pretrained_cfg(model)
+    except RuntimeError:
+        architecture, _, tag = model.partition(".")
+        tags = [one.partition(".")[2] for one in timm.list_models(f"{architecture}.*", include_tags=True)]
+        hint = nearest(tag, tags) if tags else "; remove it"
+        raise UsageError(f"encoder.name: timm's {architecture} has no tag '{tag}'{hint}") from None
+    return {} if found is None else dict(found.to_dict())
+
+
+def _architecture(name: str) -> str:
+    return re.split(r"[.(]", name.removeprefix(TIMM_PREFIX))[0]
