@@ -6,7 +6,7 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-slow test-browser screenshots settings docs test-search check format ledger ledger-photographs ledger-time bench clean
+.PHONY: demo test test-slow test-lowest test-browser screenshots settings docs test-search check format ledger ledger-photographs ledger-time bench clean
 
 demo: $(READY)
 	$(BIN)/python -m stopgrad.lab.demo
@@ -17,6 +17,14 @@ test: check
 
 test-slow: $(READY)
 	OMP_NUM_THREADS=1 $(BIN)/pytest -m slow
+
+# the tests with the lowest versions that pyproject.toml allows, in an environment of their own; ARGS go to pytest
+LOWEST := .venv/lowest
+test-lowest:
+	$(PYTHON) -m venv "$(LOWEST)"
+	$(PYTHON) tests/lowest.py > "$(LOWEST)/constraints.txt"
+	"$(LOWEST)/bin/pip" install --quiet --no-compile --constraint "$(LOWEST)/constraints.txt" --editable '.[all,dev]'
+	OMP_NUM_THREADS=1 "$(LOWEST)/bin/pytest" $(or $(ARGS),-n auto --dist loadfile)
 
 # the explorer in a real browser: one on the PATH, or named in BROWSER_PATH; else Debian's is installed, as root
 BROWSER := $(or $(BROWSER_PATH),$(shell which chromium chromium-browser google-chrome 2>/dev/null))
