@@ -4,7 +4,7 @@ import hashlib
 import logging
 import shutil
 import time
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -18,6 +18,7 @@ from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import PATCH_IMAGES, Found, find_sources, fit_patches, look, small_images
 from stopgrad.config.adapt import RESIZE, AdaptSettings
 from stopgrad.data.sources import Dataset, load_dataset
+from stopgrad.data.sources.describe import describe
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
 from stopgrad.files import write_text
@@ -29,6 +30,12 @@ from stopgrad.training.distributed import launch, peers
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.folder import run_logger
 from stopgrad.training.memory import freed_memory_kept
+from stopgrad.training.run_data import (
+    as_it_began,
+    log_read,
+    store_splits,
+    what_was_read,
+)
 
 log = logging.getLogger(__name__)
 
@@ -41,7 +48,9 @@ def plan(settings: AdaptSettings, seconds: float | None) -> dict[str, Any]:
         if not fabric.is_global_zero:
             return {}
         planned = inputs.plan(shown.started, seconds).to_dict()
-    return planned | {"says": [*inputs.notes, *planned["says"]]}
+    read, skipped = what_was_read(inputs.dataset), inputs.dataset.skipped
+    says = [*inputs.notes, *planned["says"], *describe(read, skipped)]
+    return planned | {"read": read, "skipped": [asdict(file) for file in skipped], "says": says}
 
 
 def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> dict[str, Any]:
@@ -58,7 +67,7 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
     resumed, ended = fabric.broadcast((folder.config.exists(), folder.summary.exists()))
     if resumed and ended:
         return dict(Run(folder.path).summary) if fabric.is_global_zero else {}
-    with freed_memory_kept(), peers(fabric), display() as shown:
+    with freed_memory_kept(), peers(fabric), display() as shown, as_it_began(folder):
         inputs, cache = Inputs.open(settings, fabric), Cache(folder.features, fabric)
         for line in inputs.notes if fabric.is_global_zero else ():
             shown.note(line)
@@ -69,8 +78,11 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
             for line in said if shown.visible else ():
                 shown.note(line)
         if fabric.is_global_zero:
+            if not resumed:
+                store_splits(folder, inputs.dataset, settings.data)
             write_text(folder.config, settings.to_yaml())
             run_logger(folder)
+            log_read(inputs.dataset, show=True)
             for line in (*inputs.notes, *said):
                 log.info("%s", line)
         features, sources, traits = inputs.features(settings, cache)

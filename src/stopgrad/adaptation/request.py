@@ -16,6 +16,9 @@ from stopgrad.networks.weights import PRETRAINED
 from stopgrad.run import ADAPT, RunFolder
 from stopgrad.stored.exports import export_files
 from stopgrad.training.pretrain import check_resumed, holds_run
+from stopgrad.training.run_data import (
+    resumed_data,
+)
 
 Names = str | Path | Sequence[str | Path] | None
 _COMMA = re.compile(r",(?!(?:[^()]|\([^()]*\))*\))")
@@ -60,6 +63,7 @@ def settings_for(
         return asked
     stored = _read(folder.config)
     before, now = validate_adapt(stored), validate_adapt(merge(stored, given))
+    now = now.but(data=resumed_data(dict(before.data), dict(now.data)))
     # the plan has put the patch features last, chosen the sizes, and perhaps lowered the number of images
     sources = sorted(now.sources, key=lambda one: one.weights == PATCHES)
     for number, (one, old) in enumerate(zip(sources, before.sources, strict=False)):

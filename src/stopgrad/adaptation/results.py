@@ -32,6 +32,7 @@ from stopgrad.training.probes import Probed, figures_of
 from stopgrad.training.published import Prepared, Published, compare_with_published
 from stopgrad.training.results import THUMBNAIL, save_embedding
 from stopgrad.training.run_data import (
+    size_facts,
     what_was_read,
 )
 from stopgrad.version import VERSION
@@ -108,7 +109,8 @@ def finish(
         "quality": figures["quality"],
         **nodes,
     }
-    start = [{"kind": "start", "step": 0, "epoch": 0, "facts": sample.facts}] if sample.facts else []
+    facts = sample.facts | size_facts(dataset)
+    start = [{"kind": "start", "step": 0, "epoch": 0, "facts": facts}] if facts else []
     write_text(folder.metrics, "".join(to_json(METRICS.stamped(one)) + "\n" for one in (*start, row)))
     run = Run(folder.path)
     found, seconds = run.examined(run.readings_with(nodes)).to_dict(), time.monotonic() - started

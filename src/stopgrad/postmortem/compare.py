@@ -13,7 +13,17 @@ from torch import Tensor
 
 from stopgrad.config.adapt import stored_settings
 from stopgrad.config.parse import read_yaml
-from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset, load_folder_part
+from stopgrad.data.sources import (
+    ArrayPart,
+    DataSettings,
+    listed_once,
+    load_all,
+    load_dataset,
+)
+from stopgrad.data.sources.kept import Kept
+from stopgrad.data.sources.parts import ENOUGH
+from stopgrad.data.sources.places import data_name, folder_of, is_own
+from stopgrad.data.sources.reading import Reading
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
@@ -25,6 +35,9 @@ from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.build import load_run
+from stopgrad.training.run_data import (
+    run_data,
+)
 
 IMAGES = 1000
 """Maximum number of images that runs are compared on."""
@@ -148,13 +161,15 @@ def _of_runs(
     paths: Sequence[Path], data: str | Path | None, data_dir: str | Path | None, device: str
 ) -> tuple[list[Compared], dict[str, Any]]:
     """Judge runs and checkpoints on the same images; also return which images these are."""
-    settings = [stored_settings(read_yaml(RunFolder.existing(path).config)) for path in paths]
-    sources = [_source(own.data) for own in settings]
-    source = sources[0]
-    if data is not None or data_dir is not None:
+    folders = [RunFolder.existing(path) for path in paths]
+    settings = [stored_settings(read_yaml(folder.config)) for folder in folders]
+    splits, source = [Kept.read(folder.splits) for folder in folders], settings[0].data
+    if chosen := data is not None or data_dir is not None:
         place = None if data_dir is None else Path(data_dir)
-        source = _source(DataSettings(name=str(data or source.name), dir=place))
-    elif other := next((path for path, own in zip(paths, sources, strict=True) if own != source), None):
+        source = DataSettings(name=data_name(data or source.name, place), dir=place)
+    learned = [is_own(own.data, kept, source) for own, kept in zip(settings, splits, strict=True)]
+    if not chosen and not all(learned):
+        other = paths[learned.index(False)]
         raise UsageError(
             f"{other}: learned from other images than {paths[0]}; choose the images to compare them on with "
             "--data FOLDER"
@@ -162,31 +177,29 @@ def _of_runs(
     size = max(own.view_size for own in settings) * 3 // 2  # crops are taken from it
 
     @cache
-    def images(channels: int) -> ArrayPart:
-        """Return the images; if a run has learned from this source, only those that it has not seen."""
-        if Path(source.name).is_dir() and source not in sources:
-            part, _, _ = load_folder_part(source.name, channels)
-        else:
-            part = load_dataset(source.but(channels=channels)).val
-        return materialise(part, IMAGES, size)
+    def images(reading: Reading) -> ArrayPart:
+        """Return the images; if a run has learned from this source, those that it has held out."""
+        if not any(learned) and folder_of(source) is not None:
+            return materialise(load_all(source.read_as(reading)).images, IMAGES, size)
+        first = learned.index(True) if any(learned) else 0
+        with run_data(folders[first], settings[first].data, source) as own:
+            own = own.read_as(reading).but(image_size=None, limit=1, download=False)
+            dataset = load_dataset(own)  # no training images are needed, unless few images have a label
+            if dataset.partition is not None and dataset.classes and len(dataset.val) < ENOUGH:
+                files = load_dataset(own.but(limit=None), in_memory=False)
+                return materialise(files.without_labels(dataset.val), IMAGES, size)
+        return materialise(dataset.val, IMAGES, size)
 
     found = []
-    with phase("Comparing", len(paths)) as comparing:
+    with phase("Comparing", len(paths)) as comparing, listed_once():
         for path in paths:
             loaded = load_run(path, device, "fp32")
             learner, embedder = loaded.learner, loaded.embedder
-            seen = images(loaded.facts.channels)
+            seen = images(loaded.reading)
             check_size(source.name, len(seen), learner.encoder.width)
             quality = view_quality(learner, embedder, seen, preset(VIEWS, embedder.size))
             run = Run(loaded.folder.path)
             diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
             found.append(Compared(path, quality, None if diagnosis is None else diagnosis.verdict))
             comparing.advance()
-    return found, {"data": source.name, "count": len(seen), "views": VIEWS}
-
-
-def _source(data: DataSettings) -> DataSettings:
-    """Return the source of the images without settings for reading them, to compare sources."""
-    name = str(Path(data.name).resolve()) if Path(data.name).is_dir() else data.name
-    unread = dict.fromkeys(("channels", "image_size", "mean", "std", "workers"))
-    return data.but(name=name, limit=1, download=False, **unread)  # no training images are needed
+    return found, {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}

@@ -23,6 +23,7 @@ from stopgrad.data.sources import (
     load_dataset,
     load_folder_part,
 )
+from stopgrad.data.sources.places import data_name
 from stopgrad.diagnostics.diagnosis import Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.statistics import VectorStatistics
@@ -77,7 +78,8 @@ def _images(
     data: str | Path, data_dir: str | Path | None, channels: int
 ) -> tuple[Part, tuple[float, ...], tuple[float, ...], tuple[Skipped, ...]]:
     """Return images to embed, the mean and standard deviation to normalise them with, and skipped files."""
-    if is_data_set(str(data)):
+    data = data_name(data, data_dir)
+    if is_data_set(data):
         folder = None if data_dir is None else Path(data_dir)
         whole = load_dataset(DataSettings(name=str(data), dir=folder, channels=1 if channels == 1 else 3))
         return whole.test, whole.mean, whole.std, whole.skipped

@@ -20,6 +20,7 @@ from stopgrad.data.sources import IMAGENET_MEAN, IMAGENET_STD, Dataset, for_chan
 from stopgrad.data.views import preset
 from stopgrad.diagnostics import quality_by_image
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.balanced import balanced_accuracy, is_uneven
 from stopgrad.evaluation.intervals import gain, interval_of_mean
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
@@ -171,6 +172,9 @@ def compare_with_published(
         name: {"score": float(scores.double().mean()), "size": one.size, "images_per_second": 1 / pace[0]}
         for name, scores, one, pace in zip(("result", "frozen"), (ours, theirs), both, paces, strict=True)
     }
+    if searched and truth is not None and is_uneven(dataset):
+        for side, hits in zip(sides.values(), (ours, theirs), strict=True):
+            side["balanced"] = balanced_accuracy(hits, truth[test])
     return {
         "weights": published.encoder.name if published.name == PRETRAINED else published.name,
         "measure": "knn" if searched else "quality",

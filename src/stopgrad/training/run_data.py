@@ -4,7 +4,6 @@ import logging
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
-from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
@@ -77,7 +76,6 @@ def run_data(
     folder: RunFolder,
     own: DataSettings,
     asked: DataSettings,
-    labels: str | Path | None = None,
     changes: Mapping[str, Any] | None = None,
 ) -> Iterator[DataSettings]:
     """Yield the settings to load ``asked`` with, for the encoder of a run that has the data ``own``.
@@ -89,5 +87,8 @@ def run_data(
     settings = moved(own, asked) if same else asked
     if same and asked is not own:  # images that the user names are read whole
         settings = settings.but(image_size=asked.image_size, limit=asked.limit)
+    settings = (
+        settings.read_as(own.reading) if same and folder_of(own) else settings
+    )  # added files may differ
     with following(kept if same else None):
-        yield with_changes(settings, {**(changes or {}), **({} if labels is None else {"labels": labels})})
+        yield with_changes(settings, changes or {})
