@@ -16,7 +16,7 @@ from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import DataSettings, is_data_set, listed_once, load_dataset, load_folder_part
 from stopgrad.data.sources.parts import ArrayPart, FilePart
-from stopgrad.errors import MissingExtra, UsageError
+from stopgrad.errors import MissingExtra, UsageError, names_checked
 from stopgrad.evaluation.vectors import check_suffix, save_vectors
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder
 from stopgrad.networks.adapted import ADAPTED
@@ -38,6 +38,7 @@ PartName = Literal["train", "val", "test"]
 Layer = Literal["h", "z"]
 
 
+@names_checked()
 def adapt(
     data: str | Path | Mapping[str, Any] | None = None,
     out: str | Path | None = None,
@@ -101,6 +102,7 @@ def adapt(
     return Summary(summary)
 
 
+@names_checked()
 def pretrain(
     data: str | Path | Mapping[str, Any] | None = None,
     method: str | None = None,
@@ -212,6 +214,7 @@ def pretrain(
     return Summary(summary)
 
 
+@names_checked()
 def probe(
     run: str | Path, data: str | Path | None = None, data_dir: str | Path | None = None, device: str = "auto"
 ) -> dict[str, Any]:
@@ -229,6 +232,7 @@ def probe(
     return {"run": str(run), "data": settings.name, "step": loaded.step, **figures}
 
 
+@names_checked()
 def embed(
     run: str | Path,
     out: str | Path,
@@ -279,6 +283,7 @@ def embed(
     }
 
 
+@names_checked()
 def export(run: str | Path, format: Format = "safetensors", out: str | Path | None = None) -> dict[str, Any]:
     """Write a run's encoder in a format for other programs, and check the files by reading them back.
 
@@ -311,6 +316,7 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
     }
 
 
+@names_checked()
 def load_encoder(path: str | Path) -> PretrainedEncoder:
     """Load a trained encoder, ready to use: in eval mode, on the CPU, with its ``transform``.
 

@@ -7,6 +7,7 @@ The lines are progress bars on a terminal, and in Jupyter if ipywidgets is insta
 log file, a phase that lasts a few seconds gets one line, and then at most one a minute.
 """
 
+import logging
 import os
 import threading
 import time
@@ -196,6 +197,13 @@ def advance(done: int) -> None:
 def note(line: str) -> None:
     """Print a permanent line on stderr, whether or not phases are shown."""
     (_open or Display(visible=False)).note(line)
+
+
+def warn(line: str) -> None:
+    """Print a line as `note` does, and write it to the log of the run if there is one."""
+    note(line)
+    if (log := logging.getLogger(__name__)).hasHandlers():
+        log.warning("%s", line)
 
 
 def clock(seconds: float) -> str:

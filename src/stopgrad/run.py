@@ -114,12 +114,9 @@ class Run:
     @cached_property
     def settings(self) -> dict[str, Any]:
         """The settings as plain values of the current version, empty if there is no `config.yaml`."""
-        import yaml
+        from stopgrad.yaml_files import parse_yaml
 
-        try:
-            content = yaml.safe_load(self.config)
-        except yaml.YAMLError:
-            raise UsageError(f"{self.folder.config}: not YAML") from None
+        content = parse_yaml(self.config, f"{self.folder.config}:")
         return migrate_settings(content, self.folder.config) if isinstance(content, dict) else {}
 
     @cached_property

@@ -57,7 +57,11 @@ def main() -> None:
         sys.exit(1)
     except (typer.Abort, KeyboardInterrupt):
         sys.exit(128 + signal.SIGINT)
-    except RuntimeError as error:
+    except (RuntimeError, MemoryError) as error:
+        from stopgrad.devices import is_out_of_memory
+
+        if is_out_of_memory(error):
+            _fail("out of memory; close other programs, or choose a smaller network or smaller images", 1)
         # Interrupted cannot be imported here without torch
         number = getattr(error, "signal_number", None)
         if number is None:
@@ -71,6 +75,6 @@ def main() -> None:
 _BAD_COMMAND_LINE: Any = typer.BadParameter.__base__
 
 
-def _fail(message: str) -> None:
+def _fail(message: str, status: int = 2) -> None:
     print(f"stopgrad: {' '.join(message.split())}", file=sys.stderr)
-    sys.exit(2)
+    sys.exit(status)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from torch import Tensor
 
-from stopgrad.diagnostics.spread import unit
+from stopgrad.diagnostics.spread import double, unit
 
 
 class Parts(NamedTuple):
@@ -107,5 +107,5 @@ def decorrelation_pull(z: Tensor) -> Tensor:
 
 
 def _cosine(a: Tensor, b: Tensor) -> float:
-    a, b = a.flatten().double(), b.flatten().double()
+    a, b = double(a.flatten()), double(b.flatten())
     return float(a @ b / (a.norm() * b.norm()))

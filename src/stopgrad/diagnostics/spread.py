@@ -6,6 +6,8 @@ import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
+WITHOUT_FLOAT64 = {"mps"}
+"""Devices without float64. They also lack some decompositions, depending on the version of PyTorch."""
 PAIRS_AT_ONCE = 512
 """Number of rows whose distances from all others are in memory at a time."""
 
@@ -15,9 +17,19 @@ def unit(x: Tensor) -> Tensor:
     return normalize(x.float() if x.dtype.itemsize < 4 else x, dim=-1)
 
 
+def has_float64(device: torch.device) -> bool:
+    """Whether a device computes in float64."""
+    return device.type not in WITHOUT_FLOAT64
+
+
+def decomposable(x: Tensor) -> Tensor:
+    """Return ``x`` on a device that has the decompositions of `torch.linalg`: its own, or the CPU."""
+    return x if has_float64(x.device) else x.cpu()
+
+
 def double(x: Tensor) -> Tensor:
     """Return ``x`` in float64, on the CPU if its device does not support float64."""
-    return (x.cpu() if x.device.type == "mps" else x).double()
+    return decomposable(x).double()
 
 
 def matrix(x: Tensor) -> Tensor:

@@ -11,7 +11,7 @@ import math
 import torch
 from torch import Tensor
 
-from stopgrad.diagnostics.spread import PAIRS_AT_ONCE, matrix, unit
+from stopgrad.diagnostics.spread import PAIRS_AT_ONCE, double, matrix, unit
 
 RELIABILITY = {
     "runs": 89,
@@ -83,7 +83,7 @@ def _places(asked: Tensor, among: Tensor) -> Tensor:
     for start in range(0, len(asked), PAIRS_AT_ONCE):
         similar = asked[start : start + PAIRS_AT_ONCE] @ among.T
         found.append((similar >= similar.diagonal(start)[:, None]).sum(dim=1))
-    return torch.cat(found).double()
+    return double(torch.cat(found))
 
 
 def colour_share(vectors: Tensor, images: Tensor) -> float:

@@ -18,6 +18,7 @@ import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 from torch import Tensor
 
+from stopgrad.diagnostics.spread import double, has_float64
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.balanced import balanced_accuracy
 from stopgrad.evaluation.vectors import check_labels, check_vectors
@@ -215,8 +216,8 @@ def _moments(features: Tensor, standardise: bool) -> tuple[Tensor, Tensor]:
     """Return the mean (D,), and the scale (D,) or the common scale (), float64 on the CPU."""
     # Centring does not change the model (its intercept is not regularised), but makes the fit much faster.
     parts = features.split(ROWS_AT_ONCE)
-    mean = sum((part.double().sum(dim=0).cpu() for part in parts), torch.zeros(())) / len(features)
-    squares = (((part.double().cpu() - mean) ** 2).sum(dim=0) for part in parts)
+    mean = sum((double(part).sum(dim=0).cpu() for part in parts), torch.zeros(())) / len(features)
+    squares = (((part.cpu().double() - mean) ** 2).sum(dim=0) for part in parts)
     variance = sum(squares, torch.zeros(())) / len(features)
     # Rounding gives constant features a variance of about (eps * mean)^2, which must not be scaled up to 1.
     variance[variance <= (10 * torch.finfo(torch.float64).eps * mean.abs()) ** 2] = 0.0
@@ -236,7 +237,7 @@ class _Solver:
     def of(cls, part: _Part, device: torch.device | str) -> "_Solver":
         known, device = part.labels.unique(), torch.device(device)
         # losses are summed in float64, which Metal does not have
-        if part.features.numel() <= DOUBLE_UP_TO or device.type == "mps":
+        if part.features.numel() <= DOUBLE_UP_TO or not has_float64(device):
             device = torch.device("cpu")
         double = part.features.numel() <= DOUBLE_UP_TO
         return cls(known, device, torch.float64 if double else torch.float32)

@@ -7,7 +7,7 @@ input width of the projector's last linear layer.
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from stopgrad.data.sources import ArrayPart, Part
 from stopgrad.data.sources.parallel import processors
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
+from stopgrad.devices import SmallerBatches
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
 from stopgrad.evaluation.shares import ALONE, Shares
@@ -72,6 +73,7 @@ class Embedder:
     workers: int | None = None
     shares: Shares = ALONE
     resize: Resize = PLAIN
+    smaller: SmallerBatches = field(default_factory=SmallerBatches, compare=False)
 
     def for_encoder(self, encoder: Encoder) -> "Embedder":
         """Return an embedder that resizes images for another network, such as a teacher."""
@@ -177,11 +179,13 @@ class Embedder:
         nodes: int,
     ) -> list[Tensor]:
         """Return the first ``nodes`` outputs of ``embed``, for the images of all processes."""
-        rows = []
-        for images in batches:
+
+        def computed(images: Tensor) -> list[Tensor]:
             with self.autocast():
                 made = embed(self.normalise(images.to(self.device)))[:nodes]
-            rows.append([x.float().cpu() for x in made])
+            return [x.float().cpu() for x in made]
+
+        rows = [row for images in batches for row in self.smaller(computed, images)]
         columns = [torch.cat(column) for column in zip(*rows, strict=True)] or [torch.empty(0, 0)] * nodes
         return [self.shares.gather(column, count, self.batch_size) for column in columns]
 

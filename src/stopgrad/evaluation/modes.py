@@ -56,7 +56,7 @@ def measure_modes(learner: Learner, z: Views, p: Views, y: Views) -> dict[str, f
     """
     weight = _matrix(learner)
     assert weight is not None
-    weight = weight.detach().double().cpu()
+    weight = weight.detach().cpu().double()
     if not all(bool(torch.isfinite(x).all()) for x in (weight, *z, *p, *y)):
         return {}
     values, vectors = torch.linalg.eigh((weight + weight.T) / 2)
@@ -94,9 +94,9 @@ def _pull(projector: nn.Module, y: Tensor, along: Tensor, kept: Tensor) -> Tenso
         pull = (y.T @ along / len(y)).square().sum(dim=0)
         return pull if layer.bias is None else pull + along.mean(dim=0).square()
     y = y - y.mean(dim=0)
-    outputs = y @ layer.weight.detach().to(along).T
+    outputs = y @ layer.weight.detach().cpu().to(along).T
     size = (outputs.square().mean(dim=0) + norm.eps).rsqrt()
-    size = size if norm.weight is None else size * norm.weight.detach().to(along)
+    size = size if norm.weight is None else size * norm.weight.detach().cpu().to(along)
     pull = (y.T @ along / len(y)).square().sum(dim=0)
     return (kept * size[:, None]).square().sum(dim=0) * pull
 

@@ -14,6 +14,8 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from stopgrad.diagnostics.spread import decomposable
+
 PATCHES = "patches"
 """Name of this teacher in the settings."""
 SOFT = 0.05
@@ -75,6 +77,11 @@ class PatchEncoder(nn.Module):
     @torch.no_grad()
     def fit(self, images: Tensor) -> None:
         """Compute the weights from normalised images (N, C, S, S); draws from torch's global generator."""
+        images, device = decomposable(images), images.device
+        self.to(images.device)._fit(images)
+        self.to(device)
+
+    def _fit(self, images: Tensor) -> None:
         filters, linear = self.filters, self.linear
         spectra = _spectra(images) if images.shape[1] > SPECTRA else None
         patches = _patches(images, filters.kernel_size[0], spectra)

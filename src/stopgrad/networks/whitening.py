@@ -3,6 +3,7 @@
 import torch
 from torch import Tensor, nn
 
+from stopgrad.diagnostics.spread import decomposable
 from stopgrad.errors import UsageError
 
 FAINT = 0.01
@@ -34,6 +35,7 @@ def whiten_first_layer(network: nn.Module, images: Tensor) -> None:
     # (N, C, rows, columns, high, wide) -> one row for each patch; `functional.unfold` is much slower
     patches = images.unfold(2, high, high).unfold(3, wide, wide).movedim(1, 3).flatten(3).flatten(0, 2)
     patches = patches - patches.mean(0)
+    patches = decomposable(patches)
     if patches.shape[1] <= WIDEST:
         variances, components = torch.linalg.eigh(patches.T @ patches / len(patches))
     else:

@@ -7,6 +7,8 @@ from typing import Literal
 import torch
 from torch import Tensor
 
+from stopgrad.diagnostics.spread import decomposable
+
 
 def at_least_float32(x: Tensor) -> Tensor:
     """Return ``x``, converted to float32 if it is less precise."""
@@ -39,7 +41,7 @@ def eigenvectors(f: Tensor) -> tuple[Tensor, Tensor]:
     If a matrix is not finite, its eigenvalues are NaN. ``torch.linalg.eigh`` would raise an error, but it is
     the trainer that reports a diverged run.
     """
-    values, vectors = torch.linalg.eigh(f.nan_to_num(0.0, 0.0, 0.0))
+    values, vectors = (x.to(f.device) for x in torch.linalg.eigh(decomposable(f.nan_to_num(0.0, 0.0, 0.0))))
     finite = f.isfinite().flatten(-2).all(dim=-1, keepdim=True)
     return values.where(finite, torch.nan), vectors
 

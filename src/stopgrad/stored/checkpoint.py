@@ -32,6 +32,8 @@ class Checkpoint(TypedDict, total=False):
     optimizer: dict[str, Any] | None
     probe: dict[str, Tensor] | None
     probe_optimizer: dict[str, Any] | None
+    parts: int
+    scaler: dict[str, Any]
     rng: dict[str, Tensor]
     monitor: dict[str, Any]
 

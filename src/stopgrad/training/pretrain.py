@@ -208,7 +208,7 @@ def _where_to_resume(
     """Return the settings and the checkpoint to continue with; the checkpoint is None for a new run.
 
     A folder holds only one run. A rescued run continues with its changed settings, also when it is resumed
-    with its original ones.
+    with its original ones. ``accumulate`` may change, for a machine with less memory.
     """
     if not holds_run(folder, resume):
         return settings, None
@@ -217,7 +217,7 @@ def _where_to_resume(
         began = validate(first)
         if settings == began.but(data=moved(began.data, settings.data)):
             settings = before.but(data=moved(before.data, settings.data))
-    check_resumed(folder, before, settings)
+    check_resumed(folder, before, settings.model_copy(update={"accumulate": before.accumulate}))
     return settings, load_checkpoint(folder.checkpoint) if folder.checkpoint.exists() else None
 
 

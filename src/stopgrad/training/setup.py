@@ -11,9 +11,10 @@ from stopgrad.data.sample import Sample
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.files import write_text
 from stopgrad.networks.depthwise import speed_up_depthwise
-from stopgrad.progress import display
+from stopgrad.progress import display, warn
 from stopgrad.run import Run, RunFolder
 from stopgrad.training.batch_norm import join_batch_norm
+from stopgrad.training.batch_parts import advice, fitting_parts
 from stopgrad.training.build import (
     uses_channels_last,
 )
@@ -76,8 +77,13 @@ def build_trainer(
             trainer.metrics = MetricsLog(folder, -1 if fresh else state.step)
             trainer.metrics.start(state.step, trainer.epoch, facts_of(settings) | sample.facts)
         trainer.rescuable = rescuable(session, folder)
+        if trainer.parts > settings.accumulate and fabric.is_global_zero:
+            warn(f"to fit the memory, {advice(settings.batch_size // fabric.world_size, trainer.parts)}")
     if settings.compile != "none":
-        trainer.compiled = Compiled(learner, settings.compile, fabric, trainer.progress)
+        no_graphs = fabric.device.type == "cuda" and trainer.parts > 1  # see `check_compile`
+        trainer.compiled = Compiled(
+            learner, "default" if no_graphs else settings.compile, fabric, trainer.progress
+        )
     return trainer
 
 
@@ -120,7 +126,10 @@ def _state(session: Session, each: Callable[..., Any] = map) -> TrainState:
         probe, probe_optimizer = fabric.setup(bare, adam)
     for module in (learner, probe):
         settle_buckets(module)
-    return TrainState(learner, optimizer, probe, probe_optimizer, fabric.device)
+    scaler = getattr(fabric.strategy.precision, "scaler", None)
+    return TrainState(
+        learner, optimizer, probe, probe_optimizer, fabric.device, parts=fitting_parts(session), scaler=scaler
+    )
 
 
 def _restore(state: TrainState, monitor: Monitor, folder: RunFolder, checkpoint: dict[str, Any]) -> None:

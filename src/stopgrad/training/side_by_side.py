@@ -47,7 +47,10 @@ class TwoThreads:
         """Like the built-in ``map``, for two items at once; the second runs in the caller's thread."""
         first, second = zip(*pairs, strict=True)
         running = self._pool.submit(function, *first)
-        own = function(*second)
+        try:
+            own = function(*second)
+        finally:
+            running.exception()  # waits, so that the other thread changes nothing after an error
         return running.result(), own
 
 

@@ -7,6 +7,7 @@ from typing import Any, cast
 import torch
 from torch import Tensor, nn
 
+from stopgrad.diagnostics.spread import has_float64
 from stopgrad.method import Learner
 from stopgrad.stored.checkpoint import Checkpoint, restore_weights
 from stopgrad.training.fabric import FabricModule
@@ -49,6 +50,8 @@ class TrainState:
     ``learner`` and ``probe`` are the modules with Fabric's wrappers. ``epoch_loss`` is the mean loss of the
     last complete epoch. ``loss_sum`` is the sum of the losses in the current epoch. It stays on the device,
     so that no step has to wait for it. ``before`` has those measures before training that the doctor needs.
+    ``parts`` is the number of parts into which a lack of memory has split the batch. ``scaler`` scales the
+    loss in fp16.
     """
 
     learner: FabricModule
@@ -61,11 +64,13 @@ class TrainState:
     plateau: Plateau = field(default_factory=Plateau)
     length: Length = field(default_factory=Length)
     before: dict[str, float] = field(default_factory=dict)
+    parts: int = 1
+    scaler: torch.amp.GradScaler | None = None
     loss_sum: Tensor = field(init=False)
     _unchecked: list[Tensor] = field(init=False, default_factory=list)
 
     def __post_init__(self) -> None:
-        self.loss_sum = torch.zeros((), dtype=torch.float64 if self.device.type != "mps" else torch.float32)
+        self.loss_sum = torch.zeros((), dtype=torch.float64 if has_float64(self.device) else torch.float32)
         self.loss_sum = self.loss_sum.to(self.device)
 
     @property
@@ -95,8 +100,8 @@ class TrainState:
         """Return the state as plain values and tensors."""
         probe = self.bare_probe
         rng = {"cpu": torch.get_rng_state()}  # only encoders with dropout or stochastic depth use it
-        if torch.cuda.is_available():
-            rng["cuda"] = torch.cuda.get_rng_state()
+        if self.device.type in ("cuda", "mps"):
+            rng[self.device.type] = getattr(torch, self.device.type).get_rng_state(self.device)
         return {
             "step": self.step,
             "epoch_loss": self.epoch_loss,
@@ -109,6 +114,8 @@ class TrainState:
             "probe": None if probe is None else probe.state_dict(),
             "probe_optimizer": None if self.probe_optimizer is None else self.probe_optimizer.state_dict(),
             "rng": rng,
+            "parts": self.parts,
+            "scaler": {} if self.scaler is None else self.scaler.state_dict(),
         }
 
     def load_state_dict(self, content: Checkpoint) -> None:
@@ -125,5 +132,8 @@ class TrainState:
             restore_weights(probe, content["probe"] or {}, "--resume")
             self.probe_optimizer.load_state_dict(content["probe_optimizer"] or {})
         torch.set_rng_state(content["rng"]["cpu"])
-        if torch.cuda.is_available() and "cuda" in content["rng"]:
-            torch.cuda.set_rng_state(content["rng"]["cuda"])
+        if self.device.type != "cpu" and self.device.type in content["rng"]:
+            getattr(torch, self.device.type).set_rng_state(content["rng"][self.device.type], self.device)
+        self.parts = max(self.parts, content.get("parts", 1))
+        if self.scaler is not None and content.get("scaler"):
+            self.scaler.load_state_dict(content["scaler"])

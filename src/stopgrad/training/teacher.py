@@ -184,7 +184,7 @@ def fit_projector(projector: nn.Module, features: Tensor, targets: Tensor) -> No
     from sklearn.linear_model import Ridge  # imported here because it takes seconds, which other runs save
 
     ridge = Ridge(alpha=SHRINKAGE * len(features) * float(features.var(dim=0).mean()))
-    ridge.fit(features.double().cpu().numpy(), targets.double().cpu().numpy())
+    ridge.fit(features.cpu().double().numpy(), targets.cpu().double().numpy())
     with torch.no_grad():
-        linear.weight.copy_(torch.from_numpy(ridge.coef_))
-        linear.bias.copy_(torch.from_numpy(ridge.intercept_))
+        linear.weight.copy_(torch.from_numpy(ridge.coef_).to(linear.weight.dtype))
+        linear.bias.copy_(torch.from_numpy(ridge.intercept_).to(linear.bias.dtype))

@@ -18,17 +18,20 @@ from torch import Tensor, nn
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batch, Batches
+from stopgrad.devices import is_out_of_memory, release_memory
 from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.submodules import mode
+from stopgrad.errors import UsageError
 from stopgrad.files import whole_file
 from stopgrad.method import Nodes, SiameseLearner
 from stopgrad.parts.precision import threads_of_an_operation
-from stopgrad.progress import phase
+from stopgrad.progress import phase, warn
 from stopgrad.ranks import all_gather_with_grad
 from stopgrad.run import COMPARED, Run, RunFolder, changes_since
 from stopgrad.stored.checkpoint import save_checkpoint
+from stopgrad.training.batch_parts import advice, possible_parts
 from stopgrad.training.build import DataFacts
 from stopgrad.training.compiled import Compiled
 from stopgrad.training.fabric import Fabric
@@ -110,6 +113,11 @@ class Trainer:
     def total(self) -> int:
         """Optimiser steps of the whole run: those of all epochs, unless their number has changed since."""
         return self.state.length.last or self._planned_steps
+
+    @property
+    def parts(self) -> int:
+        """Number of parts in which a batch is computed."""
+        return max(self.settings.accumulate, self.state.parts)
 
     @property
     def epoch(self) -> float:
@@ -276,20 +284,14 @@ class Trainer:
         state, settings = self.state, self.settings
         factor = settings.schedule.factor(self._planned_step(), self._planned_steps, len(self.batches))
         lr = set_learning_rate(state.optimizer, factor)
-        parts = settings.accumulate
-        views = [self.normalise(view).chunk(parts) for view in batch.views]
-        labels = batch.labels.chunk(parts) if batch.labels is not None else [None] * parts
-        indices = batch.index.chunk(parts)
-        rows = []
-        for i, own in enumerate(zip(*views, strict=True)):
-            rows.append(self._pass(own, labels[i], indices[i], last=i == parts - 1))
+        rows = self._gradients(batch)
         if settings.optimizer.clip is not None:
             self.fabric.clip_gradients(
                 state.learner, state.optimizer, max_norm=settings.optimizer.clip, error_if_nonfinite=False
             )
         state.optimizer.step()
         state.optimizer.zero_grad(set_to_none=True)
-        nodes = rows[0] if parts == 1 else _join(rows)
+        nodes = rows[0] if len(rows) == 1 else _join(rows)
         state.record(nodes.loss)
         state.step += 1
         state.bare_learner.after_step(nodes, self._planned_step() / self._planned_steps)
@@ -297,12 +299,43 @@ class Trainer:
         self.progress.advance(self.settings.batch_size)
         return nodes, lr
 
+    def _gradients(self, batch: Batch) -> list[Nodes]:
+        """Compute the gradients of a batch. If memory runs out, do so again in more parts."""
+        while True:
+            try:
+                return self._passes(batch)
+            except (RuntimeError, MemoryError) as error:
+                more = possible_parts(len(batch.index), self.parts + 1)
+                if not is_out_of_memory(error) or not more:
+                    raise
+                if self.fabric.world_size > 1:  # the other processes are in the middle of this step
+                    raise UsageError(
+                        f"out of memory in process {self.fabric.global_rank}; start the job again with "
+                        f"--resume --set accumulate={more[0]}"
+                    ) from error
+            self.state.optimizer.zero_grad(set_to_none=True)
+            release_memory(self.fabric.device)
+            self.state.parts, self.compiled = more[0], None  # it was compiled for the larger parts
+            if self.folder is not None:
+                warn(f"out of memory: {advice(len(batch.index), self.parts)}")
+
+    def _passes(self, batch: Batch) -> list[Nodes]:
+        parts = self.parts
+        views = [self.normalise(view).chunk(parts) for view in batch.views]
+        labels = batch.labels.chunk(parts) if batch.labels is not None else [None] * parts
+        indices = batch.index.chunk(parts)
+        rows = []
+        for i, own in enumerate(zip(*views, strict=True)):
+            rows.append(self._pass(own, labels[i], indices[i], last=i == parts - 1))
+        return rows
+
     def _read(self, nodes: Nodes, batch: Batch, lr: float) -> Reading:
         """Return the monitor's reading of the step just done. It is the same on all ranks."""
         learner = self.state.bare_learner
         seen = nn.Sequential(learner.encoder, learner.projector)
         with mode(seen, training=False), torch.no_grad(), self.fabric.autocast():
-            z_eval = seen(self.normalise(batch.views[0][:EVALUATED]))
+            images = self.normalise(batch.views[0][:EVALUATED])
+            z_eval = torch.cat([seen(part) for part in images.split(max(1, len(batch.index) // self.parts))])
         online: nn.Module = seen
         target = None
         if isinstance(learner, SiameseLearner) and learner.target.follows:
@@ -333,7 +366,7 @@ class Trainer:
 
     def _pass(self, views: tuple[Tensor, ...], labels: Tensor | None, indices: Tensor, last: bool) -> Nodes:
         """Run forward and backward pass over one accumulated part; return the nodes without their graph."""
-        parts = self.settings.accumulate
+        parts = self.parts
         if self.side_by_side is not None:
             return _detached(self.side_by_side(views, labels, parts, indices))
         compiled = nullcontext() if self.compiled is None else self.compiled.in_place(views, labels, indices)

@@ -1,0 +1,65 @@
+"""In how many parts a batch is computed, so that it fits into the memory of the device.
+
+The batch itself keeps its size. So the order of the images, the steps and the learning rates stay as planned.
+"""
+
+import torch
+from torch import Tensor
+
+from stopgrad.devices import usable_memory
+from stopgrad.diagnostics.submodules import mode
+from stopgrad.ranks import all_gather_with_grad
+from stopgrad.training.session import Session
+
+TEMPORARY = 1.5
+"""Allowance for what a step needs beside the activations that it keeps for the backward pass."""
+COPIES = 3
+"""Copies of the trained weights that a step adds: the gradient, and at most two averages of the optimiser."""
+
+
+def possible_parts(images: int, fewest: int) -> list[int]:
+    """Return the numbers of equal parts, from ``fewest`` on, that leave two images for batch normalisation.
+
+    >>> possible_parts(12, 2), possible_parts(7, 2)
+    ([2, 3, 4, 6], [])
+    """
+    return [parts for parts in range(fewest, images // 2 + 1) if images % parts == 0]
+
+
+def fitting_parts(session: Session) -> int:
+    """Return the fewest parts that are expected to fit in every process. All processes must call it."""
+    settings, fabric = session.settings, session.fabric
+    images, parts = settings.batch_size // fabric.world_size, settings.accumulate
+    weights = sum(w.nbytes for w in session.learner.parameters() if w.requires_grad)
+    needed = TEMPORARY * 2 * images * bytes_per_view(session)
+    room = usable_memory(fabric.device) - COPIES * weights
+    for more in possible_parts(images, parts + 1):
+        if needed / parts > room:
+            parts = more
+    return int(all_gather_with_grad(torch.tensor([parts], device=fabric.device)).max())
+
+
+def bytes_per_view(session: Session) -> int:
+    """Measure the activations that the encoder keeps of one view. No weight or statistic changes."""
+    return _kept_bytes(session, 2) - _kept_bytes(session, 1)  # the difference leaves out the weights
+
+
+def advice(images: int, parts: int) -> str:
+    """Say that the ``images`` of a step are computed in parts."""
+    return f"the batch is computed in {parts} parts of {images // parts} images (accumulate={parts})"
+
+
+def _kept_bytes(session: Session, images: int) -> int:
+    encoder, kept = session.learner.encoder, {}
+
+    def count(x: Tensor) -> None:
+        storage = x.untyped_storage()
+        kept[id(storage)] = storage
+
+    x = torch.zeros(
+        images, encoder.channels, encoder.image_size, encoder.image_size, device=session.fabric.device
+    )
+    counted = torch.autograd.graph.saved_tensors_hooks(count, lambda _: x)  # there is no backward pass
+    with mode(encoder, training=False), counted, session.fabric.autocast():
+        encoder(x)
+    return sum(storage.nbytes() for storage in kept.values())
