@@ -149,6 +149,8 @@ def main() -> None:
     parser.add_argument("--steps", type=int, default=20_000, help="of the run, in whole epochs")
     parser.add_argument("--child", action="store_true", help=argparse.SUPPRESS)
     args = parser.parse_args()
+    if args.steps < 8 * PER_EPOCH:
+        parser.error(f"--steps: at least {8 * PER_EPOCH}, because quarters of the run are compared")
     if args.child:
         train(args.steps)
         return

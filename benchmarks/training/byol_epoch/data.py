@@ -67,7 +67,8 @@ def split(images: Tensor, labels: Tensor, train: int) -> Dataset:
     mean, std = (tuple(f(pixels, dim=(0, 2, 3)).tolist()) for f in (torch.mean, torch.std))
     return Dataset(
         name="shapes", classes=tuple("0123456789"), channels=images.shape[1], mean=mean, std=std,
-        train=replace(probe, labels=None), val=held_out, test=held_out, probe=probe, skipped=(),
+        train=replace(probe, labels=None), val=held_out, test=held_out, probe=probe,
+        probe_rows=torch.arange(train),
     )  # fmt: skip
 
 

@@ -54,7 +54,7 @@ THUMBNAIL = 48
 SURE = 0.5
 """Gain in quality, in bits, above which an encoder has learned. Of 57 held-back trainings on CIFAR-10 with
 such a gain, 49 became more accurate by kNN and by a linear classifier, and the others by one of the two
-(benchmarks/quality.py)."""
+(benchmarks/diagnosis/quality.py)."""
 
 
 def evaluate_run(
