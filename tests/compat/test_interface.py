@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from stopgrad._compat import calls, table
+from stopgrad._compat import calls, imports, table
 from stopgrad.version import VERSION
 
 HERE = Path(__file__).parent
@@ -123,3 +123,35 @@ def test_a_loss_is_noticed(item):
 
 def test_this_version_has_a_snapshot():
     assert (HERE / "snapshots" / f"{VERSION}.txt").is_file()
+
+
+@pytest.mark.slow
+def test_the_keys_of_json_are_kept():
+    lost = sorted(set(promised("json")) - runpy.run_path(HERE / "outputs.py")["outputs"]())
+    assert not lost, MEND + "\n".join(lost)
+
+
+def test_every_row_of_the_table_leads_somewhere():
+    for module, homes in table.NAMES.items():
+        for home in homes:
+            calls.find(home)
+        for name, address in imports.listed(module).items():
+            assert name == "()" or calls.find(f"{module}:{name}") is calls.find(address)
+    for address in (*table.MEMBERS, *table.CALLS, *table.RESULTS):
+        resolve_name(f"stopgrad.{address.removesuffix('()')}")
+    for code in (
+        *table.MEMBERS.values(),
+        *table.RESULTS.values(),
+        *(row.adapter for row in table.CALLS.values()),
+    ):
+        assert ":" not in code or callable(calls.find(table.RESTORED + code))
+
+
+def test_the_reference_lists_its_names_one_by_one():
+    """A whole module would publish its helpers and constants too."""
+    pages = "\n".join(page.read_text("utf-8") for page in interface.ROOT.glob("docs/**/*.md"))
+    shown = {name: listed for name, listed in interface.reference(pages) if ":" not in name}
+    assert "stopgrad.jobs" in shown
+    for module, listed in shown.items():
+        assert listed, f"::: {module} needs a list of members"
+        assert set(listed) <= set(vars(resolve_name(f"{module}:")))

@@ -80,8 +80,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "experiments.papers": {"lab.papers": "EXPERIMENTS"},
     "experiments.rules": {"lab.ledger.rules": "* Rule=DecisionRule"},
+    "experiments.runner": {"lab.ledger.runner": "* Outcome=Attempt"},
     "experiments.scale": {"lab.ledger.scale": "*"},
     "experiments.schema": {"lab.ledger.schema": "*"},
+    "experiments.statistics": {"lab.ledger.statistics": "* Summary=MeanAndStd"},
     "experiments.store": {"lab.ledger.store": "* Store=TrialStore"},
     "exports": {RESTORED + "runs": "load_exported"},
     "parts.distances.sharpened": {"parts.distances.pairwise": "*"},
@@ -143,6 +145,7 @@ MEMBERS = {
     "diagnostics.spectra:Scatter.reduce()": "statistics:reduce_scatter",
     "diagnostics.statistics:VectorStatistics.merge()": "statistics:merge_vectors",
     "diagnostics.statistics:VectorStatistics.reduce()": "statistics:reduce_vectors",
+    "lab.ledger.store:TrialStore.latest()": "get",
     "parts.distances.distance:Distance.pull()": "gradient_parts",
     "theory.figures.sketch:Sketch.add_contour()": "report:add_contour",
     "theory.figures.sketch:Sketch.add_heatmap()": "report:add_heatmap",
@@ -206,6 +209,7 @@ CALLS = {
     "jobs:pretrain": Call(
         "runs:pretrain", "init_from show_progress", "weights for init_from, and quiet for show_progress"
     ),
+    "lab.ledger.rows:read_row": Call("ledger:read_row", "any_source"),
     "parts.predictors.learned:BiasPredictor.__init__": Call(
         "parts:bias", "normalise", "Bias(...).build(dim)", _without_settings
     ),
@@ -242,6 +246,10 @@ CALLS = {
 
 # The same call had another result in 0.1.0 -> an adapter whose result can be used in both ways
 RESULTS = {
+    "explorer.runs:Given.describe": "json_keys:listed_run",
+    "explorer.runs:Given.run": "json_keys:named_run",
+    "explorer.runs:Shown.report": "json_keys:shown_run",
+    "postmortem.diagnosed:Diagnosed.document": "json_keys:diagnosis",
     "theory.modes:Modes.state": "results:state",
     "theory.regimes:regime": "results:regime",
     "theory.triplet:triplet_stability": "triplet:with_point",

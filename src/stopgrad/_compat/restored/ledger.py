@@ -5,6 +5,7 @@ from html import escape
 from types import SimpleNamespace
 from typing import Any
 
+from stopgrad._compat.calls import Function
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.page import html
 from stopgrad.lab.page.markdown import plain, table
@@ -13,6 +14,11 @@ from stopgrad.lab.page.theory_vs_runs import section
 from stopgrad.report import page
 from stopgrad.report.figures.style import Figure
 from stopgrad.report.sections import note
+
+
+def read_row(new: Function, *args: Any, any_source: bool = False, **kwargs: Any) -> Row:
+    """Read a row. Trials of any version of the code count today."""
+    return new(*args, **kwargs)
 
 
 def markdown(rows: Sequence[Row]) -> str:

@@ -14,8 +14,9 @@ from stopgrad.exports import read_encoder
 from stopgrad.method import Learner
 from stopgrad.networks.encoders import Encoder
 from stopgrad.run import RunFolder
+from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.exports import export_files
 from stopgrad.training.build import follow_online
-from stopgrad.training.checkpoint import load_checkpoint
 from stopgrad.training.distributed import restartable
 from stopgrad.training.session import Session
 
@@ -83,8 +84,7 @@ def load_exported(path: str | Path) -> tuple[Encoder, dict[str, Any]]:
     if path.name == "encoder.safetensors" and not path.exists():  # the file has another name today
         path = path.parent
     encoder = read_encoder(path)
-    text = (path if path.is_dir() else path.parent) / "config.json"
-    config = json.loads(text.read_text(encoding="utf-8"))
+    config = json.loads(export_files(path)[1].read_bytes())
     if "pretrained_cfg" not in config:
         return encoder, config
     return encoder, {

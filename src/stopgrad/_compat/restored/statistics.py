@@ -53,7 +53,8 @@ def merge_vectors(self: VectorStatistics, other: VectorStatistics) -> None:
     merge_scatter(self._unit, other._unit)
     self._counts = self._counts.to(other._counts) + other._counts
     own, more = self._sample, other._sample
-    _keep(self, torch.cat([own.rows.to(more.rows), more.rows]), torch.cat([own.keys, more.keys]))
+    rows = _shuffled(more.rows, seed=self._raw.count)
+    _keep(self, torch.cat([own.rows.to(rows), rows]), torch.cat([own.keys, more.keys]))
 
 
 def reduce_vectors(self: VectorStatistics) -> None:
@@ -63,11 +64,16 @@ def reduce_vectors(self: VectorStatistics) -> None:
     reduce_scatter(self._raw, _total)
     reduce_scatter(self._unit, _total)
     self._counts = _total(self._counts)
-    rows, keys = self._sample.rows, self._sample.keys
+    rows, keys = _shuffled(self._sample.rows, seed=dist.get_rank()), self._sample.keys
     missing = SAMPLE_KEPT - len(keys)
     keys = _gathered(torch.cat([keys, keys.new_full((missing,), math.inf)])).cpu()
     rows = _gathered(torch.cat([rows, rows.new_zeros(missing, self.dim)]))
     _keep(self, rows[keys.isfinite()], keys[keys.isfinite()])
+
+
+def _shuffled(rows: Tensor, seed: int) -> Tensor:
+    """All samples draw the same keys. Without this, the same places of each stream would be kept."""
+    return rows[torch.randperm(len(rows), device="cpu", generator=torch.Generator().manual_seed(seed))]
 
 
 def _keep(statistics: VectorStatistics, rows: Tensor, keys: Tensor) -> None:

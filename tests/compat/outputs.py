@@ -1,0 +1,81 @@
+"""Print the keys of the JSON that the commands and the explorer answer with. This also works on old releases.
+
+python tests/compat/outputs.py >> tests/compat/snapshots/VERSION.txt
+"""
+
+import json
+import sys
+from contextlib import chdir, redirect_stdout, suppress
+from io import StringIO
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+
+from starlette.testclient import TestClient
+
+from stopgrad import cli
+from stopgrad.explorer.app import create_app
+
+FLOW = "{X: [[3]], X_prime: [[0.3]], W: [[0.3]], W_p: [[0.5]], eta: 0.01, t_end: 1, points: 3}"
+COMMANDS = {
+    "pretrain": "--data digits --out run --epochs 2 --set data.limit=256 --quiet",
+    "probe": "run",
+    "embed": "run --out vectors.npz",
+    "export": "run --out exported",
+    "diagnose run": "",
+    "diagnose vectors.npz": "",
+    "compare": "run",
+    "methods": "",
+    "methods byol": "",
+    "cite": "byol",
+    "settings": "epochs",
+    "reproduce list": "--store store",
+    "reproduce tian2021-fig4": "--store store",
+    "theory basin": "--eta 0.04 --tau 1 --p0 -0.1 --s0 0.2",
+    "theory figure": "tian2021-fig4 --out figure.html",
+    "theory fixed-points": "--eta 0.04 --sigma2 0.5 --tau 1",
+    "theory flow": "--config flow.yaml",
+    "theory modes": "--p0 0.3 --s0 0.1 --eta 0.04",
+    "theory predict": "--method byol-lp --distance euclidean --l-d 1,0.2 --l-s 1.5,1 --lr 0.01 --eta 0.3",
+    "theory sweep": "--grid eta=0:0.3:2 --grid beta=0.05:1:2 --out sweep.npz",
+}
+ROUTES = (
+    "views views/mode runs runs/run runs/run/outline ledger ledger/tian2021-fig4 compare?run=run&measure=loss"
+)
+# The keys inside these say what a claim compares, and change if it is corrected
+CONTENT = ("arms", "base", "paper_numbers")
+
+
+def keys(value, path=""):
+    """The paths of all keys, without those inside a figure of plotly."""
+    if isinstance(value, list):
+        for item in value:
+            yield from keys(item, f"{path}[]")
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            yield f"{path}.{key}"
+            if key not in CONTENT and "layout" not in value:
+                yield from keys(item, f"{path}.{key}")
+
+
+def answers():
+    """Run everything in the current folder. What a release does not have gives no answer."""
+    Path("flow.yaml").write_text(FLOW, "utf-8")
+    for name, rest in COMMANDS.items():
+        line = f"stopgrad {name} {rest} --json".split()
+        with patch.object(sys, "argv", line), redirect_stdout(StringIO()) as out, suppress(SystemExit):
+            cli.main()
+        yield name, json.loads(out.getvalue() or "null")
+    client = TestClient(create_app([Path("run")], Path("store")), base_url="http://127.0.0.1")
+    for route in ROUTES.split():
+        if (answer := client.get(f"/api/{route}")).is_success:
+            yield f"/api/{route}", answer.json()
+
+
+def outputs():
+    with TemporaryDirectory() as folder, chdir(folder):
+        return {f"{name} {key}" for name, answer in answers() for key in keys(answer)}
+
+
+if __name__ == "__main__":
+    print("\n".join(f"json {item}" for item in sorted(outputs())))
