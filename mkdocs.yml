@@ -74,6 +74,7 @@ nav:
       - reference/methods.md
       - reference/verdicts.md
       - reference/formats.md
+      - reference/compatibility.md
   - Measurements:
       - measurements/adapt.md
       - measurements/accuracy.md

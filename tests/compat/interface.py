@@ -1,6 +1,6 @@
-"""Print the public interface of the stopgrad on the import path, one item per line.
+"""Print the items of the public interface that no snapshot has yet. Add them before a release:
 
-    python tests/compat/interface.py > tests/compat/snapshots/VERSION.txt
+    python tests/compat/interface.py >> tests/compat/snapshots/VERSION.txt
 
 A name is public if it is in an ``__all__``, in the API reference, the manual or the examples. So are the
 classes that public functions return, and the members of public classes. This file also works on old releases.
@@ -148,7 +148,8 @@ def python():
                 continue
             seen.add(thing)
             waiting += [(f"{name}.{each}", getattr(thing, each, None)) for each in sorted(members(thing))]
-        yield described(name, thing)
+        if getattr(thing, "__module__", None) != "stopgrad._compat.calls":
+            yield described(name, thing)
         waiting += [(f"{cls.__module__}:{cls.__name__}", cls) for cls in returned(thing)]
 
 
@@ -180,6 +181,8 @@ def settings(hint=None, path="", above=()):
     hint = hint if path else resolve_name("stopgrad.training.settings:RunSettings")
     if typing.get_origin(hint) is typing.Literal:
         yield from (f"{path}={value}" for value in typing.get_args(hint))
+    elif hint is int:
+        yield f"{path}=N"
     elif inspect.isclass(hint) and issubclass(hint, BaseModel):
         for name, field in () if hint in above else hint.model_fields.items():
             yield (key := f"{path}.{name}".lstrip("."))
@@ -214,6 +217,16 @@ def values():
 
 KINDS = {"python": python, "command": commands, "route": routes, "setting": settings, "value": values}
 
+
+def promised(kind):
+    files = Path(__file__).parent.glob("snapshots/*.txt")
+    lines = {line for file in files for line in file.read_text("utf-8").splitlines()}
+    return {line.removeprefix(f"{kind} ") for line in lines if line.startswith(f"{kind} ")}
+
+
 if __name__ == "__main__":
-    for kind, items in KINDS.items():
-        print("\n".join(f"{kind} {item}" for item in sorted(set(items()))))
+    from outputs import outputs
+
+    for kind, items in {**KINDS, "json": outputs}.items():
+        for item in sorted(set(items()) - promised(kind)):
+            print(kind, item)

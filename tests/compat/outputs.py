@@ -1,7 +1,4 @@
-"""Print the keys of the JSON that the commands and the explorer answer with. This also works on old releases.
-
-python tests/compat/outputs.py >> tests/compat/snapshots/VERSION.txt
-"""
+"""The keys of the JSON that the commands and the explorer answer with, for `interface.py`."""
 
 import json
 import sys
@@ -75,7 +72,3 @@ def answers():
 def outputs():
     with TemporaryDirectory() as folder, chdir(folder):
         return {f"{name} {key}" for name, answer in answers() for key in keys(answer)}
-
-
-if __name__ == "__main__":
-    print("\n".join(f"json {item}" for item in sorted(outputs())))

@@ -2,6 +2,7 @@
 
 import ast
 import inspect
+import re
 import runpy
 from pathlib import Path
 from pkgutil import resolve_name
@@ -20,8 +21,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::stopgrad._compat.warning.Stopgr
 
 
 def promised(kind):
-    lines = {line for file in HERE.glob("snapshots/*.txt") for line in file.read_text("utf-8").splitlines()}
-    found = sorted(line.removeprefix(f"{kind} ") for line in lines if line.startswith(f"{kind} "))
+    found = sorted(interface.promised(kind))
     assert found
     return found
 
@@ -99,7 +99,7 @@ def test_commands_routes_settings_and_values_are_kept(kind):
     today |= {
         f"{key}{sign}{old}" for key, values in table.SETTINGS.items() for old in values for sign in " ="
     }
-    lost = [item for item in promised(kind) if item not in today]
+    lost = [item for item in promised(kind) if not today & {item, re.sub(r"=\d+$", "=N", item)}]
     assert not lost, MEND + "\n".join(lost)
 
 

@@ -34,7 +34,9 @@ SMALL = {"data": {"name": "digits", "limit": 128}, "recipe": "digits-smoke", "ep
 def test_an_old_call_warns_and_gives_the_values_of_its_release(name):
     with pytest.deprecated_call() as warned:
         found = OLD["flat"](OLD["CALLS"][name]())
-    assert found == pytest.approx(VALUES[name], rel=1e-6, abs=1e-9)
+    assert found == [
+        pytest.approx(x, rel=1e-6, abs=1e-9) if isinstance(x, float) else x for x in VALUES[name]
+    ]
     assert "old_calls.py" in {Path(warning.filename).name for warning in warned}
 
 
@@ -59,6 +61,41 @@ def test_merged_statistics_sample_different_places_and_in_proportion():
     sample = parts[0]._sample.rows
     assert float((sample[:, 0] < 0).double().mean()) == pytest.approx(1 / 3, abs=0.05)
     assert len(sample.abs().unique(dim=0)) > 650  # 1024 (1 - (2/3)^3) = 721 are expected
+
+
+TWO_PROCESSES = """
+import sys, pytest, torch
+from stopgrad.diagnostics import VectorStatistics
+from stopgrad.theory.statistics import Moments
+
+rank = int(sys.argv[2])
+torch.distributed.init_process_group("gloo", sys.argv[1], rank=rank, world_size=2)
+x = torch.randn(40, 3, generator=torch.Generator().manual_seed(0)) + 1
+whole, own = [(VectorStatistics(3), Moments.empty(3)) for _ in range(2)]
+for (vectors, moments), rows in ((whole, x), (own, x.split(30)[rank])):
+    vectors.update(rows)
+    moments.update(rows, rows.sin())
+own[0].reduce()
+assert own[0].compute(False) == pytest.approx(whole[0].compute(False))
+assert own[1].all_reduced().X == pytest.approx(whole[1].X)
+torch.distributed.destroy_process_group()
+"""
+
+
+@pytest.mark.slow
+def test_statistics_are_reduced_over_processes(tmp_path):
+    line = [sys.executable, "-c", TWO_PROCESSES, (tmp_path / "store").as_uri()]
+    started = [subprocess.Popen([*line, rank]) for rank in "01"]
+    assert [process.wait(300) for process in started] == [0, 0]
+
+
+@pytest.mark.slow
+def test_figure2_takes_its_changes_third():
+    with pytest.deprecated_call():
+        from stopgrad.experiments.exact.tian2021 import figure2
+    found = figure2(0.0, 1, {**SMALL, "projector": {"out": 6}})
+    assert found.numbers["asymmetry_start"] > 0.5
+    assert torch.tensor(found.series["p"]).shape == (6,)
 
 
 def test_a_script_sees_the_warning_and_an_old_module_runs_as_a_program():

@@ -63,9 +63,10 @@ NAMES: dict[str, dict[str, str]] = {
     "experiments.exact": {},
     "experiments.exact.counterpart": {"lab.ledger.prediction": "*"},
     "experiments.exact.tian2021": {
-        **{f"lab.papers.tian2021.fig{n}": f"figure{n}" for n in (2, 3, 4, 5, 7, 8, 9, 10)},
+        **{f"lab.papers.tian2021.fig{n}": f"figure{n}" for n in (3, 4, 5, 7, 8, 9, 10)},
         **{f"lab.papers.tian2021.thm{n}": f"theorem{n}" for n in (1, 2, 3)},
         **{f"lab.papers.tian2021.{name}": name for name in ("decoupled", "integral", "lemma1")},
+        RESTORED + "ledger": "figure2",
         "lab.papers.tian2021.appd": "appendix_d",
         "lab.papers.tian2021.nopred": "without_predictor",
         "lab.papers.tian2021.obs": "observations",

@@ -14,7 +14,7 @@ def deprecated(what: str, instead: str = "", inside: str = "stopgrad._compat") -
     By default, Python shows the warning only if this line is in the main script.
     """
     frame = sys._getframe(1)
-    skipped = (f"{inside}.", "importlib.", "_frozen_importlib")
+    skipped = (f"{inside}.", "contextlib.", "importlib.", "_frozen_importlib")
     while frame.f_back and f"{frame.f_globals.get('__name__')}.".startswith(skipped):
         frame = frame.f_back
     warnings.warn_explicit(

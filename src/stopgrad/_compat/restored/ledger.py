@@ -1,16 +1,18 @@
-"""The ledger's comparison of theory and runs, as separate pieces of a page."""
+"""Old functions of the ledger, most of them for its comparison of theory and runs."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from html import escape
 from types import SimpleNamespace
 from typing import Any
 
 from stopgrad._compat.calls import Function
 from stopgrad.lab.ledger.rows import Row
+from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.page import html
 from stopgrad.lab.page.markdown import plain, table
 from stopgrad.lab.page.theory_vs_runs import pairs as compared
 from stopgrad.lab.page.theory_vs_runs import section
+from stopgrad.lab.papers.tian2021 import fig2
 from stopgrad.report import page
 from stopgrad.report.figures.style import Figure
 from stopgrad.report.sections import note
@@ -19,6 +21,12 @@ from stopgrad.report.sections import note
 def read_row(new: Function, *args: Any, any_source: bool = False, **kwargs: Any) -> Row:
     """Read a row. Trials of any version of the code count today."""
     return new(*args, **kwargs)
+
+
+def figure2(weight_decay: float, seed: int, changes: Mapping[str, Any] | None = None) -> Result:
+    """Train for Figure 2 of Tian et al. 2021, and keep the spectra of the last epoch only."""
+    found = fig2.figure2(weight_decay, seed, changes=changes)
+    return Result(found.numbers, {name: found.series[name][-1] for name in ("p", "s", "cosine")})
 
 
 def markdown(rows: Sequence[Row]) -> str:
