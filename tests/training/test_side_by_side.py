@@ -296,3 +296,10 @@ def test_a_run_at_once_is_the_run_one_after_the_other(tiny, tmp_path, monkeypatc
         run(tiny(method="byol", threads=1, optimizer={"lr": 0.01}), folder.path, show_progress=False)
         rows.append([row["loss"] for row in Run(folder.path).steps])
     assert rows[0] == pytest.approx(rows[1], abs=2e-3)  # rounding grows from step to step
+
+
+def test_a_learner_without_statistics_to_update():
+    heads = {"projector": {"hidden": [], "final_bn": "none"}, "encoder": {"batch_norm": "fixed"}}
+    net = learner(method="simsiam-np", **heads).double()
+    expected = net(views(), LABELS, INDICES).loss
+    torch.testing.assert_close(beside(net)(views(), LABELS, 1, INDICES).loss, expected)

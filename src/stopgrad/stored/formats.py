@@ -52,6 +52,7 @@ RESCUES = Format("rescues", 1)
 VECTORS = Format("vectors", 1)
 SPLITS = Format("splits", 1)
 TRIAL = Format("trial", 2)
+SWEEP = Format("sweep", 1)
 CACHE = Format("cache", 3)
 
 
@@ -60,10 +61,10 @@ def unstamped(content: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in content.items() if key != KEY}
 
 
-def stamp_npz(path: Path) -> None:
+def stamp_npz(path: Path, kind: Format = VECTORS) -> None:
     """Put the version into the comment of an .npz file. An array would disturb programs that read all."""
     with zipfile.ZipFile(path, "a") as archive:
-        archive.comment = b"%s=%d" % (TAG, VECTORS.version)
+        archive.comment = b"%s=%d" % (TAG, kind.version)
 
 
 def check_npz(path: Path) -> None:

@@ -11,6 +11,7 @@ import torch
 
 from stopgrad.errors import UsageError, unknown
 from stopgrad.files import whole_file
+from stopgrad.stored.formats import SWEEP, stamp_npz
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.domain import reals
 from stopgrad.theory.modes import Modes
@@ -59,6 +60,7 @@ class Sweep:
         arrays["axes"] = np.array(list(self.axes))
         with whole_file(path) as temporary:
             np.savez_compressed(temporary, allow_pickle=False, **arrays)
+            stamp_npz(temporary, SWEEP)
 
     def to_dict(self) -> dict[str, Any]:
         """Return everything as nested lists, for JSON."""
