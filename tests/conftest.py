@@ -49,10 +49,12 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="session", autouse=True)
 def _caches(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Folders in one of their own: `mktemp` reads the names of all that it has made before."""
     root = tmp_path_factory.mktemp("caches")
+    os.environ["XDG_CACHE_HOME"] = str(root / "shared")  # for the fixtures of modules and of the session
+    os.environ.pop("STOPGRAD_CACHE_GB", None)
     return (root / str(number) for number in count())
 
 

@@ -27,6 +27,7 @@ class Weights:
         size: side in pixels of the images that they were trained on.
         patch: side in pixels of the patches of a transformer, 1 for other networks.
         projector: settings of a projector that was trained with them.
+        reading: how a run of this package has read its files, as far as that is not the default.
     """
 
     of_run: bool = False
@@ -35,6 +36,7 @@ class Weights:
     size: int | None = None
     patch: int = 1
     projector: Mapping[str, Any] | None = None
+    reading: Mapping[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

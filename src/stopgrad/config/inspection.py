@@ -1,6 +1,7 @@
 """Look at the machine, the images and the weights of a run: all reading that its defaults need."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, get_args
 
@@ -10,7 +11,7 @@ from stopgrad.config.flags import Device
 from stopgrad.config.layers import Request, layered, open_teacher, section, settings_from
 from stopgrad.config.machine import inspect_machine, resolve_device
 from stopgrad.config.runs import of_run
-from stopgrad.data.sources import survey
+from stopgrad.data.sources import DataSettings, Survey, survey
 from stopgrad.errors import names_checked
 from stopgrad.networks.descriptions import input_of, network_of
 from stopgrad.networks.encoders import RESNETS, EncoderSettings, build_encoder, with_stem
@@ -37,8 +38,23 @@ def inspect(changes: Mapping[str, Any]) -> Facts:
         resolve_device(checked.device)
         if request.recipe == CONTINUE:
             facts = replace(facts, transformer=is_transformer(checked.encoder.name))
-        facts = replace(facts, images=survey(checked.data))
+        facts = replace(facts, images=_survey(checked.data, facts.start, section(changes, "data")))
     return _with_teacher(replace(request, facts=facts))
+
+
+def _survey(data: DataSettings, start: Weights | None, chosen: Mapping[str, Any]) -> Survey:
+    """Look at the images. They are read as those of the starting weights were, if they suit that."""
+    if start is not None and start.reading and not {"channels", "bands"} & chosen.keys():
+        kept = {name: value for name, value in start.reading.items() if name not in chosen}
+        with suppress(ValueError):  # they have other bands
+            found = survey(data.but(**kept))
+            return replace(found, decided=kept | found.decided)
+    return survey(data)
+
+
+def _reading(data: Mapping[str, Any]) -> dict[str, Any]:
+    names = ("bands", "range", "nodata", "stack")
+    return {name: data[name] for name in names if data.get(name) not in (None, "auto")}
 
 
 def inspect_weights(source: str, name: str | None) -> Weights:
@@ -55,6 +71,7 @@ def inspect_weights(source: str, name: str | None) -> Weights:
             data={"mean": mean, "std": std},
             size=own["view_size"],
             projector=projector,
+            reading=_reading(own["data"]),
         )
     known = input_of(source, name)
     encoder = known.get("encoder", {})
@@ -69,6 +86,7 @@ def inspect_weights(source: str, name: str | None) -> Weights:
         data={key: known[key] for key in ("mean", "std") if key in known},
         size=known.get("size"),
         patch=known.get("patch", 1),
+        reading=_reading(known.get("reading", {})),
     )
 
 

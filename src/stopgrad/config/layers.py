@@ -121,6 +121,12 @@ def _of_weights_and_user(request: Request, recipe: Nested, below: Nested) -> Nes
     return request.given
 
 
+def _of_files(request: Request, recipe: Nested, below: Nested) -> Nested:
+    """Return the channels and the range of the images, where the user has left them open."""
+    images = request.facts.images
+    return {"data": images.decided} if images is not None and images.decided else {}
+
+
 LAYERS = (
     _of_catalogue,
     _of_recipe,
@@ -128,6 +134,7 @@ LAYERS = (
     _of_recipe_for_method,
     _of_length,
     _of_weights_and_user,
+    _of_files,
 )
 """Where values come from. Later layers override earlier ones."""
 

@@ -55,6 +55,8 @@ def input_of(source: str, name: str | None) -> dict[str, Any]:
     if "stopgrad" in config or is_first_description(description):
         config = read_description(description)
     known: dict[str, Any] = {}
+    if reading := config.get("stopgrad", {}).get("reading"):
+        known["reading"] = reading
     if "architecture" in config:
         ours = config.get("stopgrad", {}).get("encoder")
         if not isinstance(arguments := config.get("model_args") or {}, dict):

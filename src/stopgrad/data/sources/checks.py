@@ -139,14 +139,18 @@ def _look(store: Store, row: int) -> tuple[int, int, Form] | str:
         return str(error)
 
 
+def cache_folder() -> Path:
+    """Return this package's folder in the user's cache."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "stopgrad"
+
+
 def cache_file(kind: str, key: str) -> Path:
     """Return the path of the cache file for ``key``."""
-    base = os.environ.get("XDG_CACHE_HOME") or os.path.join(Path.home(), ".cache")
-    return Path(base) / "stopgrad" / f"{kind}-{hashlib.sha256(os.fsencode(key)).hexdigest()[:32]}.npz"
+    return cache_folder() / f"{kind}-{hashlib.sha256(os.fsencode(key)).hexdigest()[:32]}.npz"
 
 
-def _stamp() -> str:
-    """Version of the cache and of the decoders. Other versions of these may read other files."""
+def decoders() -> str:
+    """Return the versions of the cache and of the decoders. Other versions may read other files."""
     return f"{_VERSION} {require('PIL', 'vision').__version__} {reads_heic()} {_other_decoders()}"
 
 
@@ -163,7 +167,7 @@ def read_cache(kind: str, key: str) -> Columns:
         content = io.BytesIO(cache_file(kind, key).read_bytes())
         with np.load(content, allow_pickle=False) as stored:
             columns = dict(stored)
-        return columns if str(columns.pop("stamp", "")) == _stamp() else {}
+        return columns if str(columns.pop("stamp", "")) == decoders() else {}
     # a damaged file raises exceptions of many kinds; the cache is then made again
     except Exception:
         return {}
@@ -173,6 +177,6 @@ def write_cache(kind: str, key: str, columns: Columns) -> None:
     """Write columns to the cache, if possible."""
     try:
         with whole_file(cache_file(kind, key)) as temporary:
-            np.savez(temporary, allow_pickle=False, stamp=np.array(_stamp()), **columns)
+            np.savez(temporary, allow_pickle=False, stamp=np.array(decoders()), **columns)
     except (OSError, RuntimeError) as error:
         log.info("the index of %s could not be kept (%s): the next run makes it again", key, error)
