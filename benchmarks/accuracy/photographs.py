@@ -199,7 +199,7 @@ def figures(summary: Mapping[str, Any]) -> dict[str, Any]:
 
 def page(results: Mapping[str, dict[str, Any]]) -> str:
     """docs/measurements/defaults.md: the words that stand there, and the tables of what has been run."""
-    before = PAGE.read_text().partition(START)[0]
+    before = PAGE.read_text(encoding="utf-8").partition(START)[0]
     return f"{before}{START}\n\n" + "\n".join(filter(None, (_drawn(table, results) for table in TABLES)))
 
 

@@ -354,7 +354,7 @@ def main() -> None:
     photos = Photographs(given.train, *(load_folder_part(path)[0] for path in (given.train, given.test)))
     place = place_of(photos)
     asked = subprocess.run(
-        ["git", "describe", "--always"], cwd=ROOT, capture_output=True, text=True, check=False
+        ["git", "describe", "--always"], cwd=ROOT, capture_output=True, encoding="utf-8", check=False
     )
     commit = asked.stdout.strip()
     for seed in given.seeds:

@@ -83,7 +83,7 @@ class Server:
     def __init__(self, runs: Path) -> None:
         self.began = time.time()
         command = [sys.executable, "-m", "stopgrad", "explore", str(runs), "--port", "0", "--no-browser"]
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8")
         assert self.process.stdout is not None
         self.address = self.process.stdout.readline().split()[2]
 
@@ -129,7 +129,7 @@ def long_run(folder: Path) -> Path:
     def about(values: dict[str, float]) -> dict[str, float]:
         return {key: value * random.uniform(0.9, 1) for key, value in values.items()}
 
-    with (folder / "metrics.jsonl").open("w") as file:
+    with (folder / "metrics.jsonl").open("w", encoding="utf-8") as file:
         for i in range(1, ROWS + 1):
             nodes = {name: COUNTED | about(READ) for name in NODES}
             row = {"kind": "step", "step": 20 * i, "epoch": i / 1000, **about({"loss": -i / (i + 1000)})}

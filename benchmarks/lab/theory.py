@@ -138,14 +138,14 @@ def measure(count: int, turns: int) -> dict[str, Any]:
 def memory(count: int) -> list[tuple[int, float]]:
     """(settings, MiB above an idle process) for a few batch sizes, each in a fresh process."""
     return [
-        (n, float(subprocess.check_output(command(__spec__, "--memory", str(n)), text=True)))
+        (n, float(subprocess.check_output(command(__spec__, "--memory", str(n)), encoding="utf-8")))
         for n in (count, 2 * count, 4 * count, 8 * count)
     ]
 
 
 def peak_mib() -> float:
     """Peak resident memory of this process; ru_maxrss would count the parent's too."""
-    lines = Path("/proc/self/status").read_text().splitlines()
+    lines = Path("/proc/self/status").read_text(encoding="utf-8").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmHWM")) / 1024
 
 

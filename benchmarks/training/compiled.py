@@ -137,7 +137,7 @@ def measure(case: Case, device: str) -> dict[str, Any]:
 def compile_alone(index: int) -> float:
     """Seconds of compiling a case in a process of its own."""
     child = command(__spec__, "--only-compile", str(index))
-    return float(subprocess.run(child, stdout=subprocess.PIPE, text=True, check=True).stdout)
+    return float(subprocess.run(child, stdout=subprocess.PIPE, encoding="utf-8", check=True).stdout)
 
 
 def page(results: list[dict[str, Any]]) -> str:

@@ -60,7 +60,7 @@ def train(steps: int) -> None:
             if not trainer.epoch.is_integer():
                 continue
             seconds, reference = time.perf_counter() - begun, same_work.take_seconds()
-            resident = int(Path("/proc/self/statm").read_text().split()[1]) * page
+            resident = int(Path("/proc/self/statm").read_text(encoding="utf-8").split()[1]) * page
             row = {"step": trainer.state.step, "resident": resident, "seconds": seconds - reference}
             print(json.dumps({**row, "reference": reference}), flush=True)
             trainer.end_epoch()
@@ -98,7 +98,7 @@ def measure(steps: int) -> dict[str, Any]:
     """What became of memory and speed."""
     program = command(__spec__, "--child", "--steps", str(steps))
     rows = []
-    with subprocess.Popen(program, stdout=subprocess.PIPE, text=True, env=os.environ) as child:
+    with subprocess.Popen(program, stdout=subprocess.PIPE, encoding="utf-8", env=os.environ) as child:
         assert child.stdout is not None
         for line in child.stdout:
             if line.startswith("{"):

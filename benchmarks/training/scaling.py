@@ -88,7 +88,7 @@ class Team:
             self.processes.append(
                 subprocess.Popen(
                     command(__spec__, "--work", case), env=environment, stdin=subprocess.PIPE,
-                    stdout=subprocess.PIPE, text=True,
+                    stdout=subprocess.PIPE, encoding="utf-8",
                     preexec_fn=lambda processor=processor: os.sched_setaffinity(0, {processor}),
                 )
             )  # fmt: skip

@@ -141,7 +141,7 @@ def measure(quick: bool) -> dict[str, Any]:
 def in_own_process(name: str, bank: int) -> float:
     """MiB that the contender's peak adds."""
     child = command(__spec__, "--memory", name, "--bank", str(bank))
-    return float(subprocess.run(child, check=True, capture_output=True, text=True).stdout)
+    return float(subprocess.run(child, check=True, capture_output=True, encoding="utf-8").stdout)
 
 
 def memory(name: str, count: int) -> float:
@@ -150,7 +150,7 @@ def memory(name: str, count: int) -> float:
     bank = normalize(torch.randn(count // 100, WIDTH), dim=1).repeat(100, 1)
     queries = normalize(torch.randn(QUERIES, WIDTH), dim=1)
     labels = torch.randint(1000, (len(bank),))
-    Path("/proc/self/clear_refs").write_text("5")  # the peak begins anew
+    Path("/proc/self/clear_refs").write_text("5", encoding="utf-8")  # the peak begins anew
     before = status("VmRSS")
     if name == "stopgrad":
         knn_predict(queries, bank, labels, 1000, K, TEMPERATURE)
@@ -161,7 +161,7 @@ def memory(name: str, count: int) -> float:
 
 def status(field: str) -> float:
     """MiB of resident memory: VmRSS now, VmHWM at most."""
-    lines = Path("/proc/self/status").read_text().splitlines()
+    lines = Path("/proc/self/status").read_text(encoding="utf-8").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(field)) / 1024
 
 

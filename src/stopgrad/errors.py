@@ -47,7 +47,7 @@ def install(extra: str) -> str:
     except PackageNotFoundError:
         needed = []
     names = [re.split(r"[^\w.-]", line)[0] for line in needed]
-    return f"pip install {' '.join(names) if names else repr(f'.[{extra}]')}"
+    return "pip install " + (" ".join(names) or f'".[{extra}]"')
 
 
 @contextmanager

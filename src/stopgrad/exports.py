@@ -35,6 +35,7 @@ from stopgrad.data.raw_input import RawInput
 from stopgrad.data.sources.formats.raster import Values
 from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError, first_line, require, unknown
+from stopgrad.files import replace_file
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
     CIFAR_STEMS,
@@ -298,7 +299,7 @@ def export_encoder(encoder: Encoder, folder: Path, format: Format, info: Mapping
         for file in (model, text):
             with file.open("rb+") as written:
                 os.fsync(written.fileno())
-            os.replace(file, folder / file.name)
+            replace_file(file, folder / file.name)
     return Exported(folder / model.name, folder / text.name, difference)
 
 
@@ -501,8 +502,8 @@ _WRITERS = {
 def _read_elsewhere(format: Format, folder: Path, images: Tensor) -> Tensor:
     np.save(folder / "images.npy", images.numpy())
     reader = subprocess.run(
-        [sys.executable, "-c", _READER.format(reader=_READERS[format])],
-        cwd=folder, capture_output=True, text=True, check=False,
+        [sys.executable, "-X", "utf8", "-c", _READER.format(reader=_READERS[format])],
+        cwd=folder, capture_output=True, encoding="utf-8", errors="replace", check=False,
     )  # fmt: skip
     if reader.returncode != 0:
         last = (reader.stderr.strip().splitlines() or [f"exit status {reader.returncode}"])[-1]

@@ -3,6 +3,8 @@
 import json
 import math
 import os
+import sys
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -24,16 +26,28 @@ def whole_file(path: Path) -> Iterator[Path]:
         yield temporary
         with temporary.open("rb+") as file:
             os.fsync(file.fileno())
-        os.replace(temporary, path)
+        replace_file(temporary, path)
         _sync_folder(path.parent)
     finally:
         temporary.unlink(missing_ok=True)
 
 
+def replace_file(new: Path, old: Path) -> None:
+    """Rename a file over another one.
+
+    Windows refuses while the explorer or a virus scanner reads one of them. So it is tried for five seconds.
+    """
+    for _ in range(50 if sys.platform == "win32" else 0):
+        with suppress(PermissionError):
+            return os.replace(new, old)
+        time.sleep(0.1)
+    os.replace(new, old)
+
+
 def write_text(path: Path, text: str) -> None:
     """Write a text file whole or not at all."""
     with whole_file(path) as temporary:
-        temporary.write_text(text, encoding="utf-8")
+        temporary.write_text(text, encoding="utf-8", errors="backslashreplace", newline="\n")
 
 
 def to_json(content: Any, indent: int | None = None) -> str:

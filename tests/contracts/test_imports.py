@@ -18,7 +18,7 @@ PACKAGE = Path(stopgrad.__file__).parent
 # From the bottom up. A unit may import itself and what stands below its row; units of one row may not import
 # each other. A new top-level module or folder needs a place here.
 LAYERS = (
-    ("errors", "frozen", "files", "citations", "progress", "ranks", "devices"),
+    ("errors", "frozen", "files", "citations", "progress", "ranks", "devices", "shell"),
     ("diagnostics", "resize", "yaml_files", "stored"),
     ("parts", "networks", "data", "run"),
     ("method",),
@@ -205,7 +205,9 @@ def test_diagnostics_need_torch_alone():
     )
     names = ast.literal_eval(loaded)
     assert "stopgrad.diagnostics" in names
-    assert [n for n in names if n != "stopgrad" and not n.startswith("stopgrad.diagnostics")] == []
+    assert [
+        n for n in names if n != "stopgrad" and not n.startswith(("stopgrad.diagnostics", "stopgrad.shell"))
+    ] == []
 
 
 def test_the_explorers_page_is_there_before_the_theory():

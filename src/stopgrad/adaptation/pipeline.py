@@ -26,6 +26,7 @@ from stopgrad.networks.adapted import Joined, Source
 from stopgrad.networks.hub import locate
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.shell import quote
 from stopgrad.training.distributed import launch, peers
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.folder import run_logger
@@ -93,7 +94,7 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
             published = None if first.is_patches else first.published
             summary = finish(features, sources, fitted, published, folder, started, seconds)
         except KeyboardInterrupt:
-            shown.note(f"stopped; add --resume --out {folder.path} to continue")
+            shown.note(f"stopped; add --resume --out {quote(str(folder.path))} to continue")
             raise
     for skipped in summary.get("skipped", ()):
         log.warning("skipped %s: %s", skipped["path"], skipped["reason"])

@@ -9,6 +9,7 @@ import typer
 from stopgrad._compat.command_line import old_flags
 from stopgrad.cli import adapt, catalog, compare, diagnose, explore, reproduce, runs, theory
 from stopgrad.errors import PeerLost, UsageError
+from stopgrad.shell import escape_unprintable, expanded
 from stopgrad.version import VERSION
 
 app = typer.Typer(
@@ -41,9 +42,14 @@ def _start(
 
 def main() -> None:
     """Run the command line. Exit status: 0 for success, 1 for a failed run or check, 2 for bad input."""
+    escape_unprintable()
     try:
         with old_flags() as arguments:
-            status = app(arguments, standalone_mode=False)
+            # on Windows, typer would also expand the pattern of shards in --data-dir
+            words = sys.argv[1:] if arguments is None else arguments
+            status = app(
+                expanded(words, wildcards=words[:1] in (["compare"], ["explore"])), standalone_mode=False
+            )
     except _BAD_COMMAND_LINE as error:
         _fail(error.format_message())
     except UsageError as error:

@@ -335,7 +335,7 @@ class Monitor:
         if self._out is not None:
             row = {"step": reading.step, "loss": reading.loss, **reading.nodes, **reading.scalars}
             self._out.parent.mkdir(parents=True, exist_ok=True)
-            with self._out.open("a") as file:
+            with self._out.open("a", encoding="utf-8") as file:
                 file.write(to_json(row) + "\n")
         if self._writer is not None:
             for node, values in reading.nodes.items():

@@ -3,11 +3,11 @@
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from shlex import quote
 from typing import Any
 
 from stopgrad.diagnostics.diagnosis import Fix, Reading, Verdict
 from stopgrad.diagnostics.published import adds_decay, is_sgd, largest_decay, rates
+from stopgrad.shell import quote
 
 Settings = Mapping[str, Any]
 """The settings of a run as plain values, as in `config.yaml`."""

@@ -4,6 +4,7 @@ Each view of the page has its own address, which works as a permalink. /openapi.
 """
 
 import asyncio
+import mimetypes
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -44,6 +45,9 @@ def create_app(runs: Sequence[Path], store: Path) -> FastAPI:
         runs: run folders. The server reads only these and the ledger.
         store: folder of the ledger's finished trials.
     """
+    # the registry of Windows may name other types, which browsers refuse
+    mimetypes.add_type("text/javascript", ".js")
+    mimetypes.add_type("text/css", ".css")
     app = FastAPI(title="stopgrad explorer", docs_url=None, redoc_url=None)
     app.state.ending = lambda: False  # whether the server has been told to stop
     app.add_middleware(old_routes)

@@ -4,12 +4,12 @@ Reports and the command line use the same drawing functions. Only the title and 
 """
 
 import json
-import shlex
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from stopgrad.explorer.views import OFF, View
 from stopgrad.lab import figures
+from stopgrad.shell import quote
 from stopgrad.theory import solver
 from stopgrad.theory.figures.sketch import Figure
 
@@ -61,7 +61,7 @@ def copies(name: str, values: Mapping[str, Any]) -> dict[str, str]:
     """Return the command and the Python code that draw a picture. Default values are left out."""
     known = figures.FIGURES[name].parameters
     changed = {key: value for key, value in values.items() if value != known[key]}
-    sets = "".join(f" --set {shlex.quote(f'{key}={json.dumps(value)}')}" for key, value in changed.items())
+    sets = "".join(f" --set {quote(f'{key}={json.dumps(value)}')}" for key, value in changed.items())
     arguments = "".join(f", {key}={value!r}" for key, value in changed.items())
     return {
         "command": f"stopgrad theory figure {name}{sets} --out {name}.html",

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from stopgrad.errors import UsageError, require
+from stopgrad.shell import WINDOWS
 
 HOST = "127.0.0.1"
 
@@ -26,7 +27,8 @@ def serve(runs: Sequence[Path], store: Path, port: int, *, open_browser: bool) -
     from stopgrad.explorer.app import create_app
 
     with socket.socket() as listener:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if not WINDOWS:  # there it would allow a port that another server is using
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             listener.bind((HOST, port))
         except OSError:

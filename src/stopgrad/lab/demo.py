@@ -21,6 +21,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from stopgrad.shell import escape_unprintable
+
 ARMS = ("directpred", "simsiam-np", "supervised")
 COLUMNS = ("kNN", "linear probe", "20 labels", "std", "effective rank", "verdict")
 
@@ -107,4 +109,5 @@ def _print_table(rows: dict[str, dict[str, Any]]) -> None:
 
 
 if __name__ == "__main__":
+    escape_unprintable()
     main()

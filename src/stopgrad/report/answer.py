@@ -5,7 +5,6 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from shlex import quote
 from typing import Any, Literal, TypeGuard
 
 from stopgrad.diagnostics.diagnosis import Diagnosis
@@ -13,6 +12,7 @@ from stopgrad.diagnostics.remedies import LOOK, as_flags
 from stopgrad.report.cautions import cautions
 from stopgrad.report.published import comparison
 from stopgrad.run import Run
+from stopgrad.shell import quote
 
 Tone = Literal["good", "bad", "open", "none"]
 NO_FAULT = "no fault found"

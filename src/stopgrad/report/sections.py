@@ -7,7 +7,6 @@ import math
 import re
 from collections.abc import Container, Mapping, Sequence
 from html import escape
-from shlex import quote
 from typing import Any
 
 import numpy as np
@@ -19,6 +18,7 @@ from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
 from stopgrad.report.published import comparison
 from stopgrad.run import Evaluation, Run
+from stopgrad.shell import quote
 
 PROBES = (
     ("knn", "kNN"),

@@ -43,7 +43,12 @@ def launch(settings: RunSettings | AdaptSettings) -> Fabric:
     warnings.filterwarnings("ignore", "`broadcast_buffers` is deprecated")
     warnings.filterwarnings("ignore", "Grad strides do not match bucket view strides")
     # no broadcast: all ranks compute the same buffers (batch statistics, averages, memory of images)
-    strategy = DDPStrategy(cluster_environment=environment, broadcast_buffers=False, timeout=TIMEOUT)
+    strategy = DDPStrategy(
+        cluster_environment=environment,
+        broadcast_buffers=False,
+        timeout=TIMEOUT,
+        process_group_backend=None if dist.is_nccl_available() else "gloo",  # Windows has no NCCL
+    )
     local = int(os.environ["LOCAL_WORLD_SIZE" if started_by_torchrun() else "SLURM_NTASKS_PER_NODE"])
     nodes, rest = divmod(world, local)
     if rest:
@@ -75,7 +80,7 @@ def _rejoin_after_restart(device: torch.device, environment: environments.Cluste
     shared = started_by_torchrun() and told.get("TORCHELASTIC_USE_AGENT_STORE") == "True"
     if not (restart and shared and told["LOCAL_WORLD_SIZE"] == told["WORLD_SIZE"]):
         return
-    cuda = device.type == "cuda"
+    cuda = device.type == "cuda" and dist.is_nccl_available()
     if cuda:
         torch.cuda.set_device(device)
     store = dist.TCPStore(environment.main_address, environment.main_port, is_master=False, timeout=TIMEOUT)

@@ -3,6 +3,7 @@
 import json
 import logging
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TextIO
 
@@ -70,6 +71,15 @@ def _scalars(row: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, fl
             yield prefix + key, value
 
 
+class _LogFile(logging.FileHandler):
+    """Opens its file for each line, because Windows cannot move or delete a run that has an open file."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        with suppress(OSError):  # the run has ended, and its folder is gone
+            super().emit(record)
+            self.close()
+
+
 def run_logger(folder: RunFolder) -> logging.Logger:
     """Return the package's logger, which writes to ``train.log`` of this run from now on."""
     logger = logging.getLogger("stopgrad")
@@ -77,7 +87,8 @@ def run_logger(folder: RunFolder) -> logging.Logger:
         if isinstance(old, logging.FileHandler):
             logger.removeHandler(old)
             old.close()
-    handler = logging.FileHandler(folder.log)
+    handler = _LogFile(folder.log, encoding="utf-8", errors="backslashreplace")
+    handler.close()
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(message)s"))
     logger.addHandler(handler)
     logger.setLevel(logging.INFO)

@@ -148,7 +148,7 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
     skipped: list[Skipped] = []
     kinds: Counter[str] = Counter()
     suffixes = SUFFIXES | HEIC if reads_heic() else SUFFIXES
-    folders, seen = [""], {_identity(os.stat(root))}
+    folders, seen = [""], {_identity(str(root), os.stat(root))}
     while folders:
         folder = folders.pop()
         try:
@@ -174,8 +174,10 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
                     skipped.append(Skipped(printable(path), f"broken link: {error.strerror}"))
                 continue
             if stat.S_ISDIR(info.st_mode):
-                if _identity(info) not in seen and (every or entry.name.lower() not in SYSTEM):
-                    seen.add(_identity(info))
+                if (own := _identity(entry.path, info)) not in seen and (
+                    every or entry.name.lower() not in SYSTEM
+                ):
+                    seen.add(own)
                     folders.append(path)
             elif not stat.S_ISREG(info.st_mode):
                 continue
@@ -196,5 +198,6 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
     return _Listing(Texts(paths[row] for row in order.tolist()), sizes, times), skipped, tuple(sorted(tables))
 
 
-def _identity(info: os.stat_result) -> tuple[int, int]:
-    return info.st_dev, info.st_ino
+def _identity(path: str, info: os.stat_result) -> tuple[int, int | str]:
+    # on Windows, some network and cloud drives give every folder the number 0
+    return info.st_dev, info.st_ino or os.path.realpath(path)

@@ -52,7 +52,7 @@ def find_webdataset(settings: DataSettings) -> Found:
     """
     if settings.dir is None:
         raise UsageError(
-            "data webdataset: needs the shards, such as --data-dir 'FOLDER/train-{000..099}.tar'"
+            'data webdataset: needs the shards, such as --data-dir "FOLDER/train-{000..099}.tar"'
         )
     pattern = str(settings.dir)
     paths = find_shards(pattern)
@@ -85,8 +85,8 @@ def find_shards(pattern: str) -> list[str]:
     if os.path.isdir(pattern):
         found = sorted(str(path) for path in Path(pattern).rglob("*.tar"))
     else:
-        found = []
-        for each in require("braceexpand", "data").braceexpand(pattern) if "{" in pattern else [pattern]:
+        found, slashed = [], pattern.replace(os.sep, "/")  # braceexpand would remove backslashes
+        for each in require("braceexpand", "data").braceexpand(slashed) if "{" in pattern else [pattern]:
             found += sorted(glob(each, recursive=True)) if has_magic(each) else [each]
     missing = [path for path in found if not os.path.isfile(path)]
     if missing or not found:
@@ -156,7 +156,7 @@ class Shards:
 def _below_all(paths: Sequence[str]) -> list[str]:
     """Return the paths relative to their common folder."""
     common = os.path.commonpath([os.path.dirname(os.path.abspath(path)) for path in paths])
-    return [os.path.relpath(path, common) for path in paths]
+    return [os.path.relpath(path, common).replace(os.sep, "/") for path in paths]
 
 
 def _parts(paths: Sequence[str]) -> list[str]:

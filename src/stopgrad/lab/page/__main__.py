@@ -22,6 +22,7 @@ from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import html, markdown, tables
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
+from stopgrad.shell import escape_unprintable, quote
 
 PAGE = Path("docs/results/ledger.md")
 HTML = PAGE.with_suffix(".html")
@@ -84,7 +85,7 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
         if store.images is None:
             raise UsageError(
                 f"--photographs: no trials on photographs in '{photographs}'; `stopgrad reproduce ID "
-                f"--scale photographs --data-dir FOLDER --store {photographs}` makes them"
+                f"--scale photographs --data-dir FOLDER --store {quote(str(photographs))}` makes them"
             )
         rows = [replace(row, experiment=replace(row.experiment, compared="")) for row in rows]
     if store.images is None:
@@ -137,7 +138,7 @@ def _check(rows: Sequence[Row], store: Path) -> int:
             both = found.splitlines(), given.splitlines()
             first = islice(unified_diff(*both, str(path), str(store), n=0, lineterm=""), 8)
             what = f"{path}: {'is not what the store gives' if path.is_file() else 'is missing'}"
-            mend = f"mend: python -m stopgrad.lab.page --store {store} --write"
+            mend = f"mend: python -m stopgrad.lab.page --store {quote(str(store))} --write"
             print(what, *first, mend, sep="\n", file=sys.stderr)
             return 1
     try:
@@ -149,4 +150,5 @@ def _check(rows: Sequence[Row], store: Path) -> int:
 
 
 if __name__ == "__main__":
+    escape_unprintable()
     sys.exit(main())

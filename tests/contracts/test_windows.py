@@ -1,0 +1,143 @@
+"""What differs on Windows, simulated."""
+
+import io
+import json
+import mimetypes
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path, PureWindowsPath
+from types import SimpleNamespace
+
+import psutil
+import pytest
+from PIL import Image
+from starlette.testclient import TestClient
+
+from stopgrad import cli, files, jobs, shell
+from stopgrad.data.sources import DataSettings, huggingface, index, webdataset
+from stopgrad.diagnostics.remedies import as_flags
+from stopgrad.errors import UsageError
+from stopgrad.explorer.app import create_app
+from stopgrad.run import RunFolder
+from stopgrad.training.folder import run_logger
+
+QUOTED = [  # a word; for cmd; for pwsh
+    (r"C:\runs\细胞", r"C:\runs\细胞", r"C:\runs\细胞"),
+    ("Ann's a&b", '"Ann\'s a&b"', '"Ann\'s a&b"'),
+    ("a=[1,2]", '"a=[1,2]"', '"a=[1,2]"'),
+    ("$HOME's", '"$HOME\'s"', "'$HOME''s'"),
+    ("a%OS%b", '"a"^%"OS"^%"b"', "'a%OS%b'"),
+    ('a=["b c"]', '"a=[""b c""]"', "'a=[\"b c\"]'"),
+    ("a b\\", '"a b\\\\"', "'a b\\'"),
+    ("“a’s”", '"“a’s”"', "'“a’’s”'"),
+    ("", '""', "''"),
+]
+
+
+@pytest.mark.parametrize(("word", "cmd", "pwsh"), QUOTED)
+def test_quoting(word, cmd, pwsh):
+    assert (shell.quote(word, "cmd"), shell.quote(word, "pwsh")) == (cmd, pwsh)
+
+
+@pytest.mark.parametrize(
+    ("kind", "program", "start"),
+    [
+        ("posix", "sh", ""),
+        ("pwsh", "pwsh", "&"),
+        ("powershell", "pwsh", "$PSNativeCommandArgumentPassing = 'Legacy'; &"),
+    ],
+)
+def test_a_real_shell_gives_the_words_back(kind, program, start):
+    if shutil.which(program) is None:
+        pytest.skip(f"{program} is not installed")
+    words = [word for word, *_ in QUOTED]
+    echo = [sys.executable, "-c", "import json, sys; print(json.dumps(sys.argv[1:]))", *words]
+    line = " ".join([start, *(shell.quote(word, kind) for word in echo)])
+    assert json.loads(subprocess.check_output([program, "-c", line])) == words
+
+
+def test_commands_are_quoted_for_the_nearest_shell(monkeypatch):
+    parents = [SimpleNamespace(name=name.__str__) for name in ("stopgrad.exe", "CMD.EXE", "pwsh.exe")]
+    monkeypatch.setattr(psutil.Process, "parents", lambda _: parents)
+    monkeypatch.setattr(shell, "WINDOWS", True)
+    monkeypatch.setattr(shell, "current", shell.current.__wrapped__)
+    assert as_flags({"a": "$b"}) == '--set "a=$b"'
+    sources = Path(shell.__file__).parent.rglob("*.py")
+    assert [file.name for file in sources if b"shlex" in file.read_bytes()] == ["shell.py"]
+
+
+def test_wildcards_are_expanded_for_runs_but_not_for_shards(stopgrad, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name in ("a[1]x", "a[1]y"):
+        Path(name).mkdir()
+    monkeypatch.setattr(shell, "WINDOWS", True)
+    monkeypatch.setattr(cli, "app", lambda words, **_: print(*words[1:]))
+    assert stopgrad("compare", "a[1]*").out == "a[1]x a[1]y\n"
+    assert stopgrad("pretrain", "a[1]*", "~").out == f"a[1]* {Path.home()}\n"
+
+
+def test_text_that_stdout_cannot_encode_is_escaped(monkeypatch):
+    monkeypatch.setattr(sys, "stdout", out := io.TextIOWrapper(io.BytesIO(), "cp1252", write_through=True))
+    monkeypatch.setattr(cli, "app", lambda *_, **__: print("é α", end=""))
+    with pytest.raises(SystemExit, match="0"):
+        cli.main()
+    assert out.buffer.getvalue() == b"\xe9 \\u03b1"
+
+
+def test_the_log_is_utf8_and_not_kept_open(tmp_path):
+    folder = RunFolder(tmp_path)
+    logger = run_logger(folder)
+    for line in ("细", "胞"):
+        logger.info(line)
+    assert [line[-1] for line in folder.log.read_text(encoding="utf-8").splitlines()] == ["细", "胞"]
+    assert str(folder.log) not in [file.path for file in psutil.Process().open_files()]
+
+
+def test_a_file_that_is_being_read_is_replaced_afterwards(tmp_path, monkeypatch):
+    replace, readers = os.replace, ["explorer", "virus scanner"]
+
+    def refusing(*paths):
+        if readers:
+            raise PermissionError(readers.pop())
+        replace(*paths)
+
+    monkeypatch.setattr(os, "replace", refusing)
+    monkeypatch.setattr(files, "sys", SimpleNamespace(platform="win32"))
+    files.write_text(tmp_path / "a", "new")
+    assert (tmp_path / "a").read_bytes() == b"new"
+
+
+def test_a_data_set_of_the_hub_keeps_its_slash_and_gives_a_valid_folder(monkeypatch):
+    def refuse(place, _):
+        raise UsageError(place)
+
+    monkeypatch.setattr(huggingface, "_open", refuse)
+    with pytest.raises(UsageError, match="ylecun/mnist"):
+        huggingface.find_huggingface(DataSettings.model_construct(dir=PureWindowsPath("ylecun/mnist")))
+    monkeypatch.setattr(jobs, "WINDOWS", True)
+    assert jobs._new_folder("hf:*.parquet", "byol", 0).name == "hf--.parquet-byol-0"
+
+
+def test_a_pattern_of_shards_keeps_its_folders(tmp_path, monkeypatch):
+    (tmp_path / "0.tar").touch()
+    monkeypatch.setattr(webdataset, "os", SimpleNamespace(sep="\\", path=os.path))
+    assert webdataset.find_shards(str(PureWindowsPath(tmp_path, "{0..0}.tar"))) == [f"{tmp_path}/0.tar"]
+
+
+def test_a_drive_without_numbers_of_files_loses_no_folder(tmp_path, monkeypatch):
+    for name in "ab":
+        (tmp_path / name).mkdir()
+        Image.new("L", (4, 4)).save(tmp_path / name / "0.png")
+    identity = index._identity
+    monkeypatch.setattr(
+        index, "_identity", lambda path, _: identity(path, SimpleNamespace(st_dev=1, st_ino=0))
+    )
+    assert len(index._list_files(tmp_path, False)[0].size) == 2
+
+
+def test_scripts_are_served_as_scripts_whatever_the_registry_says(tmp_path):
+    mimetypes.add_type("text/plain", ".js")
+    client = TestClient(create_app([], tmp_path), base_url="http://127.0.0.1:8474")
+    assert client.get("/theme.js").headers["content-type"].startswith("text/javascript")
