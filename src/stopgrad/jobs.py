@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Literal
@@ -14,8 +15,16 @@ from stopgrad.config.inspection import inspect
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.sources import DataSettings, is_data_set, listed_once, load_dataset, load_folder_part
+from stopgrad.data.sources import (
+    DataSettings,
+    is_data_set,
+    listed_once,
+    load_all,
+    load_dataset,
+)
+from stopgrad.data.sources.partition import SPLIT_NAMES
 from stopgrad.data.sources.parts import ArrayPart, FilePart
+from stopgrad.data.sources.places import data_name
 from stopgrad.errors import MissingExtra, UsageError, names_checked
 from stopgrad.evaluation.vectors import check_suffix, save_vectors
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder
@@ -31,11 +40,16 @@ from stopgrad.training.distributed import restartable
 from stopgrad.training.given import given_settings
 from stopgrad.training.plan import seconds_of
 from stopgrad.training.probes import probe_features
+from stopgrad.training.run_data import (
+    run_data,
+    with_changes,
+)
 
 log = logging.getLogger(__name__)
 
 PartName = Literal["train", "val", "test"]
 Layer = Literal["h", "z"]
+Data = str | Path | Mapping[str, Any] | None
 
 
 @names_checked()
@@ -43,6 +57,7 @@ def adapt(
     data: str | Path | Mapping[str, Any] | None = None,
     out: str | Path | None = None,
     *,
+    labels: str | Path | None = None,
     time: str | float | None = None,
     weights: Names = None,
     model: Names = None,
@@ -63,6 +78,7 @@ def adapt(
     Args:
         data: a folder of images, the name of a data set, or a mapping with the fields of `DataSettings`.
         out: run folder; by default a new one in ``runs/``.
+        labels: a table of file names and labels, and perhaps splits and groups. It may leave images out.
         time: time limit for everything but downloads: "90s", "5m" or a number of seconds. Image sizes and the
             numbers of images and views are chosen to fit. A resumed run keeps them.
         weights: one or several sources of features, the main one first: weights as for `pretrain`, or
@@ -108,6 +124,7 @@ def pretrain(
     method: str | None = None,
     out: str | Path | None = None,
     *,
+    labels: str | Path | None = None,
     model: str | None = None,
     weights: str | Path | None = None,
     ignore: str | Sequence[str] | None = None,
@@ -141,6 +158,7 @@ def pretrain(
             "digits" by default.
         method: a name from the catalogue (`stopgrad methods`); by default the best one for these images.
         out: run folder; by default a new one in ``runs/``, named after data, method and seed.
+        labels: a table of labels, as for `adapt`. They are used for evaluation only.
         model: the encoder: "resnet-s", "resnet-m", "resnet18", "resnet50", "convnet-s", or "timm/NAME". The
             default, "auto", chooses one that suits the images and the device.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
@@ -216,42 +234,57 @@ def pretrain(
 
 @names_checked()
 def probe(
-    run: str | Path, data: str | Path | None = None, data_dir: str | Path | None = None, device: str = "auto"
+    run: str | Path,
+    data: Data = None,
+    data_dir: str | Path | None = None,
+    device: str = "auto",
+    *,
+    labels: str | Path | None = None,
 ) -> dict[str, Any]:
     """Evaluate a run's encoder with kNN and linear probes, on the run's data or on another labelled set.
+
+    ``data`` and ``labels`` are as for `adapt`. The run's own images keep their splits.
 
     Raises:
         UsageError: if the run, the data or the labels are missing.
     """
     loaded = load_run(Path(run), device)
-    settings = _data(loaded, data, data_dir)
-    dataset = load_dataset(settings).with_labelled(loaded.settings.evaluation.labelled)
+    with listed_once(), _data(loaded, data, data_dir, labels) as settings:
+        dataset = load_dataset(settings).with_labelled(loaded.settings.evaluation.labelled)
+    read, skipped = what_was_read(dataset), [asdict(file) for file in dataset.skipped]
     if dataset.probe.labels is None or dataset.test.labels is None:
-        raise UsageError(f"probe: {settings.name} has no labels; sort its images into one folder per class")
+        why = f" ({'; '.join(read['notes'])})" if read and read["notes"] else ""
+        raise UsageError(
+            f"probe: {settings.name} has no labels{why}; sort its images into one folder per class, or add "
+            "--labels FILE"
+        )
     figures = probe_features(loaded.learner, loaded.embedder, dataset, loaded.settings.evaluation)
-    return {"run": str(run), "data": settings.name, "step": loaded.step, **figures}
+    about = {"run": str(run), "data": settings.name, "step": loaded.step}
+    return {**about, **figures, "read": read, "skipped": skipped}
 
 
 @names_checked()
 def embed(
     run: str | Path,
     out: str | Path,
-    data: str | Path | None = None,
+    data: Data = None,
     data_dir: str | Path | None = None,
     *,
+    labels: str | Path | None = None,
     part: PartName = "test",
     layer: Layer = "h",
     device: str = "auto",
     precision: Precision = "fp32",
     quiet: bool = False,
 ) -> dict[str, Any]:
-    """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths and labels.
+    """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths, labels and splits.
 
     Args:
         run: a run folder, for the encoder that the run exported; or one of its checkpoints.
         out: file to write. After an error there is no partial file.
         data: a folder, whose images are all embedded, or the name of a data set; by default the run's data.
         data_dir: folder with the archive of a named data set.
+        labels: a table of labels, as for `adapt`. Images without one get the label -1.
         part: which part of a named data set.
         layer: "h" for the encoder's features, "z" for the projections.
         device: "auto", "cpu", "cuda" or "mps".
@@ -264,15 +297,16 @@ def embed(
     path = Path(out)
     check_suffix(path)
     loaded = load_run(Path(run), device, precision)
-    with display(not quiet):
-        images, classes, skipped = _images(loaded, data, data_dir, part)
+    named = "name" in data if isinstance(data, Mapping) else data is not None
+    with display(not quiet), listed_once(), _data(loaded, data, data_dir, labels) as settings:
+        images, classes, skipped, splits, notes = _images(settings, named, part)
         with phase("Embedding", len(images)):
             embedding = loaded.embedder.embed_evaluating(loaded.learner, images)
     vectors = embedding.h if layer == "h" else embedding.z
     skipped = {file.path: file for file in (*skipped, *images.damaged)}
     if len(kept := images.readable) < len(images):  # some files turned out to be damaged
         vectors, images = vectors[kept], images.take(kept)
-    save_vectors(path, vectors, images.ids, images.labels, classes)
+    save_vectors(path, vectors, images.ids, images.labels, classes, [splits[i] for i in kept.tolist()])
     return {
         "run": str(run),
         "out": str(path),
@@ -280,6 +314,7 @@ def embed(
         "images": len(images),
         "width": vectors.shape[1],
         "skipped": [asdict(file) for file in skipped.values()],
+        "notes": list(notes),
     }
 
 
@@ -304,7 +339,12 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
             "export format 'timm': timm cannot build an adapted encoder; choose safetensors, torch or onnx, "
             f"or teach it to a network of timm: {command}"
         )
-    info = {"mean": loaded.facts.mean, "std": loaded.facts.std, "method": loaded.settings.method}
+    info = {
+        "mean": loaded.facts.mean,
+        "std": loaded.facts.std,
+        "method": loaded.settings.method,
+        "reading": loaded.reading,
+    }
     folder = Path(out) if out is not None else loaded.folder.exported
     written = export_encoder(loaded.learner.encoder, folder, format, info)
     return {
@@ -339,14 +379,17 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
         )
     loaded = load_run(path, "cpu")
     encoder, facts = loaded.learner.encoder, loaded.facts
-    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize)
+    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     return PretrainedEncoder(encoder, transform)
 
 
 def _changes(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return the nested settings of a function's arguments: those with a short name, and all others."""
     whole = {"data": named.pop("data")} if isinstance(named["data"], Mapping) else {}
-    return merge(merge(whole, flags.settings_of(named)), settings)
+    changes = merge(merge(whole, flags.settings_of(named)), settings)
+    if isinstance(data := changes.get("data"), Mapping) and isinstance(data.get("name"), str | Path):
+        changes["data"] = {**data, "name": data_name(named.get("data") or data["name"], data.get("dir"))}
+    return changes
 
 
 def _resumes(asked: bool, out: str | Path | None) -> bool:
@@ -376,21 +419,24 @@ def _write_report(folder: RunFolder) -> None:
 
 
 def _images(
-    loaded: LoadedRun, data: str | Path | None, data_dir: str | Path | None, part: PartName
-) -> tuple[ArrayPart | FilePart, tuple[str, ...] | None, Any]:
-    if data is not None and not is_data_set(str(data)):
-        return load_folder_part(Path(data), loaded.facts.channels)
-    dataset = load_dataset(_data(loaded, data, data_dir))
-    return getattr(dataset, part), dataset.classes, dataset.skipped
+    settings: DataSettings, named: bool, part: PartName
+) -> tuple[ArrayPart | FilePart, tuple[str, ...] | None, Any, list[str], tuple[str, ...]]:
+    """Return the images to embed, their classes, the skipped files, the split of each image, and notes."""
+    if named and not is_data_set(settings.name):
+        found = load_all(settings)
+        splits = [SPLIT_NAMES[split] for split in found.split.tolist()]
+        return found.images, found.classes, found.skipped, splits, found.partition.notes
+    dataset = load_dataset(settings)
+    images, notes = getattr(dataset, part), () if dataset.partition is None else dataset.partition.notes
+    return images, dataset.classes, dataset.skipped, [part] * len(images), notes
 
 
-def _data(loaded: LoadedRun, data: str | Path | None, data_dir: str | Path | None) -> DataSettings:
-    """Return the run's data settings, or those of another set with the channels that the encoder needs."""
-    own = loaded.settings.data
-    if data is None and data_dir is None:
-        return own
-    return DataSettings(
-        name=str(data or own.name),
-        dir=None if data_dir is None else Path(data_dir),
-        channels=1 if loaded.facts.channels == 1 else 3,
-    )
+def _data(
+    loaded: LoadedRun, data: Data, data_dir: str | Path | None, labels: str | Path | None
+) -> AbstractContextManager[DataSettings]:
+    """Provide the settings of the run's data, or of other images, which are read as the run's were."""
+    changes = _changes({"data": data, "data_dir": data_dir, "labels": labels}, {}).get("data", {})
+    asked = own = loaded.settings.data
+    if place := {key: changes.pop(key) for key in ("name", "dir") if key in changes}:
+        asked = with_changes(DataSettings(name=own.name), place).read_as(loaded.reading)
+    return run_data(loaded.folder, own, asked, changes)

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from stopgrad.cli.output import Json, at_work, show
-from stopgrad.cli.runs import Data, DataDir, Ignore, summary_lines, with_assignments
+from stopgrad.cli.runs import Data, DataDir, Ignore, Labels, summary_lines, with_assignments
 from stopgrad.config import flags
 
 app = typer.Typer()
@@ -50,9 +50,12 @@ def adapt(
     ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     as_json: Json = False,
+    labels: Labels = None,
 ) -> None:
     """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""
-    changes = flags.settings_of({"data": data, "data_dir": data_dir, "seed": seed, "device": device})
+    changes = flags.settings_of(
+        {"data": data, "data_dir": data_dir, "labels": labels, "seed": seed, "device": device}
+    )
     with at_work(quiet) as jobs:
         from stopgrad.config.adapt import AdaptSettings
 

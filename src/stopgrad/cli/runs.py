@@ -16,6 +16,14 @@ Data = Annotated[
     str | None, typer.Option(help="Folder of images, name of a data set, or hf:NAME from Hugging Face.")
 ]
 DataDir = Annotated[Path | None, typer.Option(help="Where the files of a named data set are on disk.")]
+Labels = Annotated[
+    str | None,
+    typer.Option(metavar="FILE", help="CSV table of file names and labels, and perhaps splits and groups."),
+]
+DataSets = Annotated[
+    list[str] | None,
+    typer.Option("--set", metavar="PATH=VALUE", help="How the data are read, such as data.layout=any/class."),
+]
 Device = Annotated[flags.Device, typer.Option(help="Device to compute on. auto: a GPU if there is one.")]
 Ignore = Annotated[
     str | None,
@@ -108,6 +116,7 @@ def pretrain(
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     as_json: Json = False,
     ignore: Ignore = None,
+    labels: Labels = None,
 ) -> None:
     """Train an encoder on images. Then measure how good it is, and write a report."""
     changes = flags.settings_of(locals())
@@ -137,16 +146,34 @@ def pretrain(
 
 @app.command()
 def probe(
-    run: Run, data: Data = None, data_dir: DataDir = None, device: Device = "auto", as_json: Json = False
+    run: Run,
+    data: Data = None,
+    data_dir: DataDir = None,
+    device: Device = "auto",
+    as_json: Json = False,
+    labels: Labels = None,
+    sets: DataSets = None,
 ) -> None:
     """Measure how good a run's encoder is on labelled images.
 
     Prints the accuracies of kNN and of linear probes.
     """
     with at_work() as jobs:
-        result = jobs.probe(run, data, data_dir, device)
+        from stopgrad.data.sources.describe import describe
+        from stopgrad.data.sources.parts import Skipped
+        from stopgrad.report.cautions import cautions
+
+        result = jobs.probe(run, _with_sets(data, sets), data_dir, device, labels=labels)
     lines = [f"{name:<22}{percent(value)}" for name, value in result.items() if isinstance(value, float)]
-    show(result, as_json, lines)
+    show(
+        result,
+        as_json,
+        [
+            *describe(result["read"], [Skipped(**file) for file in result["skipped"]]),
+            *lines,
+            *cautions(result),
+        ],
+    )
 
 
 @app.command()
@@ -167,14 +194,25 @@ def embed(
         Literal["fp32", "bf16"], typer.Option(help="bf16 is faster on some machines, but less exact.")
     ] = "fp32",
     as_json: Json = False,
+    labels: Labels = None,
+    sets: DataSets = None,
 ) -> None:
     """Write the vectors of images to a file. It also has the paths and labels of the images."""
     with at_work() as jobs:
         result = jobs.embed(
-            run, out, data, data_dir, part=part, layer=layer, device=device, precision=precision
+            run,
+            out,
+            _with_sets(data, sets),
+            data_dir,
+            labels=labels,
+            part=part,
+            layer=layer,
+            device=device,
+            precision=precision,
         )
     lines = [f"{result['images']} vectors of width {result['width']} in {result['out']}"]
     lines += [f"skipped {s['path']}: {s['reason']}" for s in result["skipped"]]
+    lines += [f"note: {note}" for note in result["notes"]]
     show(result, as_json, lines)
 
 
@@ -194,6 +232,11 @@ def export(
         result = jobs.export(run, format, out)
     lines = [f"{result['model']}  (checked: its vectors differ by at most {result['max_difference']:.1e})"]
     show(result, as_json, [*lines, f"how to use it: {result['description']}"])
+
+
+def _with_sets(data: str | None, sets: list[str] | None) -> Any:
+    """Return the argument ``data`` of a job that takes no other settings."""
+    return with_assignments(flags.settings_of({"data": data}), sets, ["data"]).get("data") if sets else data
 
 
 def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: list[str]) -> dict[str, Any]:
@@ -226,6 +269,7 @@ def summary_lines(summary: dict[str, Any]) -> list[str]:
     if summary["skipped"]:
         skipped = summarise(Skipped(**file) for file in summary["skipped"])
         lines.append(f"{'skipped files':<22}{skipped}   (see {summary['run']}/train.log)")
+    lines += [f"{'note':<22}{note}" for note in (summary.get("read") or {}).get("notes", ())]
     lines.append(
         f"{'report':<22}{ended.folder.report if ended.folder.report.exists() else 'none, see train.log'}"
     )

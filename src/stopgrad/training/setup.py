@@ -25,6 +25,11 @@ from stopgrad.training.folder import MetricsLog, run_logger
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.progress import Progress
 from stopgrad.training.recovery import rescuable
+from stopgrad.training.run_data import (
+    log_read,
+    size_facts,
+    store_splits,
+)
 from stopgrad.training.session import Session
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 from stopgrad.training.start import save_start
@@ -70,12 +75,13 @@ def build_trainer(
     )
     if folder is not None:
         sample = Sample.of(session.dataset, session.views, settings.encoder.resize, settings.seed)
-        monitor.facts.update(sample.facts)
+        of_images = sample.facts | size_facts(session.dataset)
+        monitor.facts.update(of_images)
         if fabric.is_global_zero:
             _open_folder(session, folder, fresh, taught)
             sample.show(folder.sheet)
             trainer.metrics = MetricsLog(folder, -1 if fresh else state.step)
-            trainer.metrics.start(state.step, trainer.epoch, facts_of(settings) | sample.facts)
+            trainer.metrics.start(state.step, trainer.epoch, facts_of(settings) | of_images)
         trainer.rescuable = rescuable(session, folder)
         if trainer.parts > settings.accumulate and fabric.is_global_zero:
             warn(f"to fit the memory, {advice(settings.batch_size // fabric.world_size, trainer.parts)}")
@@ -154,8 +160,10 @@ def _open_folder(session: Session, folder: RunFolder, fresh: bool, note: str) ->
     folder.path.mkdir(parents=True, exist_ok=True)
     if session.start is not None and fresh:
         save_start(session.learner, folder.start)  # the original file is not needed any more
+    store_splits(folder, session.dataset, session.settings.data)
     write_text(folder.config, session.settings.to_yaml())
     run_logger(folder)
+    log_read(session.dataset, show=not fresh)
     if note:
         log.info("%s", note)
         with display() as shown:

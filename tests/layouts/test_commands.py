@@ -1,0 +1,208 @@
+"""All commands read a folder alike, and a run keeps its splits."""
+
+import json
+import os
+import shutil
+import sys
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+from pyarrow import parquet
+from sklearn.metrics import balanced_accuracy_score
+from sklearn.neighbors import KNeighborsClassifier
+
+import stopgrad as sg
+from stopgrad import jobs
+from stopgrad.adaptation import pipeline
+from stopgrad.errors import UsageError
+from stopgrad.report.answer import answer
+from stopgrad.report.data import what_was_read
+from stopgrad.run import Run
+
+from .trees import clips, fill, write
+
+pytestmark = pytest.mark.usefixtures("quick_probes")
+TINY = {
+    "method": "simsiam", "model": "convnet-s", "epochs": 1, "batch_size": 8, "view_size": 16, "device": "cpu",
+    "projector": {"hidden": [16], "out": 16}, "evaluation": {"control": False}, "quiet": True,
+}  # fmt: skip
+
+
+@pytest.fixture(scope="module", autouse=True)
+def no_reports():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(jobs, "_write_report", lambda _: None)
+        yield
+
+
+def pretrain(data, out, **more):
+    return sg.pretrain(data, out=out, **TINY | more)
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory, quick_probes, no_reports):
+    """A run on 16 images."""
+    fill(root := tmp_path_factory.mktemp("few"), "images", count=16)
+    pretrain(root / "images", root / "run", batch_size=None, projector={"hidden": [64], "out": 64})
+    return root / "run"
+
+
+@pytest.fixture
+def adapt(run):
+    sources = [{"weights": str(run), "size": 16}]
+    return lambda data, out, **more: sg.adapt(data, out, sources=sources, views=2, quiet=True, **more)
+
+
+def stored(run):
+    images = json.loads((run / "splits.json").read_bytes())["images"]
+    return dict(zip(images["id"], zip(images["label"], images["split"], strict=True), strict=True))
+
+
+def embedded(run, data, out, **more):
+    sg.embed(run, out / "v.parquet", data, quiet=True, **more)
+    return {r["id"]: (r.get("class"), r["split"]) for r in parquet.read_table(out / "v.parquet").to_pylist()}
+
+
+def any_tree(root, seed):
+    """Write a random tree. Return the label of each image, and its split if the tree names it."""
+    random, truth, rows = np.random.default_rng(seed), {}, ["File;Label;Patient"]
+    by_table, top = seed % 2, random.choice(["", "my data/", "v1/images/"])
+    splits = [{"": None}, {"Training/": None, "Testing/": "test"}, {"train2017/": None, "eval/": "val"}][
+        seed % 3
+    ]
+    grouped, bare = random.random() < 0.5, random.choice([0, 0.3, 0.5])
+    for i in range(random.integers(50, 70)):
+        split, label = list(splits)[-(i % 4 == 0)], ["cat", "dog", "éléphant"][i % 3]
+        label = None if i > 24 and splits[split] is None and random.random() < bare else label
+        group = f"{split[:2]}p{i // 5}" if grouped else ""
+        name = (
+            top + split + ("" if by_table else f"{label or 'unlabeled'}/{group}{'/' * grouped}") + f"{i}.png"
+        )
+        truth[name] = label, splits[split]
+        rows.append(f"{name};{label or ''};{group}".replace("/", "\\"))
+    write(root, *truth, f"{top}@eaDir/0.jpg")
+    if by_table:
+        (root / "metadata.csv").write_text("\n".join(rows), encoding=random.choice(["utf-16", "cp1252"]))
+    return truth
+
+
+@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 24))])
+def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path, monkeypatch):
+    truth = any_tree(root := tmp_path / "images", seed)
+    trained, adapted = pretrain(root, tmp_path / "a"), adapt(root, tmp_path / "b")
+    agreed = stored(tmp_path / "a")
+    assert agreed.keys() == truth.keys()
+    assert all(agreed[name] == (label, split or agreed[name][1]) for name, (label, split) in truth.items())
+    assert agreed == stored(tmp_path / "b") == embedded(run, root, tmp_path)
+    tested = {name: label for name, (label, split) in agreed.items() if split == "test"}
+    for shown in (Run(tmp_path / name).evaluation for name in "ab"):
+        assert {name: shown.label_name(i) for i, name in enumerate(shown.ids)} == tested
+    assert adapted["adapted"]["chosen_by"] == "labels"
+    assert adapted["published"]["train_images"] == sum(bool(a) and b == "train" for a, b in agreed.values())
+    assert sg.probe(tmp_path / "a")["knn"] == trained["knn"]
+    monkeypatch.setattr(jobs, "probe_features", lambda _, __, dataset, ___: {"dataset": dataset})
+    data = sg.probe(run, root)["dataset"]
+    assert {name: own for name, own in agreed.items() if own[1] != "unused"} == {
+        name: ([*data.classes, None][label], split)
+        for split, part in (("train", data.train), ("val", data.val), ("test", data.test))
+        for name, label in zip(part.ids, part.labels, strict=True)
+    }
+
+
+def test_few_uneven_labels(tmp_path, stopgrad, adapt):
+    fill(root := tmp_path / "images", ".", count=120)
+    rows = [f"{i:03}.jpg,{'<b>rare' if i % 4 == 0 else 'usual'},{'test' * (i < 12)}\n" for i in range(36)]
+    (table := tmp_path / "t.csv").write_text("file,label,split\ngone.jpg,usual\n" + "".join(rows), "utf-8")
+    summary = pretrain(root, out := tmp_path / "run", labels=table, evaluation={"knn_k": 1})
+    assert summary["read"]["splits"] == {"train": 102, "val": 6, "test": 12, "unused": 0}
+    assert all(0 <= row["online_probe"] <= 1 for row in Run(out).epochs)
+    assert all(one.isfinite().all() for one in torch.load(Run(out).folder.checkpoint)["probe"].values())
+    assert stopgrad("embed", str(out), "--data", str(root), "--out", str(out / "v.npz")).status == 0
+    with np.load(out / "v.npz") as file:
+        x, y, split = file["vectors"], file["labels"], file["splits"]
+    fit, test = (split == "train") & (y >= 0), split == "test"
+    guessed = KNeighborsClassifier(1, metric="cosine").fit(x[fit], y[fit]).predict(x[test])
+    assert summary["knn"] == pytest.approx((guessed == y[test]).mean())
+    assert (
+        summary["knn_balanced"] == pytest.approx(balanced_accuracy_score(y[test], guessed)) != summary["knn"]
+    )
+    assert "balanced accuracy" in answer(Run(out)).learned
+    planned = "\n".join(pretrain(root, None, labels=table, plan=True)["says"])
+    assert "2 classes: <b>rare (9), usual (27); 84 images without a label" in planned
+    page = what_was_read(Run(out))
+    assert "<td>&lt;b&gt;rare</td>" in page
+    for text in (planned, page, (out / "train.log").read_text("utf-8")):
+        assert "1 row without a file: gone.jpg (line 2)" in text
+    adapted = adapt(root, tmp_path / "adapted", labels=table)
+    assert adapted["published"]["result"]["balanced"] == adapted["knn_balanced"]
+    compared = stopgrad("compare", str(out), str(tmp_path / "adapted"), "--json")
+    assert compared.json["images"]["count"] == 84
+    pretrain(root, tmp_path / "supervised", labels=table, method="supervised")
+    assert Run(tmp_path / "supervised").epochs[-1]["step"] == 18 // 8
+
+
+def test_too_few_images_are_the_cause(run):
+    summary = Run(run).summary
+    assert summary["verdict"] == Run(run).diagnosis.verdict == "too-few-images"
+    assert summary["cause"] == "too few images to judge: 8 were trained on"
+    assert [fix["flags"] for fix in summary["fixes"]] == [""]
+
+
+def test_copies_are_counted_beside_the_accuracy(run, tmp_path, stopgrad):
+    fill(tmp_path, "train/cat", "train/dog", "val/cat", "test/dog")
+    assert sg.probe(run, tmp_path)["copies"] == {"exact": 0, "near": 0, "of": 10}
+    shutil.copytree(tmp_path / "train/cat", tmp_path / "test/cat")
+    Image.open(tmp_path / "train/dog/000.jpg").resize((96, 64)).save(tmp_path / "test/dog/larger.jpg")
+    assert "11 of 21 (10 exact, 1 near)" in stopgrad("probe", str(run), "--data", str(tmp_path)).out
+
+
+def test_frames_of_a_clip_are_near_copies_unless_the_clip_is_a_group(run, tmp_path, stopgrad):
+    clips(tmp_path)
+    assert sg.probe(run, tmp_path)["copies"] == {"exact": 0, "near": 0, "of": 50}
+    ended = stopgrad("probe", str(run), "--data", str(tmp_path), "--set", "data.group=none", "--json")
+    copies = ended.json["copies"]
+    assert copies["exact"] + copies["near"] == copies["of"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems refuse such names")
+def test_a_class_name_that_is_not_utf8(run, tmp_path):
+    fill(tmp_path, os.fsdecode(b"caf\xe9"), "dog")
+    assert embedded(run, tmp_path, tmp_path)["caf\\xe9/000.jpg"][0] == "caf\\xe9"
+
+
+def test_a_folder_named_digits_is_read(run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    fill(tmp_path, "digits/0", "digits/1")
+    assert len(embedded(run, "digits", tmp_path)) == 20
+    assert list(pretrain("digits", None, plan=True)["read"]["classes"]) == ["0", "1"]
+
+
+@pytest.mark.parametrize("command", ["pretrain", "adapt"])
+def test_resume_after_a_change(command, adapt, tmp_path, copied_at, monkeypatch):
+    fill(root := tmp_path / "photos", "cat", "dog", count=14)
+    (table := root / "t.csv").write_text("file,patient\ncat/000.jpg,a\ndog/000.jpg,a", "utf-8")
+    whole, out, resume = tmp_path / "whole", tmp_path / "stopped", getattr(sg, command)
+    if command == "pretrain":
+        with copied_at(whole, {2: out}):
+            pretrain(root, whole, epochs=3, batch_size=4, checkpoint_minutes=1e-9, labels=table)
+    else:
+        with monkeypatch.context() as patch:
+            finish = pipeline.finish
+            patch.setattr(pipeline, "finish", lambda *given: shutil.copytree(whole, out) and finish(*given))
+            adapt(root, whole, labels=table)
+    root = root.rename(tmp_path / "moved")
+    with pytest.raises(UsageError, match="if the images have moved, add --data"):
+        resume(out=out, resume=True, quiet=True)
+    (root / "cat/003.jpg").rename(tmp_path / "aside.jpg")
+    with pytest.raises(UsageError, match=r"1 image missing or unreadable \(cat/003.jpg\)"):
+        resume(root, out=out, resume=True, quiet=True)
+    (tmp_path / "aside.jpg").rename(root / "cat/003.jpg")
+    fill(root, "cat", "ant", prefix="0")
+    summary = resume(root, out=out, resume=True, quiet=True)
+    assert "20 images added (ant/0000.jpg" in summary["read"]["notes"][-1]
+    np.testing.assert_array_equal(Run(out).evaluation.h, Run(whole).evaluation.h)
+    later = embedded(whole, root, tmp_path)
+    assert len(later) == 48
+    assert stored(out).items() == stored(whole).items() <= later.items()
