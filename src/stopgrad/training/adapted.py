@@ -19,7 +19,9 @@ class SolvedLearner(Learner):
         """Compute the encoder's vectors, which are used for all nodes."""
         return Branch(*[self.encoder(x)] * len(Branch._fields))
 
-    def join(self, branches: Sequence[Branch], labels: Tensor | None, indices: Tensor | None) -> Nodes:
+    def join(
+        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
         """Compute the mean squared difference of two views' vectors."""
         h = tuple(branch.h for branch in branches)
         return Nodes(nn.functional.mse_loss(h[0], h[1]), h, h, h, h, indices)
