@@ -17,6 +17,8 @@ from stopgrad.adaptation.results import finish
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import PATCH_IMAGES, Found, find_sources, fit_patches, look, small_images
 from stopgrad.config.adapt import RESIZE, AdaptSettings
+from stopgrad.config.auto import AMPLE, work_in
+from stopgrad.config.machine import describe_device, speed
 from stopgrad.data.sources import Dataset, load_dataset
 from stopgrad.data.sources.describe import describe
 from stopgrad.errors import UsageError
@@ -152,7 +154,8 @@ class Inputs:
             max(outside for _, outside in paces) / world, len(data.train), len(data.val), len(data.test),
             data.probe.labels is not None and data.test.labels is not None, traits,
             time.monotonic() - started, seconds,
-        ).fitted(self.fabric.device.type == "cpu")  # fmt: skip
+            machine=describe_device(self.fabric.device, world),
+        ).fitted(slow=work_in(None, world * speed(self.fabric.device)) < AMPLE)  # fmt: skip
 
     def traits(self) -> Traits:
         """Return the traits of the images, as the last pretrained network sees them."""

@@ -62,6 +62,8 @@ class Plan:
     share: float = HALF
     images: int = 0
     views: int = 1
+    machine: Sequence[str] = ()
+    """Lines about the device."""
 
     @property
     def sizes(self) -> list[int]:
@@ -97,10 +99,10 @@ class Plan:
         solving = min(self.images * self.views, SAMPLE) * (SOLVING + self.labelled * CHOOSING)
         return self.spent + passes * self.each + solving + self.comparison + REST + test * REPORT
 
-    def fitted(self, cpu: bool) -> "Plan":
+    def fitted(self, slow: bool) -> "Plan":
         """Choose the largest size at which enough images fit; then as many images, then views, as fit.
 
-        Without a limit the result does not depend on the machine's speed, only on whether it is a ``cpu``.
+        Without a limit the result depends only on whether the machine is ``slow``, not on its exact speed.
 
         Raises:
             UsageError: if not even the smallest run fits.
@@ -108,9 +110,9 @@ class Plan:
         given, objects = self.given, (self.given.layers or (self.traits or Traits()).layers) == "objects"
         most = min(self.train, given.images or self.train)
         if self.limit is None:
-            images = min(most, given.images or (SAMPLE // 2 if cpu and objects else UNTIMED))
+            images = min(most, given.images or (SAMPLE // 2 if slow and objects else UNTIMED))
             views = given.views or min(MOST_VIEWS, max(1, SAMPLE // 4 // images))
-            return replace(self, share=HALF if cpu and not objects else 1.0, images=images, views=views)
+            return replace(self, share=HALF if slow and not objects else 1.0, images=images, views=views)
         for share in SHARES:
             enough = FEWEST if share == SHARES[-1] else FEW if share <= HALF else SAMPLE
             images = min(most, enough, FOR_OBJECTS if objects else enough)
@@ -139,6 +141,7 @@ class Plan:
         elif self.given.ignore is None and self.traits.symmetries:
             guessed = " and ".join(self.traits.symmetries)
             lines.append(f"guessed not to matter in these images: {guessed} (if wrong, add --ignore none)")
+        lines += self.machine
         left = clock(self.seconds - self.spent)
         lines.append(f"{1 / self.each:,.0f} images per second on this machine: done in about {left}")
         return lines + ["to choose how long it takes, add for example --time 5m"] * (self.limit is None)

@@ -8,7 +8,7 @@ from stopgrad.config.facts import Facts, Machine, Weights
 from stopgrad.config.recipes import OF_DATA, RECIPES
 from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError, unknown
-from stopgrad.networks.encoders import CONVNET_S, SMALL, EncoderSettings, with_stem
+from stopgrad.networks.encoders import CONVNET_S, SMALL, SMALL_IMAGE, EncoderSettings, with_stem
 from stopgrad.networks.patches import PATCHES
 from stopgrad.parts.target import Teacher
 
@@ -18,16 +18,29 @@ USUAL_METHOD = "directpred"
 PHOTOGRAPHS, CONTINUE = "photographs", "continue"
 """Recipes that depend on the images, for random and for pretrained starting weights; see `photographs`."""
 TEACHER_SIZE = 128
-"""Image size in pixels, on a CPU, for teachers that were trained on larger images. It can be larger than the
-encoder's, because a teacher sees each image only once."""
+"""Image size in pixels, without `AMPLE` work, for teachers that were trained on larger images. It can be
+larger than the encoder's, because a teacher sees each image only once."""
 TAUGHT_IMAGES = 30_000
 """From how many images IsoLoss learns only `PATCHES` at first, at least; an image counts once per epoch."""
 WITH_OWN_TEACHER = ("byol", "simsiam", "directpred", "isoloss")
 """Methods that get published starting weights as an additional teacher."""
 LARGE = 200
-"""Image size in pixels from which training on a CPU is too slow."""
+"""Image size in pixels from which training needs `AMPLE` work."""
 ENOUGH = 64
 """Image size in pixels that replaces such large sizes, for an encoder that is trained."""
+LARGEST = 224
+"""Largest default image size in pixels. The memory and time of a transformer grow quickly beyond it."""
+WORK = (0.0, 2.0, 8.0, 32.0)
+"""The levels of `RunSettings.work`. They are far apart, because a measured speed is noisy."""
+AMPLE = WORK[1]
+"""Work from which larger networks and images are used."""
+USUAL_SECONDS = 900.0
+"""The time that is assumed without a limit."""
+
+
+def work_in(seconds: float | None, speed: float) -> float:
+    """Return the level of `WORK` that fits into a time, at ``speed`` floating-point operations per second."""
+    return max(level for level in WORK if level <= speed * (seconds or USUAL_SECONDS) / 1e15)
 
 
 def method(data: str, facts: Facts) -> str:
@@ -37,7 +50,7 @@ def method(data: str, facts: Facts) -> str:
     """
     if facts.start is not None:
         return "isoloss" if facts.start.of_run else "distil"
-    return "isoloss" if data not in OF_DATA and facts.machine.device == "cpu" else USUAL_METHOD
+    return USUAL_METHOD if data in OF_DATA else "isoloss"
 
 
 def recipe_for(name: str, method: str, data: str, started: bool) -> str:
@@ -59,26 +72,26 @@ def recipe_for(name: str, method: str, data: str, started: bool) -> str:
     return name
 
 
-def image_size(weights: Weights, machine: Machine, enough: int = ENOUGH) -> int | None:
-    """Return the image size for trained weights: their own, but ``enough`` instead of `LARGE` on a CPU."""
+def image_size(weights: Weights, work: float, enough: int = ENOUGH) -> int | None:
+    """Return the image size for trained weights: their own, or ``enough`` if that takes too much work."""
     if weights.size is None or weights.of_run:
         return weights.size
-    size = enough if machine.device == "cpu" and weights.size >= LARGE else weights.size
+    size = enough if work < AMPLE and weights.size >= LARGE else min(weights.size, LARGEST)
     return weights.patch * round(size / weights.patch)  # a transformer sees only whole patches
 
 
-def of_weights(weights: Weights, machine: Machine) -> dict[str, Any]:
+def of_weights(weights: Weights, work: float) -> dict[str, Any]:
     """Return the defaults of a run that starts from weights: their network and their preprocessing."""
     encoder = {**weights.encoder, **({} if weights.of_run else {"batch_norm": "fixed"})}
-    known = {"view_size": image_size(weights, machine), "projector": weights.projector}
+    known = {"view_size": image_size(weights, work), "projector": weights.projector}
     return {"data": weights.data, "encoder": encoder, **{key: value for key, value in known.items() if value}}
 
 
-def teacher(given: Teacher, resize: dict[str, Any], size: int, facts: Facts) -> Teacher:
+def teacher(given: Teacher, resize: dict[str, Any], size: int, facts: Facts, work: float) -> Teacher:
     """Complete a teacher from its weights. ``resize`` has the user's choices, ``size`` is the run's own."""
     weights = facts.teacher or Weights()
     name = weights.encoder.get("name") or given.name or CONVNET_S
-    size = given.size or image_size(weights, facts.machine, TEACHER_SIZE) or size
+    size = given.size or image_size(weights, work, TEACHER_SIZE) or size
     stem, usual = weights.encoder.get("stem"), with_stem(EncoderSettings(name=name), size).stem
     stem = given.stem or (None if stem in (usual, "auto") else stem)
     return given.but(name=name, size=size, stem=stem, resize={**weights.encoder.get("resize", {}), **resize})
@@ -86,7 +99,7 @@ def teacher(given: Teacher, resize: dict[str, Any], size: int, facts: Facts) -> 
 
 def photographs(
     found: Survey,
-    machine: Machine,
+    work: float,
     view_size: int | None = None,
     epochs: int | None = None,
     batch_size: int | None = None,
@@ -96,13 +109,13 @@ def photographs(
     stop_when_flat: bool = False,
     transformer: bool = False,
 ) -> dict[str, Any]:
-    """Return default settings for users' own images, based on their number, their size, and the device.
+    """Return default settings for users' own images, based on their number, their size, and the work.
 
-    Images are enlarged only for pretrained weights. On a CPU, they are shrunk once, when they are loaded.
+    Images are enlarged only for pretrained weights. They are shrunk once, when they are loaded.
 
     Args:
         found: the images.
-        machine: what computes.
+        work: see `RunSettings.work`.
         view_size, epochs, batch_size, encoder: values chosen by the user, the last one by its name; the other
             settings are adapted to them.
         started: whether the encoder starts from pretrained weights.
@@ -110,31 +123,34 @@ def photographs(
         stop_when_flat: whether the run may end early. It is then evaluated more often.
         transformer: whether the encoder has self-attention.
     """
-    cpu = machine.device == "cpu"
+    ample = work >= AMPLE
     side = min(found.height or 224, found.width or 224)
-    size = view_size or min(side, 64 if cpu else 96)
-    batch = batch_size or min(128 if cpu else 256, 2 ** int(math.log2(max(found.images // 2, 2))))
-    passes = epochs or round(min(200, max(5, (3e5 if cpu else 2e7) / found.images)))
+    size = view_size or min(side, 96 if ample else 64)
+    batch = batch_size or min(256 if ample else 128, 2 ** int(math.log2(max(found.images // 2, 2))))
+    # pretrained networks spend more work on larger images, and new ones also on more epochs
+    shown = 6e5 * work if ample and not started else 3e5
+    passes = epochs or round(min(200, max(5, shown / found.images)))
     steps = passes * max(1, found.images // batch)
     evaluations = 10 if stop_when_flat else 4
-    shrinks = cpu and side > size
+    shrinks = side > size
     seen = max(size * 3 // 2, TEACHER_SIZE)  # the teacher needs details that the encoder does not see
     taught: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
     optimizer = {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05}
-    encoder = encoder or ("resnet-s" if cpu else "resnet18")
+    larger = "resnet18" if size > SMALL_IMAGE else "resnet-m"  # timm cannot build a CIFAR stem
+    encoder = encoder or (larger if ample else "resnet-s")
     if started:
         # a pretrained transformer collapses at the rates that suit convolutional networks
         lr, taught_lr = (1e-5, 1e-5) if transformer else (1e-4, 1e-3)
         optimizer = {"name": "adamw", "lr": lr, "weight_decay": 0.05}
-        # on a CPU, small batches give more steps in about the same time
-        taught |= {"optimizer": {"lr": taught_lr}, "batch_size": min(batch, 32) if cpu else batch}
+        # small batches give more steps in about the same time
+        taught |= {"optimizer": {"lr": taught_lr}, "batch_size": min(batch, 64 if ample else 32)}
     projector = {"kind": "none", "out": 256} if encoder in SMALL else {"hidden": ()}
     methods = {PATCHES: {"views": "mild", "projector": projector}, "distil": taught}
     if started:
         methods["distil"] = {**taught, "projector": {"hidden": ()}}
     if own_teacher:
         methods |= {name: {**taught, "teacher": {}} for name in WITH_OWN_TEACHER}
-    if cpu and not started:
+    if not started:
         alone = min(0.9, max(0.4, TAUGHT_IMAGES / (passes * found.images)))
         teacher = {"name": PATCHES, "alone": round(alone, 2)}
         # with a teacher, a slow copy as the target makes each step slower and the encoder no better
@@ -143,7 +159,7 @@ def photographs(
         "data": {"image_size": min(side, size * 3 // 2) if shrinks else None},
         "views": "simclr-32" if size <= 64 else "simclr-96",
         "view_size": size,
-        "encoder": {"name": encoder, "first_layer": "whitened" if cpu else "random"},
+        "encoder": {"name": encoder, "first_layer": "whitened"},
         "projector": {"hidden": (512,), "out": 128},
         "predictor": {"mlp": {"hidden": 512}},
         # the target network forgets its initial weights within a tenth of the run
@@ -155,7 +171,7 @@ def photographs(
         "evaluation": {
             "every": -(-passes // evaluations),
             # more images where they choose the best epoch or end the training
-            "images": 512 if cpu and not (started or stop_when_flat) else 1024,
+            "images": 1024 if ample or started or stop_when_flat else 512,
             "labelled": 10_000,
             "calibrated": True,
             "raw": False,

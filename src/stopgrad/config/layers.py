@@ -45,7 +45,7 @@ class Request:
         if (encoder := section(changes, "encoder")).get("name") == "auto":
             given["encoder"] = {key: value for key, value in encoder.items() if key != "name"}
         if facts.start is not None:
-            given = merge(auto.of_weights(facts.start, facts.machine), given)
+            given = merge(auto.of_weights(facts.start, _work(changes)), given)
             stem = facts.start.encoder.get("stem")
             if encoder.get("stem") in ("auto", "cifar") and stem in CIFAR_STEMS and not _complete(changes):
                 given = merge(given, {"encoder": {"stem": stem}})  # the weights know which CIFAR stem
@@ -174,19 +174,28 @@ def _recipe(request: Request) -> Nested:
         chosen |= {"started": True, "own_teacher": published and given.get("teacher", {}) is not None}
         chosen["transformer"] = bool(facts.transformer)
     count = min(facts.images.images, checked.data.limit or facts.images.images)
-    return auto.photographs(replace(facts.images, images=count), facts.machine, **chosen)
+    return auto.photographs(replace(facts.images, images=count), _work(given), **chosen)
 
 
 def _with_teacher(settings: RunSettings, request: Request) -> RunSettings:
     if (teacher := open_teacher(settings, request)) is None:
         return settings
     size, width = settings.data.image_size or settings.view_size, request.facts.teacher_width
-    settings = settings.with_teacher(auto.teacher(teacher, _resize(settings, request), size, request.facts))
+    settings = settings.with_teacher(
+        auto.teacher(teacher, _resize(settings, request), size, request.facts, settings.work or 0)
+    )
     return settings if width is None else settings.but(projector=settings.projector.but(out=width))
 
 
 def _resize(settings: RunSettings, request: Request) -> dict[str, Any]:
     return dict(section(request.changes, settings.teacher_key).get("resize", {}))
+
+
+def _work(changes: Nested) -> float:
+    try:
+        return float(changes.get("work") or 0)
+    except (TypeError, ValueError, OverflowError):  # validation reports it
+        return 0
 
 
 def _data(changes: Nested) -> str:

@@ -15,7 +15,6 @@ from pydantic.fields import FieldInfo
 
 from stopgrad.catalog import CATALOG
 from stopgrad.config.auto import photographs
-from stopgrad.config.facts import Machine
 from stopgrad.config.layers import KINDS
 from stopgrad.config.messages import models_in, tag_field
 from stopgrad.config.recipes import RECIPES
@@ -145,7 +144,7 @@ def _set_by_recipes() -> set[str]:
     """Return the paths of the settings whose defaults depend on the images or the method."""
     found = {f"projector.{name}" for entry in CATALOG.values() for name in entry.projector.model_fields_set}
     found.add("method")
-    for recipe in (*RECIPES.values(), photographs(Survey(1000, 100, 32, 32, None), Machine("cpu"))):
+    for recipe in (*RECIPES.values(), photographs(Survey(1000, 100, 32, 32, None), 0)):
         found |= {name for name, value in recipe.items() if not isinstance(value, dict)}
         for name, value in recipe.items():
             inner = value.values() if name in KINDS else [value]

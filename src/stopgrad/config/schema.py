@@ -79,7 +79,7 @@ class RunSettings(StoredSettings):
 
     method: str = USUAL_METHOD
     """Name of the training method; `stopgrad methods` lists them. The method sets the defaults of target,
-    predictor, gradient, pairing and distance. For your own images on a CPU the default is isoloss. From
+    predictor, gradient, pairing and distance. For your own images the default is isoloss. From
     published weights it is distil, and from a run isoloss."""
     target: Target | None = None
     """What computes the vectors that the encoder learns to predict: the encoder itself, a slowly changing
@@ -97,6 +97,9 @@ class RunSettings(StoredSettings):
     recipe: str = "auto"
     """Which default settings to use. auto chooses them to fit the images and the starting weights. paper uses
     the settings the method was published with. Other recipes have names, such as continue or digits-smoke."""
+    work: float | None = Field(None, ge=0)
+    """The computing for which the defaults for your own images are chosen, in 10^15 operations. From 2 on,
+    networks and images are larger. null: what this machine does within --time, or in 15 minutes."""
     data: DataSettings = DataSettings()
     """Which images to learn from."""
     views: str | Views

@@ -73,7 +73,7 @@ class Teacher(Frozen):
     random teacher, which teaches nothing and is only for tests."""
     size: int | None = Field(None, ge=4)
     """Side in pixels of the images that the teacher gets. null: the size that its weights were trained with
-    (on a CPU, 128 instead of 200 and more). If that is unknown: data.image_size, or else view_size."""
+    (at most 224, or 128 for little work). If that is unknown: data.image_size, or else view_size."""
     stem: Literal["imagenet", "cifar", "solo-learn", "lightly"] | None = None
     """The first layers of a ResNet, as in encoder.stem. null: those of its weights."""
     resize: Resize = PLAIN

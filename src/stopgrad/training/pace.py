@@ -2,11 +2,19 @@
 
 import time
 
+from stopgrad.config.auto import work_in
+from stopgrad.config.machine import speed
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
+from stopgrad.training.fabric import Fabric
 from stopgrad.training.plan import Pace
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 from stopgrad.training.teacher import Teaching
+
+
+def work_of(fabric: Fabric, seconds: float | None) -> float:
+    """Return the level of `RunSettings.work` that all processes do together in a time. All must call it."""
+    return fabric.broadcast(work_in(seconds, fabric.world_size * speed(fabric.device)))
 
 
 def measure_pace(session: Session) -> tuple[Pace, int]:

@@ -5,6 +5,7 @@ All times are in seconds.
 
 import math
 import re
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
@@ -102,6 +103,9 @@ class Plan:
         classes = (self.read or {}).get("classes", {})
         labelled = sum(counts["train"] for counts in classes.values()) or self.images
         return min(self.images, labelled, self.settings.evaluation.labelled or labelled)
+
+    machine: Sequence[str] = ()
+    """Lines about the device."""
 
     @property
     def steps(self) -> int:
@@ -233,6 +237,7 @@ class Plan:
             *describe(self.read, self.skipped),
             f"{own.method} trains {own.encoder.name} ({self.weights / 1e6:.1f} million weights) at "
             f"{own.view_size}x{own.view_size} pixels for {own.epochs} epoch{'s' if own.epochs > 1 else ''}",
+            *self.machine,
             f"{own.batch_size / self.pace.step:,.0f} images per second on this machine: done in about "
             f"{clock(left)}, at {end:%H:%M}",
             *([] if self.timed else ["to choose how long it takes, add for example --time 5m or --time 1h"]),

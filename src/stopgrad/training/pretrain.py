@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.config.adapt import AdaptSettings
-from stopgrad.config.machine import resolve_device, resolve_precision, resolve_threads
+from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.data.sources import load_dataset, survey
@@ -27,7 +27,7 @@ from stopgrad.training.fabric import Fabric
 from stopgrad.training.finish import finish
 from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.memory import freed_memory_kept
-from stopgrad.training.pace import measure_pace
+from stopgrad.training.pace import measure_pace, work_of
 from stopgrad.training.plan import Plan, TimeLimit, comparison_time
 from stopgrad.training.published import MOST, published_start
 from stopgrad.training.recovery import rescued
@@ -81,6 +81,9 @@ def run(
     """
     settings = complete(settings)
     folder = RunFolder(out)
+    new = not holds_run(folder, resume)
+    if not new:
+        settings, again = _for_work(settings, again, read_yaml(folder.config).get("work"))
     settings, checkpoint = _where_to_resume(folder, settings, resume)
     if settings.has_start and folder.config.exists() and folder.start.exists():
         start: Start | None = saved_start(folder.start)
@@ -89,6 +92,8 @@ def run(
     fabric = launch(settings)  # no process writes before all have read the folder
     limit = None
     with freed_memory_kept(), peers(fabric), display(show_progress) as shown, as_it_began(folder):
+        if new:
+            settings, again = _for_work(settings, again, work_of(fabric, seconds))
         if checkpoint is None and (show_progress or seconds is not None):  # the same on all processes
             planned = prepare(settings, fabric, seconds, again)
             settings = planned.settings
@@ -109,7 +114,17 @@ def plan(settings: RunSettings, seconds: float | None = None, again: Again | Non
     settings = complete(settings)
     fabric = launch(settings)
     with freed_memory_kept(), peers(fabric), display():
+        settings, again = _for_work(settings, again, work_of(fabric, seconds))
         return prepare(settings, fabric, seconds, again)
+
+
+def _for_work(
+    settings: RunSettings, again: Again | None, work: float | None
+) -> tuple[RunSettings, Again | None]:
+    """Choose the defaults for an amount of work, now and in ``again``, unless the user has named one."""
+    if again is None or not work or settings.work is not None:
+        return settings, again
+    return complete(again({"work": work})), lambda changes: again({"work": work, **changes})
 
 
 def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again: Again | None) -> Plan:
@@ -128,7 +143,12 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
         loading = LOADING * (found.images + found.held_out)
         spent = fabric.broadcast(time.monotonic() - shown.started + loading)
     planned = Plan(settings, found.images, found.held_out, weights, pace, spent, found.classes is not None)
-    planned = replace(planned, read=found.read, skipped=found.skipped)
+    planned = replace(
+        planned,
+        machine=describe_device(fabric.device, fabric.world_size),
+        read=found.read,
+        skipped=found.skipped,
+    )
     if (published := published_start(settings)) is not None:
         each = pace.image * (1 + (published.size / settings.view_size) ** 2)
         images = min(2 * MOST, found.held_out + planned.labelled * found.images)
