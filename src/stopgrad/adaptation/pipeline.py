@@ -125,6 +125,7 @@ class Inputs:
         with phase("Finding the images and the networks", kept=False):
             with fabric.rank_zero_first():
                 dataset = load_dataset(settings.data, in_memory=False)
+            settings = settings.but(data=settings.data.but(**dataset.decided))
             found, notes = on_first(fabric, partial(find_sources, settings.sources))
         return cls(settings, fabric, dataset, found, notes, Passes(fabric.device, settings.data.workers))
 
