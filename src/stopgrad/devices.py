@@ -1,4 +1,4 @@
-"""The memory of a device: how much there is, and how to go on when it runs out."""
+"""The memory of a device: how much there is, how to copy into it, and how to go on when it runs out."""
 
 import gc
 import logging
@@ -16,10 +16,16 @@ from torch import Tensor
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 
+ASYNCHRONOUS = ("cuda",)
 CONTAINER_LIMITS = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"))
 _NO_MEMORY = re.compile(
     "out of memory|can't allocate memory|not enough memory|Invalid buffer size|_STATUS_ALLOC_FAILED"
 )
+
+
+def send(values: Tensor, device: torch.device, dtype: torch.dtype | None = None) -> Tensor:
+    """Copy a tensor to a device. Only CUDA need not wait: others may read the source after it is freed."""
+    return values.to(device, dtype, non_blocking=device.type in ASYNCHRONOUS)
 
 
 def is_out_of_memory(error: BaseException) -> bool:

@@ -41,6 +41,11 @@ IMAGE = 1 / 1024
 SIZE, IMAGES, BATCH = 8, 48, 24
 
 
+@pytest.fixture(autouse=True)
+def _meta_stands_for_cuda(monkeypatch):
+    monkeypatch.setattr("stopgrad.devices.ASYNCHRONOUS", ("meta",))
+
+
 class NeverWaits(TorchDispatchMode):
     """Raises where tensors of two devices meet, but for a copy that does not wait."""
 

@@ -246,7 +246,7 @@ def test_a_batch_that_is_too_large_names_one_that_fits():
 def test_workers_end_with_the_batches(file_part):
     batches = Batches(file_part, VIEWS, 4, seed=0, workers=2)
     next(iter(batches.epoch(0)))
-    processes = list(batches._loader._iterator._workers)
+    processes = list(batches._loader._loader._iterator._workers)
     assert all(process.is_alive() for process in processes)
     batches.close()
     for process in processes:

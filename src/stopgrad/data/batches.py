@@ -5,32 +5,27 @@ Legend: B images in this rank's share of a batch, V views, C channels, S view si
 
 import itertools
 import math
-import signal
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
 from torch import Tensor
-from torch.utils.data import DataLoader
-from torch.utils.data import Dataset as TorchDataset
+from torch.utils.data import default_collate
 
+from stopgrad.data.loaders import Loader, read_once, workers_for
 from stopgrad.data.sources import ArrayPart, FilePart, Part
-from stopgrad.data.sources.parallel import processors
-from stopgrad.data.views import Views, evaluation_view
+from stopgrad.data.views import Views, evaluation_view, scaled
+from stopgrad.devices import send
 from stopgrad.errors import UsageError
-from stopgrad.resize import PLAIN, Resize
+from stopgrad.resize import PLAIN, Resize, resize_square
 
 #: images in memory are copied to the training device if they have at most this many bytes (uint8)
 ON_DEVICE = 2 * 2**30
 #: views of several small batches are made together, up to this many bytes
 VIEWED_TOGETHER = 2 * 2**20
-# Each loader below gets its own generator. With the global one, the random numbers of a run would depend on
-# how often it was evaluated or resumed.
 
 
 @dataclass(frozen=True, eq=False)
@@ -60,8 +55,8 @@ class Batches:
         seed: for the order and the views.
         rank, world: index of this rank, from 0, and number of ranks.
         device: where the views are made.
-        workers: number of worker processes that decode files, or 0 to decode in this process. None uses this
-            rank's share of the processors.
+        workers: number of worker processes that decode files, or 0 to decode in this process. For None, see
+            `workers_for`.
         map_views: works like the built-in ``map``, and may make the views of images in memory in parallel.
         count: V, views per image. The first two are the same, bit for bit, for any ``count``.
 
@@ -99,9 +94,8 @@ class Batches:
             self._resident = part.images.nbytes <= ON_DEVICE or self.device.type == "cpu"
             self._images = part.images.to(self.device) if self._resident else part.images
         else:
-            self._plan = _Plan()
-            self._workers = max(1, processors() // world) if workers is None else workers
-            self._loader: DataLoader[Any] | None = None
+            read = partial(_crops, part, views, seed, count)
+            self._loader = Loader(read, part, workers_for(part, workers), self.device.type == "cuda")
 
     def __len__(self) -> int:
         """Number of batches per epoch."""
@@ -119,8 +113,9 @@ class Batches:
         if isinstance(self.part, ArrayPart):
             yield from self._from_memory(self.order(epoch), epoch, start)
             return
-        for index, crops in self._crops(self.order(epoch)[start:], epoch):
-            crops = crops.to(self.device, non_blocking=True)
+        order = self.order(epoch)[start:]
+        for index, crops in zip(order, self._loader((epoch, row.tolist()) for row in order), strict=True):
+            crops = send(crops, self.device)
             yield self._batch(index, self.views.finish(crops, index, seed=self.seed, epoch=epoch))
 
     def _from_memory(self, order: Tensor, epoch: int, start: int) -> Iterator[Batch]:
@@ -146,7 +141,7 @@ class Batches:
     def close(self) -> None:
         """Stop the worker processes. The next epoch starts them again."""
         if not isinstance(self.part, ArrayPart):
-            self._loader = None  # its workers end with it
+            self._loader.close()
 
     def _batch(self, index: Tensor, views: tuple[Tensor, ...]) -> Batch:
         labels = self.part.labels
@@ -158,22 +153,7 @@ class Batches:
     def _send(self, values: Tensor) -> Tensor:
         # to the device, without waiting for it
         values = values.pin_memory() if self.device.type == "cuda" else values
-        return values.to(self.device, non_blocking=True)
-
-    def _crops(self, plan: Tensor, epoch: int) -> Iterator[tuple[Tensor, Tensor]]:
-        self._plan.rows, self._plan.epoch = plan, epoch
-        if self._loader is None:
-            assert isinstance(self.part, FilePart)
-            self._loader = DataLoader(
-                _Crops(self.part, self.views, self.seed, self._count),
-                batch_sampler=self._plan,
-                generator=torch.Generator(),
-                num_workers=self._workers,
-                worker_init_fn=_calm_worker,
-                persistent_workers=self._workers > 0,
-                pin_memory=self.device.type == "cuda",
-            )
-        yield from _in_one_line(self._loader)
+        return send(values, self.device)
 
 
 def _shuffled(random: np.random.RandomState, count: int, near: int | None) -> NDArray[np.int64]:
@@ -183,55 +163,6 @@ def _shuffled(random: np.random.RandomState, count: int, near: int | None) -> ND
     edges = [0, *range(1 + random.randint(near), count, near), count]
     pieces = [start + random.permutation(stop - start) for start, stop in itertools.pairwise(edges)]
     return np.concatenate(pieces).astype(np.int64)
-
-
-class _Plan:
-    """Batch sampler whose batches can be replaced, so that worker processes are kept between epochs."""
-
-    def __init__(self) -> None:
-        self.rows = torch.empty(0, 0, dtype=torch.int64)
-        self.epoch = 0
-
-    def __iter__(self) -> Iterator[list[tuple[int, int]]]:
-        for row in self.rows:
-            yield [(self.epoch, i) for i in row.tolist()]
-
-    def __len__(self) -> int:
-        return len(self.rows)
-
-
-class _Crops(TorchDataset[tuple[int, Tensor]]):
-    """(epoch, i) -> i and the crops of all views of image i, uint8 (V,C,S,S). Runs in workers."""
-
-    def __init__(self, part: FilePart, views: Views, seed: int, count: int) -> None:
-        self.part, self.views, self.seed, self.count = part, views, seed, count
-
-    def __getitem__(self, key: tuple[int, int]) -> tuple[int, Tensor]:
-        epoch, i = key
-        crops = self.views.crops(i, seed=self.seed, epoch=epoch, count=self.count)
-        return i, crops.cut(self.part.read(i, crops.shrink))
-
-
-def _calm_worker(worker: int) -> None:
-    torch.set_num_threads(1)
-    # Ctrl-C is sent to all processes: the main process saves and then stops its workers
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    sys.excepthook = _unless_the_trainer_is_gone
-
-
-def _unless_the_trainer_is_gone(kind: type[BaseException], error: BaseException, trace: Any) -> None:
-    """Print an error, unless it is a connection that broke because the main process has stopped."""
-    if not isinstance(error, ConnectionError | EOFError):
-        sys.__excepthook__(kind, error, trace)
-
-
-def _in_one_line(loader: DataLoader[Any]) -> Iterator[Any]:
-    """Yield the batches of a loader. A worker's ``UsageError`` is raised without the worker's traceback."""
-    try:
-        yield from loader
-    except UsageError as error:
-        last = (str(error).strip().splitlines() or [""])[-1]
-        raise UsageError(last.removeprefix("stopgrad.errors.UsageError: ")) from error
 
 
 def evaluation_batches(
@@ -253,26 +184,34 @@ def evaluation_batches(
             images = part.images[index[0] : index[-1] + 1].to(device)
             yield index, evaluation_view(images, size, resize)
         return
-    loader = DataLoader(
-        _Plain(part, size, resize),
-        batch_size=batch_size,
-        generator=torch.Generator(),
-        num_workers=min(processors() if workers is None else workers, -(-len(part) // batch_size)),
-        worker_init_fn=_calm_worker,
-        pin_memory=torch.device(device).type == "cuda",
-    )
-    for index, images in _in_one_line(loader):
-        yield index, images.to(device, non_blocking=True)
+    done = 0
+    for images in regrouped(read_once(partial(_squares, part, size, resize), part, workers), batch_size):
+        yield torch.arange(done, done + len(images)), scaled(send(images, torch.device(device)))
+        done += len(images)
 
 
-class _Plain(TorchDataset[tuple[int, Tensor]]):
-    """i -> i and the evaluation view of image i, float32 (C,size,size). Runs in workers."""
+def regrouped(pieces: Iterable[Tensor], size: int) -> Iterator[Tensor]:
+    """Yield the rows of ``pieces`` in groups of ``size``; the last group may be smaller."""
+    held: list[Tensor] = []
+    for piece in pieces:
+        held.append(piece)
+        if (count := sum(map(len, held))) >= size:
+            groups = list(torch.cat(held).split(size))
+            held = [groups.pop()] if count % size else []
+            yield from groups
+    if sum(map(len, held)):
+        yield torch.cat(held)
 
-    def __init__(self, part: Part, size: int, resize: Resize) -> None:
-        self.part, self.size, self.resize = part, size, resize
 
-    def __len__(self) -> int:
-        return len(self.part)
+def _squares(part: FilePart, size: int, resize: Resize, rows: range) -> Tensor:
+    """Return the images ``rows`` as squares (B,C,size,size), with values from 0 to 255."""
+    return torch.cat([resize_square(part[i][None], size, resize).contiguous() for i in rows])
 
-    def __getitem__(self, i: int) -> tuple[int, Tensor]:
-        return i, evaluation_view(self.part[i][None], self.size, self.resize)[0]
+
+def _crops(part: FilePart, views: Views, seed: int, count: int, task: tuple[int, list[int]]) -> Tensor:
+    """Return the crops of all views, uint8 (B,V,C,S,S), for an epoch and the images of a batch."""
+    epoch, rows = task
+    drawn = ((i, views.crops(i, seed=seed, epoch=epoch, count=count)) for i in rows)
+    # in a worker it stacks them directly into shared memory
+    batch: Tensor = default_collate([crops.cut(part.read(i, crops.shrink)) for i, crops in drawn])
+    return batch

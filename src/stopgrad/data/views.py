@@ -246,7 +246,12 @@ def evaluation_view(images: Tensor, size: int, resize: Resize = PLAIN) -> Tensor
         raise UsageError(
             f"evaluation_view: images must be uint8 (B, C, H, W), got {images.dtype} {tuple(images.shape)}"
         )
-    return resize_square(images, size, resize).to(torch.float32).mul_(1 / 255)
+    return scaled(resize_square(images, size, resize))
+
+
+def scaled(pixels: Tensor) -> Tensor:
+    """Convert values from 0 to 255 to float32 in [0, 1]."""
+    return pixels.to(torch.float32, copy=True).mul_(1 / 255)
 
 
 def _digits(size: int) -> Views:

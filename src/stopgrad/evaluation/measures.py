@@ -18,7 +18,6 @@ from torch.nn.functional import interpolate
 from stopgrad import diagnostics, progress
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import ArrayPart, Part
-from stopgrad.data.sources.parallel import processors
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.devices import SmallerBatches
@@ -155,14 +154,13 @@ class Embedder:
 
     def _shown(self, part: Part) -> Iterator[Tensor]:
         """Yield the images of this process's share in batches."""
-        own, workers = self._own(len(part)), self.workers
+        own = self._own(len(part))
         if not len(own):
             return
         if self.shares.world > 1:
             part = part.take(own)
-            workers = max(1, processors() // self.shares.world) if workers is None else workers
         for _, images in evaluation_batches(
-            part, self.size, self.batch_size, resize=self.resize, device=self.device, workers=workers
+            part, self.size, self.batch_size, resize=self.resize, device=self.device, workers=self.workers
         ):
             yield images
             progress.advance(len(images) * self.shares.world)

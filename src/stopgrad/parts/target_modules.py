@@ -14,6 +14,7 @@ from typing import Literal, Self
 import torch
 from torch import Tensor, nn
 
+from stopgrad.devices import send
 from stopgrad.errors import UsageError
 from stopgrad.parts.distances.pairwise import cosine
 from stopgrad.ranks import all_gather_with_grad, joint_means
@@ -435,7 +436,7 @@ def _known(indices: Tensor | None, rows: Tensor) -> Tensor:
     """Return the images' indices on the device of ``rows``."""
     if indices is None:
         raise ValueError("target: needs the images' numbers, learner(views, indices=...)")
-    return indices.to(rows.device, non_blocking=True)
+    return send(indices, rows.device)
 
 
 def move(average: Iterable[Tensor], new: Iterable[Tensor], tau: float) -> None:

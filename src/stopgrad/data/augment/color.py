@@ -12,6 +12,7 @@ from torch import Tensor
 
 from stopgrad.data.augment.draws import Draws
 from stopgrad.data.augment.op import Op, Params, Probability, Sometimes, between, per_image
+from stopgrad.devices import send
 
 _LUMA = (0.2989, 0.587, 0.114)
 """Weights of red, green and blue in grey: ITU-R BT.601, rounded as in torchvision."""
@@ -78,9 +79,9 @@ class ColorJitter(Op):
         stages, rows = stage_of_hue.masked_fill_(~params["chosen"], 4).sort(stable=True)
         starts = torch.searchsorted(stages, torch.arange(5, device=rows.device)).tolist()
         factors = params["factors"][rows]
-        weights = _blend_weights(factors, order[rows], images.shape[1]).to(device, non_blocking=True)
-        turns = factors[:, _HUE].to(device, non_blocking=True)
-        images = images.index_select(0, rows.to(device, non_blocking=True))
+        weights = send(_blend_weights(factors, order[rows], images.shape[1]), device)
+        turns = send(factors[:, _HUE], device)
+        images = images.index_select(0, send(rows, device))
         chosen = slice(starts[4])
         for stage, weight in enumerate(weights):
             due = slice(starts[stage], starts[stage + 1])
@@ -88,7 +89,7 @@ class ColorJitter(Op):
                 shift_hue(images[due], turns[due])
             # also clamps values that the hue shift left outside [0, 1] by rounding
             _blend(images[chosen], weight[:, chosen])
-        return images.index_select(0, rows.argsort().to(device, non_blocking=True))
+        return images.index_select(0, send(rows.argsort(), device))
 
 
 def _blend_weights(factors: Tensor, order: Tensor, channels: int) -> Tensor:

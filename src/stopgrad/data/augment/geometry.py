@@ -14,6 +14,7 @@ from torch.nn.functional import interpolate
 from stopgrad.data.augment import resample
 from stopgrad.data.augment.draws import Draws
 from stopgrad.data.augment.op import Op, Params, PositiveRange, Probability, Range, Sometimes, between
+from stopgrad.devices import send
 
 _TRIES = 10
 
@@ -60,8 +61,8 @@ class RandomResizedCrop(Op):
 
     def apply(self, images: Tensor, params: Params) -> Tensor:
         """(B, C, H, W) -> (B, C, S, S)."""
-        box = params["box"].to(images.device, torch.float32, non_blocking=True)
-        flip = params["flip"].to(images.device, non_blocking=True)
+        box = send(params["box"], images.device, torch.float32)
+        flip = send(params["flip"], images.device)
         top, left, tall, wide = box.unbind(1)
         height, width = images.shape[-2:]
         y = resample.centres(top, tall, self.size, torch.zeros_like(flip))

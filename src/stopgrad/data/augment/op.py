@@ -11,6 +11,7 @@ from pydantic import AfterValidator, Field
 from torch import Tensor
 
 from stopgrad.data.augment.draws import Draws
+from stopgrad.devices import send
 from stopgrad.frozen import Frozen
 
 Params = dict[str, Tensor]
@@ -82,13 +83,13 @@ class Sometimes(Op):
         if not len(rows):
             return images
         chosen = {name: values[rows] for name, values in params.items() if name != "chosen"}
-        rows = rows.to(images.device, non_blocking=True)
+        rows = send(rows, images.device)
         changed = self.transform(images.index_select(0, rows), _on(images.device, chosen))
         return images.index_copy_(0, rows, changed)
 
 
 def _on(device: torch.device, params: Params) -> Params:
-    return {name: values.to(device, non_blocking=True) for name, values in params.items()}
+    return {name: send(values, device) for name, values in params.items()}
 
 
 def between(unit: Tensor, span: tuple[float, float]) -> Tensor:

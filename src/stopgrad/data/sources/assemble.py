@@ -117,7 +117,13 @@ def build_parts(
     for name, own in rows.items():
         labels = None if label is None else torch.from_numpy(label[own])
         files[name] = FilePart(
-            found.store, labels, settings.reading, size, torch.from_numpy(own), legacy_resize=first
+            found.store,
+            labels,
+            settings.reading,
+            size,
+            torch.from_numpy(own),
+            legacy_resize=first,
+            workers=settings.workers,
         )
     everything = np.concatenate(list(rows.values()))
     heights, widths = found.checks.height[everything], found.checks.width[everything]

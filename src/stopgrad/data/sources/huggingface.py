@@ -295,7 +295,9 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
         raise UsageError(f"data hf: {place}: only {many} images to train on, at least {FEWEST} are needed")
     channels, size = settings.channels or 3, settings.image_size
     only = _undecoded(train, [column])
-    stream = FilePart(Stream(place, only, column, start, many), None, channels, size)
+    stream = FilePart(
+        Stream(place, only, column, start, many), None, channels, size, workers=settings.workers
+    )
     labelled = names is not None and all(part.labels is not None for part in held.values())
     classes, bank = (tuple(names), held["probe"]) if labelled and names else (None, None)
     return Loaded(stream, held["val"], held["test"], classes, tuple(skipped), bank)
@@ -350,4 +352,6 @@ def _held(
         raise UsageError(f"data hf: {place}: none of the first {len(cells)} images for {part} is readable")
     store = Held(place, names, images)
     numbers = torch.tensor(labels) if min(labels) >= 0 else None
-    return FilePart(store, numbers, settings.channels or 3, settings.image_size), skipped
+    return FilePart(
+        store, numbers, settings.channels or 3, settings.image_size, workers=settings.workers
+    ), skipped

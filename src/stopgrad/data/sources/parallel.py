@@ -1,15 +1,13 @@
 """Process many files in parallel, with a progress bar."""
 
-import multiprocessing
 import os
-import signal
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
 from typing import Any, TypeVar
 
-import torch
-
+from stopgrad.data.sources import processes
 from stopgrad.progress import phase
 
 Item = TypeVar("Item")
@@ -19,7 +17,7 @@ _AT_ONCE = 16
 """Items that a thread takes at a time."""
 _AT_ONCE_FORKED = 512
 """Items that a process takes at a time."""
-_SHORT = 4e-4
+SHORT = 4e-4
 """Items that take fewer seconds are short: threads would mostly wait for the interpreter lock (GIL)."""
 _WORTH_FORKING = 1.0
 """Processes are started for short items if all together take more seconds than this."""
@@ -62,12 +60,12 @@ def _shared_out(
     at_once = _AT_ONCE
     pool: Executor | None = None
     task: Callable[[int], list[Result]] = do
-    if workers and each >= _SHORT:
+    if workers and each >= SHORT:
         pool = ThreadPoolExecutor(workers)
-    elif workers > 1 and each * len(items) > _WORTH_FORKING and hasattr(os, "fork"):
+    elif workers > 1 and each * len(items) > _WORTH_FORKING and _may_fork():
         at_once, task = _AT_ONCE_FORKED, _do_inherited
         # a forked process inherits ``do``, which cannot be pickled
-        context = multiprocessing.get_context("fork")
+        context = processes.context(fork=True)
         pool = ProcessPoolExecutor(workers, context, initializer=_begin, initargs=(do,))
     starts = range(0, len(items), at_once)
     if pool is None:
@@ -79,14 +77,17 @@ def _shared_out(
         pool.shutdown(cancel_futures=True)  # Ctrl-C does not wait for the rest
 
 
+def _may_fork() -> bool:
+    """Windows cannot fork, and the system's libraries on macOS can crash in a forked process."""
+    return (sys.platform == "linux" or processes.forks()) and processes.can_start()
+
+
 _inherited: Callable[[int], list[Any]]
 
 
 def _begin(do: Callable[[int], list[Any]]) -> None:
     global _inherited
     _inherited = do
-    torch.set_num_threads(1)  # torch's own threads do not survive a fork
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the main process handles Ctrl-C
 
 
 def _do_inherited(start: int) -> list[Any]:

@@ -184,6 +184,7 @@ class FilePart:
         rows: rows of the store to use, int64 (N,); all by default.
         bad: bool, whether each row of the store was found damaged; shared by all processes.
         legacy_resize: whether images are resized to ``size`` as in version 0.1.
+        workers: how many threads or processes may read it, see ``DataSettings.workers``.
     """
 
     def __init__(
@@ -195,9 +196,10 @@ class FilePart:
         rows: Tensor | None = None,
         bad: Tensor | None = None,
         legacy_resize: bool = False,
+        workers: int | None = None,
     ) -> None:
         self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
-        self.channels, self.legacy_resize = self.reading.count, legacy_resize
+        self.channels, self.legacy_resize, self.workers = self.reading.count, legacy_resize, workers
         self._rows = torch.arange(len(store)) if rows is None else rows
         self._bad = torch.zeros(len(store), dtype=torch.bool).share_memory_() if bad is None else bad
 
@@ -224,8 +226,9 @@ class FilePart:
         """Return a part with only the images ``rows`` (int64), in that order."""
         labels = None if self.labels is None else self.labels[rows]
         return FilePart(
-            self.store, labels, self.reading, self.size, self._rows[rows], self._bad, self.legacy_resize
-        )
+            self.store, labels, self.reading, self.size, self._rows[rows], self._bad, self.legacy_resize,
+            self.workers,
+        )  # fmt: skip
 
     def __getitem__(self, i: int) -> Tensor:
         return self.read(i)
@@ -234,7 +237,7 @@ class FilePart:
         """Return image ``i``, uint8 (C,H,W). Without a fixed ``size``, ``shrink`` allows a smaller image."""
         for candidate in self._stand_ins(range(len(self))[i]):
             try:
-                return torch.from_numpy(self._decode(candidate, shrink))
+                return torch.from_numpy(self.decode(candidate, shrink))
             except UnreadableImage as error:
                 row = self._rows[candidate]
                 if not self._bad[row]:
@@ -257,7 +260,7 @@ class FilePart:
 
         def load(i: int) -> Pixels | str:
             try:
-                return self._decode(i, None)
+                return self.decode(i, None)
             except UnreadableImage as error:
                 return str(error)
 
@@ -278,8 +281,13 @@ class FilePart:
         kept = torch.tensor([i for i in range(len(self)) if i not in reasons])
         return replace(loaded.take(kept), damaged=damaged)
 
-    def _decode(self, i: int, shrink: Shrink | None) -> Pixels:
-        row = int(self._rows[i])
+    def row(self, i: int) -> int:
+        """Return the row of image ``i`` in the store."""
+        return int(self._rows.numpy()[i])
+
+    def decode(self, i: int, shrink: Shrink | None = None) -> Pixels:
+        """Do `read`, but raise `UnreadableImage` instead of replacing the image."""
+        row = self.row(i)
         if self.size is not None and self.legacy_resize:
             whole = torch.from_numpy(read_image(self.store.open(row), self.reading))
             return legacy_square(whole[None], self.size)[0].numpy()
