@@ -1,5 +1,6 @@
 """Stored trials stay valid. first_release/ has files that commit 405c27a0 shipped, unchanged."""
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -48,6 +49,12 @@ def test_a_quick_trial_of_the_first_release_is_todays():
     spec = {"kind": "exact", "function": "zhang2022.figure5c", "arguments": {"epochs": 3, "seed": 1}}
     (today,) = EXPERIMENTS["zhang2022-fig5c"].trials(quick=True).values()
     assert upgraded({"spec": spec, "result": {}}, 1)["spec"] == today[1].spec
+
+
+def test_a_prediction_of_the_first_release_says_whether_the_rate_was_too_large():
+    texts = (path.read_text(encoding="utf-8") for path in FIRST.folder.iterdir())
+    (text,) = [text for text in texts if "is too large" in text]
+    assert upgraded(json.loads(text), 1)["result"]["numbers"] == {"reached": 0, "too_fast": 1}
 
 
 def test_moved_functions_exist():

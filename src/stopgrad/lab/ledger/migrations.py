@@ -74,6 +74,8 @@ def _from_format_1(spec: dict[str, Any], result: dict[str, Any]) -> None:
             name: [result["numbers"].get(f"{name}_{when}") for when in ("start", "end")]
             for name in ("asymmetry", "negative", "alignment")
         }
+    if spec.get("function") == "counterpart.predicted" and not result["numbers"].get("reached", 1):
+        result["numbers"].setdefault("too_fast", float(result["series"]["reason"][0].startswith("lr: ")))
     # Format 1 has no revisions. The release that corrected this target also added the setting `teacher`.
     settings = spec.get("settings", {})
     if "teacher" in settings and (settings["target"] or {}).get("kind") == "memory":
