@@ -62,6 +62,7 @@ nav:
       - guides/compare.md
       - guides/diagnosis.md
       - guides/your_loop.md
+      - guides/machines.md
       - guides/many_gpus.md
       - guides/migrating.md
   - Reference:

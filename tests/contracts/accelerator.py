@@ -18,6 +18,8 @@ from unittest import mock
 
 import numpy as np
 import torch
+import torchgen
+import yaml
 from lightning_fabric.accelerators import CPUAccelerator
 from lightning_fabric.strategies import SingleDeviceStrategy
 from PIL import Image
@@ -31,6 +33,7 @@ from stopgrad import jobs
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.monitor import Monitor
+from stopgrad.diagnostics.spread import WITHOUT_FLOAT64
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.rules import Unreachable
 from stopgrad.lab.ledger.scale import SCALES
@@ -51,6 +54,9 @@ BETWEEN = {
     aten.index.Tensor, aten.index_put.default, aten.index_put_.default,
 }  # fmt: skip
 """Operations that take tensors of two devices: a copy, and indices on the CPU."""
+APPLE = False
+"""Whether the accelerator has the limits of an Apple GPU."""
+OLD_MPS_LACKS = ("_linalg_eigh", "_linalg_svd", "linalg_qr")
 FROM_PYTHON = (torch.tensor, torch.as_tensor, torch.asarray)
 
 
@@ -116,6 +122,28 @@ def shares_memory(func):
     return any(argument.alias_info for argument in func._schema.arguments)
 
 
+@cache
+def without_mps():
+    """Operations with a kernel for CPUs and none for Apple GPUs, by PyTorch's own table."""
+    table = Path(torchgen.__file__).parent / "packaged/ATen/native/native_functions.yaml"
+    rows = {row["func"].partition("(")[0]: row for row in yaml.load(table.read_bytes(), yaml.CSafeLoader)}
+    missing = set(OLD_MPS_LACKS)
+    for name, row in rows.items():
+        both = (row, rows.get(row.get("structured_delegate"), {}))
+        keys = {key for one in both for listed in one.get("dispatch", ()) for key in listed.split(", ")}
+        if "CPU" in keys and not any(key.startswith(("MPS", "Composite")) for key in keys):
+            missing.add(name)
+    return missing
+
+
+def refuse_as_apple(func, kwargs, out):
+    """Raise for what an Apple GPU lacks, and for copies that do not wait, which are not safe there."""
+    if any(isinstance(x, Tensor) and x.dtype == torch.float64 for x in tree_flatten(out)[0]):
+        raise TypeError(f"{func}: the device has no float64")
+    if func.name().removeprefix("aten::") in without_mps() or kwargs.get("non_blocking"):
+        raise RuntimeError(f"{func}: not on this device")
+
+
 def compute(func, args, kwargs):
     """One operation on the CPU, and its results on the device where they belong."""
     leaves, structure = tree_flatten((args, kwargs))
@@ -132,6 +160,8 @@ def compute(func, args, kwargs):
         stays = torch.device(device).type == DEVICE.type
         named["device"] = torch.device("cpu")
     out = func(*on_cpu, **named)
+    if APPLE and (there or stays):
+        refuse_as_apple(func, kwargs, out)
     wrapped = tree_map_only(Tensor, Elsewhere, out) if stays else out
     if there and device is None and shares_memory(func):
         return return_and_correct_aliasing(func, args, kwargs, wrapped)
@@ -253,11 +283,23 @@ def found(out, name, device):
     return OTHERS[name](device) if name in OTHERS else results(out / name, name)
 
 
-def main(out, *names):
+def install():
     global DEVICE
     torch.backends.mkldnn.set_flags(False)  # its convolutions round in several ways
     backend_registration._setup_privateuseone_for_python_backend("elsewhere", Module())
     DEVICE = torch.device("elsewhere", 0)
+
+
+def install_apple():
+    """Install the accelerator with the limits of an Apple GPU."""
+    global APPLE
+    install()
+    APPLE = True
+    WITHOUT_FLOAT64.add(DEVICE.type)
+
+
+def main(out, *names):
+    install()
     expected = {name: found(out / "cpu", name, "cpu") for name in names}
     with accelerator():
         own = {name: found(out / "accelerator", name, DEVICE) for name in names}

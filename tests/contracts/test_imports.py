@@ -27,7 +27,7 @@ LAYERS = (
     ("training", "report", "theory"),
     ("postmortem", "adaptation"),
     ("jobs",),
-    ("lab",),
+    ("lab", "selftest"),
     ("explorer",),
     ("cli",),
     ("__init__", "__main__"),

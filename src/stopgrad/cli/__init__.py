@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from stopgrad._compat.command_line import old_flags
-from stopgrad.cli import adapt, catalog, compare, diagnose, explore, reproduce, runs, theory
+from stopgrad.cli import adapt, catalog, compare, diagnose, explore, reproduce, runs, selftest, theory
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.shell import escape_unprintable, expanded
 from stopgrad.version import VERSION
@@ -22,6 +22,7 @@ app.add_typer(adapt.app)
 app.add_typer(runs.app)
 app.add_typer(compare.app)
 app.add_typer(diagnose.app)
+app.add_typer(selftest.app)
 app.add_typer(catalog.app)
 app.add_typer(reproduce.app)
 app.add_typer(explore.app)

@@ -1,0 +1,173 @@
+"""`stopgrad selftest`: check a device against the CPU, on drawn images in a temporary folder."""
+
+import platform
+import traceback
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from importlib import metadata
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import numpy as np
+import torch
+
+from stopgrad import jobs
+from stopgrad.config.machine import describe_device, resolve_device
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
+from stopgrad.errors import first_line, require
+from stopgrad.progress import display, note
+from stopgrad.run import RunFolder
+from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.training.distributed import make_fabric
+from stopgrad.training.pretrain import complete, run
+from stopgrad.training.session import Session
+from stopgrad.training.setup import build_trainer
+from stopgrad.training.trainer import Trainer
+from stopgrad.version import VERSION
+
+PACKAGES = ("torch", "torchvision", "timm", "lightning-fabric", "numpy", "pillow")
+IMAGES, SIDE, STEPS = 160, 32, 3
+LIMITS = {"steps": 0.02, "resume": 0.1, "export": 0.01}
+"""Largest accepted differences. GPUs round convolutions to about three digits, and sum in a varying order."""
+COMPARED = {
+    "steps": "the losses differ from the CPU's",
+    "resume": "the step after a checkpoint differs from that without a break",
+    "export": "the exported encoder on the CPU differs from embed",
+}
+
+
+def selftest(device: str = "auto") -> dict[str, Any]:
+    """Check training steps, resuming and exporting on a device, and return what a bug report needs.
+
+    Returns:
+        ``passed``, ``versions``, ``device`` (lines of text), ``images_per_second`` by device, and ``checks``:
+        by name, whether it ``passed``, what it ``says``, and its ``difference`` or its ``traceback``.
+
+    Raises:
+        UsageError: if this machine has no such device, or timm or Pillow is missing.
+    """
+    device = resolve_device(device)
+    require("timm", "vision")
+    versions = {"stopgrad": VERSION, "python": platform.python_version(), "system": platform.platform()}
+    for name in PACKAGES:
+        with suppress(metadata.PackageNotFoundError):
+            versions[name] = metadata.version(name)
+    versions["cuda"] = torch.version.cuda or "none"
+    with TemporaryDirectory(prefix="stopgrad-", ignore_cleanup_errors=True) as place:
+        trial = _Trial(Path(place), device)
+        trial.draw()
+        checks = {name: _checked(name, getattr(trial, name)) for name in LIMITS}
+        passed = all(check["passed"] for check in checks.values())
+        with display(False):
+            speeds = {name: trial.speed(name) for name in dict.fromkeys((device, "cpu")) if passed}
+    return {
+        "passed": passed,
+        "versions": versions,
+        "device": describe_device(torch.device(device)),
+        "checks": checks,
+        "images_per_second": speeds,
+    }
+
+
+def _checked(name: str, check: Callable[[], float]) -> dict[str, Any]:
+    note(f"Checking {name}")
+    try:
+        with display(False):
+            difference = check()
+    except Exception as error:  # any failure of a device belongs in the result
+        if hasattr(error, "signal_number"):
+            raise KeyboardInterrupt from None
+        return {"passed": False, "says": first_line(error), "traceback": traceback.format_exc()}
+    says = f"{COMPARED[name]} by {difference:.2g} (limit {LIMITS[name]})"
+    return {"passed": difference <= LIMITS[name], "says": says, "difference": difference}
+
+
+@dataclass(frozen=True)
+class _Trial:
+    """The checks. Each returns a difference."""
+
+    place: Path
+    device: str
+
+    def draw(self) -> None:
+        """Write images of two classes: noisy stripes along either axis."""
+        pillow, random = require("PIL.Image", "vision"), np.random.default_rng(0)
+        for i in range(IMAGES):
+            stripes = np.sin(np.arange(SIDE)[:, None] * random.uniform(0.2, 1.5, 3))
+            pixels = (128 + 90 * stripes + random.uniform(-30, 30, (SIDE, SIDE, 3))).astype(np.uint8)
+            (folder := self.place / "images" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
+            pillow.fromarray(pixels.swapaxes(0, i % 2)).save(folder / f"{i}.png")
+
+    def steps(self) -> float:
+        """Train DirectPred with SGD in float32, which does not magnify rounding errors, on both devices."""
+        same = {
+            "method": "directpred",
+            "recipe": "cifar",
+            "encoder": {"name": "resnet-s"},
+            "precision": "fp32",
+        }
+        first, second = (
+            torch.stack(
+                [nodes.loss.cpu() for nodes in self._trainer(self._settings(name, **same)).steps(STEPS)]
+            )
+            for name in (self.device, "cpu")
+        )
+        return float((first - second).abs().max())
+
+    def resume(self) -> float:
+        """Take one step of the default recipe twice: at once, and from a checkpoint."""
+        settings, folder = self._settings(self.device, precision="fp32"), RunFolder(self.place / "resumed")
+        trainer = self._trainer(settings, folder)
+        list(trainer.steps(STEPS))
+        trainer.save()
+        saved = _weights(trainer)
+        expected = _after_a_step(trainer)
+        return _relative(_after_a_step(self._trainer(settings, folder)) - saved, expected - saved)
+
+    def export(self) -> float:
+        """Run the default recipe from start to end, and embed the images in two ways."""
+        folder, images, out = RunFolder(self.place / "run"), self.place / "images", self.place / "vectors.npz"
+        run(self._settings(self.device), folder.path, show_progress=False)
+        jobs.embed(folder.path, out, images, device=self.device, quiet=True)
+        encoder = jobs.load_encoder(folder.exported)
+        with np.load(out) as found, torch.no_grad():
+            expected = encoder(torch.stack([encoder.transform(images / name) for name in found["ids"]]))
+            return _relative(torch.from_numpy(found["vectors"]), expected)
+
+    def speed(self, device: str) -> float:
+        """Return the images per second of the default recipe."""
+        settings = self._settings(device, batch_size=64)
+        return settings.batch_size / self._trainer(settings).pace()
+
+    def _settings(self, device: str, **changes: Any) -> RunSettings:
+        given = {
+            "data": {"name": str(self.place / "images")},
+            "epochs": 2,
+            "batch_size": 32,
+            "device": device,
+        }
+        return complete(resolve(given | changes))
+
+    def _trainer(self, settings: RunSettings, folder: RunFolder | None = None) -> Trainer:
+        saved = load_checkpoint(folder.checkpoint) if folder and folder.checkpoint.exists() else None
+        return build_trainer(
+            Session.open(settings, make_fabric(settings.device, settings.precision)), folder, saved
+        )
+
+
+def _weights(trainer: Trainer) -> torch.Tensor:
+    return torch.cat([w.detach().cpu().flatten() for w in trainer.state.bare_learner.encoder.parameters()])
+
+
+def _after_a_step(trainer: Trainer) -> torch.Tensor:
+    list(trainer.steps(1))
+    if trainer.metrics is not None:
+        trainer.metrics.close()
+    return _weights(trainer)
+
+
+def _relative(found: torch.Tensor, expected: torch.Tensor) -> float:
+    return float((found - expected).norm() / expected.norm())
