@@ -13,6 +13,7 @@ from stopgrad.files import write_text
 from stopgrad.networks.depthwise import speed_up_depthwise
 from stopgrad.progress import display, warn
 from stopgrad.run import Run, RunFolder
+from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.training.batch_norm import join_batch_norm
 from stopgrad.training.batch_parts import advice, fitting_parts
 from stopgrad.training.build import (
@@ -42,7 +43,7 @@ log = logging.getLogger(__name__)
 
 
 def build_trainer(
-    session: Session, folder: RunFolder | None, checkpoint: dict[str, Any] | None, *, only_speed: bool = False
+    session: Session, folder: RunFolder | None, checkpoint: Checkpoint | None, *, only_speed: bool = False
 ) -> Trainer:
     """Create the training loop at the step of the checkpoint, and set up the run folder, if there is one.
 
@@ -138,7 +139,7 @@ def _state(session: Session, each: Callable[..., Any] = map) -> TrainState:
     )
 
 
-def _restore(state: TrainState, monitor: Monitor, folder: RunFolder, checkpoint: dict[str, Any]) -> None:
+def _restore(state: TrainState, monitor: Monitor, folder: RunFolder, checkpoint: Checkpoint) -> None:
     state.load_state_dict(checkpoint)
     monitor.load_state_dict(checkpoint["monitor"])
     monitor.readings = [read for read in Run(folder.path).monitored if (read.step or 0) <= state.step]
