@@ -42,6 +42,7 @@ from stopgrad.training.plan import seconds_of
 from stopgrad.training.probes import probe_features
 from stopgrad.training.run_data import (
     run_data,
+    what_was_read,
     with_changes,
 )
 
