@@ -25,19 +25,30 @@ class Blobs:
         for piece in pieces:
             data += piece
             ends.append(len(data))
-        self.data = torch.from_numpy(np.array(data, dtype=np.uint8))
-        self.ends = torch.from_numpy(np.array(ends, dtype=np.int64))
+        self.hold(np.array(data, dtype=np.uint8), np.array(ends, dtype=np.int64))
+
+    def hold(self, data: NDArray[np.uint8], ends: NDArray[np.int64]) -> None:
+        """Replace the content by these arrays."""
+        self.data, self.ends = torch.from_numpy(data), torch.from_numpy(ends)
+        # Views are indexed many times faster. They are of the arrays, since sharing moves a tensor's memory.
+        self._data, self._ends = data.data, ends.data
+
+    def __getstate__(self) -> tuple[torch.Tensor, torch.Tensor]:
+        return self.data, self.ends
+
+    def __setstate__(self, state: tuple[torch.Tensor, torch.Tensor]) -> None:
+        self.hold(state[0].numpy(), state[1].numpy())
 
     def __len__(self) -> int:
-        return len(self.ends)
+        return len(self._ends)
 
     def __getitem__(self, i: int) -> bytes:
-        ends = self.ends.numpy()  # indexing a tensor takes ten times as long
+        ends = self._ends
         i = range(len(ends))[i]
-        return self.data.numpy()[ends[i - 1] if i else 0 : ends[i]].tobytes()
+        return self._data[ends[i - 1] if i else 0 : ends[i]].tobytes()
 
     def __iter__(self) -> Iterator[bytes]:
-        """Iterate over all pieces, in a fifth of the time that indexing takes."""
+        """Iterate over all pieces, faster than by indexing."""
         data, start = self.data.numpy().tobytes(), 0
         for end in self.ends.tolist():
             yield data[start:end]
@@ -70,6 +81,5 @@ class Texts:
     def of_columns(cls, columns: Columns, name: str) -> "Texts":
         """Restore the strings from the arrays of :meth:`columns`."""
         texts = cls()
-        texts._blobs.data = torch.from_numpy(columns[f"{name}.data"])
-        texts._blobs.ends = torch.from_numpy(columns[f"{name}.ends"])
+        texts._blobs.hold(columns[f"{name}.data"], columns[f"{name}.ends"])
         return texts

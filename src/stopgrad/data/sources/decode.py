@@ -65,7 +65,7 @@ class UnreadableImage(Exception):
 
 def printable(path: str) -> str:
     """Return ``path`` with escapes for bytes that are not UTF-8, so that any log or table can hold it."""
-    return os.fsencode(path).decode("utf-8", "backslashreplace")
+    return path if path.isascii() else os.fsencode(path).decode("utf-8", "backslashreplace")
 
 
 def is_dicom(path: str) -> bool:
@@ -220,14 +220,14 @@ def _small_jpeg(source: str | IO[bytes]) -> tuple[bytes, tuple[int, int]] | None
 
 def _size_of_jpeg(encoded: bytes) -> tuple[int, int] | None:
     """Return height and width of a complete JPEG, or None if its header is not enough to find them."""
-    at = 2
-    while encoded.endswith(b"\xff\xd9") and at + 9 < len(encoded) and encoded[at] == 0xFF:
+    at, end = 2, len(encoded) - 9 if encoded.endswith(b"\xff\xd9") else 0
+    while at < end and encoded[at] == 0xFF:
         mark = encoded[at + 1]
         if mark == 0xE1:  # EXIF, which may rotate the image
             return None
         if 0xC0 <= mark <= 0xCF and mark not in (0xC4, 0xC8, 0xCC):
             return int.from_bytes(encoded[at + 5 : at + 7]), int.from_bytes(encoded[at + 7 : at + 9])
-        at += 2 + int.from_bytes(encoded[at + 2 : at + 4])
+        at += 2 + 256 * encoded[at + 2] + encoded[at + 3]
     return None
 
 
