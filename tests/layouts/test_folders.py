@@ -32,6 +32,10 @@ pets/train/P pets/test/P:test docs
 train/P test/P:test .
 P .
 train/P extra
+train/P more/P
+images/P docs
+imagesTr imagesTs:test labelsTr:-
+images {instance,semantic}_masks:-
 P test/P:test
 P/train P/test:test
 {north,south}/train/P {north,south}/test/P:test
@@ -82,12 +86,19 @@ def test_usual_trees(tree, tmp_path):
 @pytest.mark.parametrize(
     "names",
     ["bus train", "invalid valid", "control test", "mask no_mask", "gloves gowns masks", "0 1",
-     "a_train b_train", "recycled waste", "images tables text", "drawings photos"],
+     "a_train b_train", "recycled waste", "images tables text", "drawings photos",
+     "cat_images dog_images mask_images"],
 )  # fmt: skip
 @pytest.mark.parametrize("parents", [["."], ["train", "test"]])
 def test_classes_with_misleading_names(names, parents, tmp_path):
     fill(tmp_path, *(f"{parent}/{name}" for parent in parents for name in names.split()), count=5)
     assert load_dataset(at(tmp_path), in_memory=False).classes == tuple(names.split())
+
+
+def test_split_and_class_in_one_name(tmp_path):
+    fill(tmp_path, *braceexpand("{train,test}_{cat,dog}"))
+    data = load_dataset(at(tmp_path))
+    assert (data.classes, data.test.labels.tolist()) == (("cat", "dog"), [0] * 10 + [1] * 10)
 
 
 def test_a_doubt_names_the_folder_and_the_setting_that_decides(tmp_path):

@@ -95,6 +95,8 @@ def test_metadata_is_found_in_each_split(tmp_path, table):
     data = load_dataset(at(tmp_path))
     assert (data.classes, data.test.labels.tolist(), data.skipped) == (("9", "10"), [1, 0] * 5, ())
     assert load_dataset(at(tmp_path, labels="none")).classes is None
+    (tmp_path / "train/000.jpg").unlink()
+    assert survey(at(tmp_path)).read["rows_without_file"] == 1
 
 
 def test_metadata_with_captions_leaves_the_classes_of_the_folders(tmp_path, table):

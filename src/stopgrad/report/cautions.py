@@ -12,7 +12,10 @@ def cautions(result: JsonObject) -> list[str]:
         return []
     said, read, copies = [], result.get("read") or {}, result.get("copies") or {}
     if (balanced := result.get("knn_balanced")) is not None:
-        said.append(f"The classes are uneven: the balanced accuracy, their mean, is {100 * balanced:.1f} %.")
+        said.append(
+            f"The classes are uneven: the balanced accuracy, in which each counts the same, is "
+            f"{100 * balanced:.1f} %."
+        )
     if count := copies.get("exact", 0) + copies.get("near", 0):
         said.append(
             f"Copies of training images are among the test images: at least {count:,} of {copies['of']:,} "
@@ -23,5 +26,5 @@ def cautions(result: JsonObject) -> list[str]:
         more = "" if "test" in read["given"] else "; data.held_out sets their share"
         said.append(f"The test images are few ({tested}), so the accuracy is rough{more}.")
     if untested := sum(not counts["test"] for counts in read.get("classes", {}).values()):
-        said.append(f"No test image shows {untested:,} of the {len(read['classes']):,} classes.")
+        said.append(f"Classes without a test image: {untested:,} of {len(read['classes']):,}.")
     return said

@@ -1,31 +1,57 @@
 """Find the images that the rows of a table name, however their paths are written."""
 
+import copy
 import os
 import posixpath
 import re
+import sys
 import unicodedata
-from collections.abc import Sequence
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+import numpy as np
+
+from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.words import some
 from stopgrad.errors import UsageError
 
 MISSING, SEVERAL = -1, -2
 
 
+class _Positions:
+    """The position of each of many texts, by its 64-bit hash: 16 bytes each, and no Python object."""
+
+    def __init__(self, texts: Iterable[str]) -> None:
+        hashes = np.fromiter(map(hash, texts), np.int64)
+        known, first, counts = np.unique(hashes, return_index=True, return_counts=True)
+        self._hashes, self._rows = array("q", known.tobytes()), np.where(counts > 1, SEVERAL, first)
+
+    def __getitem__(self, text: str) -> int:
+        at = bisect_left(self._hashes, wanted := hash(text))
+        return int(self._rows[at]) if at < len(self._rows) and self._hashes[at] == wanted else MISSING
+
+
 class FileNames:
-    """The images ``paths`` below ``root``, for a table that lies in its subfolder ``below`` (or "").
+    """The images ``paths`` below ``root``.
 
     A name may have backslashes and another letter case. It may lack leading folders or the suffix, and may
     have leading folders of another machine.
     """
 
-    def __init__(self, root: Path, paths: Sequence[str], below: str = "") -> None:
-        self._paths, self._below = paths, below
+    def __init__(self, root: Path, paths: Texts) -> None:
+        self._paths, self._below = paths, ""
         self._top = _key(os.path.basename(os.path.abspath(root)))
-        self._exact = {path: row for row, path in enumerate(paths)}
+        self._exact = _Positions(paths)
         self._deepest = 1 + max((path.count("/") for path in paths), default=0)
-        self._endings: dict[tuple[int, bool], dict[str, int]] = {}
+        self._endings: dict[tuple[int, bool], _Positions] = {}
+
+    def seen_from(self, below: str) -> "FileNames":
+        """Return these images for a table in the subfolder ``below``, whose names may begin there."""
+        other = copy.copy(self)
+        other._below = below
+        return other
 
     def knows(self, name: str) -> bool:
         """Whether a cell names any image."""
@@ -43,6 +69,12 @@ class FileNames:
         elif "" in folders:
             folders = {extra for extra in folders if re.match(r"$|/|\w+:", extra)}
         rows = [row if extra in folders else MISSING for row, extra in found]
+        if self._below and any(inside := [row >= 0 and self._is_below(row) for row in rows]):
+            # in train/metadata.csv, the row 1.jpg does not mean test/1.jpg either
+            far = (
+                not near and not re.search(r"[/\\]", name) for near, name in zip(inside, names, strict=True)
+            )
+            rows = [MISSING if out else row for out, row in zip(far, rows, strict=True)]
         if SEVERAL in rows:
             at = rows.index(SEVERAL)
             last = _key(names[at]).rpartition("/")[2]
@@ -55,6 +87,9 @@ class FileNames:
             )
         return rows
 
+    def _is_below(self, row: int) -> bool:
+        return self._paths[row].startswith(f"{self._below}/")
+
     def _find(self, name: str) -> tuple[int, str]:
         """Return the image, and the leading folders of the name that are not in its path."""
         if not name:
@@ -62,8 +97,8 @@ class FileNames:
         path = posixpath.normpath(name.replace("\\", "/"))
         beside = [posixpath.normpath(f"{self._below}/{path}")] if self._below else []
         for whole in (*beside, name, path):
-            if whole in self._exact:
-                return self._exact[whole], ""
+            if (row := self._exact[whole]) != MISSING:
+                return row, ""
         for whole in beside:
             if (row := self._ending_in(_key(whole))) != MISSING:
                 return row, ""
@@ -71,7 +106,7 @@ class FileNames:
         for start in range(max(0, len(parts) - self._deepest), len(parts)):
             row = self._ending_in("/".join(parts[start:]), whole=start > 0)
             if row != MISSING:
-                return row, "/".join(parts[:start])
+                return row, sys.intern("/".join(parts[:start]))
         return MISSING, ""
 
     def _ending_in(self, key: str, whole: bool = False) -> int:
@@ -79,11 +114,8 @@ class FileNames:
         depth = self._deepest if whole else key.count("/") + 1
         for bare in (False, True):
             if (depth, bare) not in self._endings:
-                known = self._endings[depth, bare] = {}
-                for row, path in enumerate(self._paths):
-                    ending = _ending(path, depth, bare)
-                    known[ending] = SEVERAL if ending in known else row
-            if (row := self._endings[depth, bare].get(_bare(key) if bare else key, MISSING)) != MISSING:
+                self._endings[depth, bare] = _Positions(_ending(path, depth, bare) for path in self._paths)
+            if (row := self._endings[depth, bare][_bare(key) if bare else key]) != MISSING:
                 return row
         return MISSING
 

@@ -3,14 +3,17 @@
 import fnmatch
 import os
 import re
+from array import array
 from collections import defaultdict
 from collections.abc import Iterable
+from itertools import compress
 from pathlib import Path
 
 import numpy as np
 
 from stopgrad.data.sources import earlier
 from stopgrad.data.sources.assemble import Found, grouped
+from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decode import printable
 from stopgrad.data.sources.index import Index, index_folder
 from stopgrad.data.sources.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
@@ -25,7 +28,7 @@ Images = dict[Folder, dict[str, int]]
 """For each folder, the row of each of its images by name."""
 Column = list[str | None]
 """A value, or none, for each row of the index."""
-_MASKS = "masks; data.layout=class or flat reads them too"
+_MASKS = "masks; they are read if data.layout is set"
 
 
 def find_folder(settings: DataSettings) -> Found:
@@ -42,6 +45,7 @@ def find_folder(settings: DataSettings) -> Found:
     images, skipped, notes = _images(index, settings)
     layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
     rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
+    members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
     table = _table(index, rows.tolist(), settings)
     notes += [*layout.notes, *table.notes]
     if "label" not in table.columns:
@@ -55,14 +59,14 @@ def find_folder(settings: DataSettings) -> Found:
         values: Column = [None] * len(index.store)
         for folder, value in of_folder.items() if role == "split" or role not in table.columns else ():
             shown = printable(value)
-            for row in images[folder].values():
+            for row in members[folder]:
                 values[row] = shown
         for row, value in table.columns.get(role, {}).items():
             values[row] = value
         return values
 
     if settings.group is not None:
-        layout.group = {one: "/".join(one) for one in images if one and settings.group == "folder"}
+        layout.group = {one: "/".join(one) for one in members if one and settings.group == "folder"}
     groups = _by_pattern(index, rows.tolist(), settings, notes) or column("group", layout.group)
     splits = column("split", layout.split)
     of_group = {group: split for group, split in zip(groups, splits, strict=True) if group and split}
@@ -127,8 +131,8 @@ def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
         if rows and settings.labels != NONE and (name := settings.label or settings.group_column):
             raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
         return LabelTable()
-    paths = list(index.store.paths)
-    table = read_tables(files, root, [paths[row] for row in rows], settings)
+    paths = Texts(compress(index.store.paths, np.isin(np.arange(len(index.store)), rows)))
+    table = read_tables(files, root, paths, settings)
     for role, column in table.columns.items():
         table.columns[role] = {rows[at]: value for at, value in column.items()}
     return table

@@ -8,6 +8,7 @@ not depend on other files, so adding files moves an image only where a part woul
 import hashlib
 import math
 import unicodedata
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 from itertools import pairwise
@@ -17,6 +18,7 @@ from numpy.typing import NDArray
 
 from stopgrad.data.sources.assemble import FEWEST, Found
 from stopgrad.data.sources.checks import Ints
+from stopgrad.data.sources.decode import printable
 from stopgrad.data.sources.partition import PARTS, SPLIT_NAMES, Partition, split_by_row
 from stopgrad.data.sources.parts import HELD, Files, fixed_permutation, held_out_count
 from stopgrad.data.sources.settings import DataSettings
@@ -100,7 +102,10 @@ def _divide(found: Found, settings: DataSettings, kept: Split | None, labelled: 
         return partition_of(
             found, by_permutation(_rows(split), held_out_count(int(pool.sum()))), labelled, notes
         )
-    own, order = _lots(found.store.name(row) for row in range(count))
+    store = found.store
+    own, order = _lots(
+        map(printable, store.paths) if isinstance(store, Files) else map(store.name, range(count))
+    )
     lots = np.concatenate([own, _lots(found.group_names)[0]])[unit]
     missing = [part for part in (TEST, VAL) if not (split == part).any()]
     free = pool
@@ -141,27 +146,28 @@ class _Draw:
         split, label = self.split, self.label
         there = label[(split == part) & (label >= 0)]
         rows = np.flatnonzero((split == TRAIN) & (label >= 0))
-        left, size, classes = np.bincount(label[rows]), len(there), set(there.tolist())
+        left, size, classes = np.bincount(label[rows]).tolist(), len(there), set(there.tolist())
         fewest, most = max(1, min(FEWEST, self.size // 4)), max(1, int(self.size * max(0.25, 1.1 * share)))
         kinds = min(2, np.count_nonzero(left)) if part == TEST else 1
         # a part that a run has drawn stays as it is, unless hardly any of its images has a label
         if size and 2 * size >= min(fewest, int((split == part).sum())):
             rows, fewest, kinds = rows[free[rows]], 0, 0
-        rows = rows[np.lexsort((self.unit[rows], lots[rows]))]
+        rows = rows[np.argsort(lots[rows], kind="stable")]
         starts = np.flatnonzero(np.diff(self.unit[rows], prepend=-1, append=-1))
-        taken = []
-        for start, end in pairwise(starts):
-            wanted = size < fewest or (lots[rows[start]] < share and size + end - start <= most)
-            if not wanted and len(classes) >= kinds and lots[rows[start]] >= share:
+        taken, labels, drawn = [], label[rows].tolist(), (lots[rows] < share).tolist()
+        for start, end in pairwise(starts.tolist()):
+            wanted = size < fewest or (drawn[start] and size + end - start <= most)
+            if not wanted and len(classes) >= kinds and not drawn[start]:
                 break
-            own, counts = np.unique(label[rows[start:end]], return_counts=True)
-            adds_class = len(classes) < kinds and not classes.issuperset(own.tolist())
-            if (wanted or adds_class) and (left[own] > counts).all() and 2 * (end - start) <= self.size:
-                left[own] -= counts
+            own = Counter(labels[start:end])
+            wanted |= len(classes) < kinds and not classes.issuperset(own)
+            if wanted and all(left[one] > own[one] for one in own) and 2 * (end - start) <= self.size:
+                for one, count in own.items():
+                    left[one] -= count
                 size += end - start
-                classes.update(own.tolist())
-                taken.append(self.unit[rows[start]])
-        split[(split == TRAIN) & np.isin(self.unit, taken)] = part
+                classes.update(own)
+                taken.append(start)
+        split[(split == TRAIN) & np.isin(self.unit, self.unit[rows[taken]])] = part
 
 
 def _share(images: int) -> float:

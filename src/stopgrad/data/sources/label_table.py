@@ -3,12 +3,14 @@
 import os
 import re
 import sys
+from array import array
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, islice
 from pathlib import Path
 
+from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.file_names import MISSING, FileNames
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.spreadsheet import LOOKED_AT, Row, read_text, rows_of
@@ -48,21 +50,19 @@ class _Unusable(UsageError):
     """A table that says nothing about these images. That is no error if nobody asked for it."""
 
 
-def read_tables(
-    files: Sequence[Path], root: Path, paths: Sequence[str], settings: DataSettings
-) -> LabelTable:
+def read_tables(files: Sequence[Path], root: Path, paths: Texts, settings: DataSettings) -> LabelTable:
     """Read what some tables say about the images ``paths`` below ``root``.
 
     Raises:
         UsageError: if a table cannot be read, is ambiguous or contradicts itself; the line is named.
     """
-    table = LabelTable()
+    table, names = LabelTable(), FileNames(root, paths)
     for file in files:
         folder, top = (Path(os.path.abspath(path)) for path in (file.parent, root))
         below = "/".join(folder.relative_to(top).parts) if folder.is_relative_to(top) else ""
         try:
             text, guessed = read_text(file, (Path(path).stem for path in paths))
-            notes = _read(table, rows_of(text), FileNames(root, paths, below), settings)
+            notes = _read(table, rows_of(text), names.seen_from(below), settings)
             if guessed:
                 notes.append(f"read as {guessed}; if names look wrong, save it as UTF-8")
         except UsageError as error:
@@ -84,7 +84,7 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
     first = list(islice(rows, LOOKED_AT))
     header, first = _header(first, files, settings)
     places, notes = _columns(header, [cells for _, cells in first], files, settings)
-    lines: list[int] = []
+    lines = array("q")
     values: dict[str, list[str]] = {role: [] for role in places}
     for line, cells in chain(first, rows):
         if cells == header:  # of tables that were joined

@@ -101,9 +101,13 @@ def guessed_layout(tree: Tree) -> Layout:
         layout.label = _one_spelling(names, layout.split)
         _read_subfolders(tree, layout, places, depths)
         _note_doubts(tree, layout, inside if outside else named)
+    elif len({core(one[depths[one]]) for one in inside if layout.split.get(one) == "train"} - {""}) > 1:
+        layout.label = {one: name for one in inside if (name := core(one[depths[one]]))}  # train_cat
     if outside:
+        classes = set(layout.label.values())
+        layout.label |= {one: one[1] for one in outside if len(one) > 1 and one[1] in classes}
         layout.notes.append(
-            f"{counted(_images(tree, outside))} outside the folders of the splits, used for training only: "
+            f"{counted(_images(tree, outside))} outside the folders of the splits, added to train: "
             f"{some(_files(tree, outside))}; data.exclude leaves files out, data.layout names the levels"
         )
     return layout
@@ -113,14 +117,16 @@ def mask_folders(tree: Tree) -> list[Folder]:
     """Return the folders of segmentation masks. A class may be called "mask" too, so the siblings decide."""
     children, found = _children(tree), []
     for parent, names in children.items():
-        masks = [name for name in names if core(name) in MASKS]
+        plain = any(_of_images(name) and not core(name) for name in names)
+        masks = [name for name in names if core(name) in MASKS or (plain and core(name).endswith("masks"))]
         others = [name for name in names if name not in masks]
         for name in masks:
             own, word = (*parent, name), core(name).removesuffix("s")
             if any(word in core(other) and core(other) not in LABELLED | UNLABELLED for other in others):
                 continue  # mask and no_mask
             if (
-                any(words(other) and (core(other) in _PICTURES or _of_images(other)) for other in others)
+                any(words(other) and core(other) in _PICTURES for other in others)
+                or (len(others) == 1 and _of_images(others[0]))
                 or (parent in tree and not others)
                 or (own in children and set(children[own]) <= set(others))
                 or (len(others) == 1 and _named_alike(tree, children, own, (*parent, others[0])))
@@ -179,8 +185,12 @@ def _split_folders(children: Mapping[Folder, list[str]]) -> dict[Folder, str]:
         others = [name for name in names if name not in splits and core(name) not in UNLABELLED]
         inner = {name for split in splits for name in children.get((*parent, split), ())}
         kinds = set(splits.values())
-        plain = not any((*parent, name) in children for name in others)
-        alone = kinds == {"train"} and len(splits) == 1 and (not others or (len(inner) > 1 and plain))
+        plain = all(inner.issuperset(children.get((*parent, name), ())) for name in others)
+        alone = (
+            kinds == {"train"}
+            and len(splits) == 1
+            and (not others or (len(inner) > 1 and len(others) <= 2 and plain))
+        )
         is_sure = len(kinds) > 1 or alone or not inner.isdisjoint(others)
         (sure if is_sure else possible).update({(*parent, name): split for name, split in splits.items()})
     levels = {(len(folder), folder[-1]) for folder in sure}
@@ -201,6 +211,19 @@ def _class_places(depths: Mapping[Folder, range]) -> dict[Folder, int]:
             if (folder[own[0]] in empty and (few or len(own) > 1 or folder[: own[0]] not in beside))
             or _repeats_split(folder, own)
         }
+        deeper = {folder: own for folder in passed if len(own := left[folder]) > 1}
+        parents = {folder[: own[0]] for folder, own in deeper.items()}
+        rest = {
+            folder: own
+            for folder, own in left.items()
+            if folder not in passed and folder[: own[0]] in parents
+        }
+        if len({one[own[1]] for one, own in deeper.items()}) > len(
+            {one[own[0]] for one, own in rest.items()}
+        ):
+            left = {
+                folder: own for folder, own in left.items() if folder not in rest
+            }  # docs beside images/cat
         if not passed and len(names) > 1:
             return {folder: own[0] for folder, own in left.items()}
         moved = {folder: own[1:] if not passed or folder in passed else own for folder, own in left.items()}
@@ -262,9 +285,12 @@ def _read_subfolders(
 
 def _note_doubts(tree: Tree, layout: Layout, folders: Iterable[Folder]) -> None:
     classes = sorted(set(layout.label.values()))
-    if odd := [*splits_among(classes), *(name for name in classes if core(name) in MASKS)]:
+    if odd := [
+        *splits_among(classes),
+        *(name for name in classes if core(name) in MASKS or name.lower() in IMAGES),
+    ]:
         layout.class_notes.append(
-            f"read as a class, not as a split or as masks: {some(odd)}; data.layout names the levels, "
+            f"read as a class, in spite of its name: {some(odd)}; data.layout names the levels, "
             "data.exclude leaves folders out"
         )
     if loose := [

@@ -18,9 +18,10 @@ MASKS = frozenset(
     {
         "mask", "masks", "label", "labels", "ann", "annot", "annotation", "annotations", "gt", "gtfine",
         "gtcoarse", "groundtruth", "segmentation", "segmentations", "segmentationclass", "segmentationobject",
-        "segmentationmasks", "segmentationmaps", "binarymasks", "trimaps", "labelstr", "labelsts",
+        "segmentationmasks", "segmentationmaps", "binarymasks", "trimaps", "seg", "segs",
     }
 )  # fmt: skip
+_NNUNET = {"r": "train", "s": "test"}  # imagesTr, imagesTs
 _FILLERS = IMAGES | {"set", "dir", "folder", "files", "split"}
 
 
@@ -33,6 +34,7 @@ def words(name: str) -> tuple[str, ...]:
     """
     spaced = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", unicodedata.normalize("NFKC", name)).lower()
     spaced = re.sub(r"\b(train|training|val|validation|test|testing)(?=data|images|annot)", r"\1 ", spaced)
+    spaced = re.sub(r"^(images|labels) t([rs])$", lambda m: f"{m[1]} {_NNUNET[m[2]]}", spaced)
     return tuple(re.findall(r"[^\W\d_]+", spaced))
 
 
