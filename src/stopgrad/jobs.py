@@ -4,8 +4,9 @@ import logging
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation.request import Names, settings_for, sources_of
@@ -17,16 +18,15 @@ from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import (
     DataSettings,
-    is_data_set,
     listed_once,
-    load_all,
     load_dataset,
 )
-from stopgrad.data.sources.partition import SPLIT_NAMES
-from stopgrad.data.sources.parts import ArrayPart, FilePart
 from stopgrad.data.sources.places import data_name
+from stopgrad.embedding import pipeline as embedding
+from stopgrad.embedding.compute import Layer
+from stopgrad.embedding.images import Images, PartName
 from stopgrad.errors import MissingExtra, UsageError, names_checked
-from stopgrad.evaluation.vectors import check_suffix, save_vectors
+from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display, phase
@@ -36,7 +36,7 @@ from stopgrad.run import Run, RunFolder
 from stopgrad.stored.exports import export_files
 from stopgrad.training import pretrain as training
 from stopgrad.training.build import LoadedRun, load_run
-from stopgrad.training.distributed import restartable
+from stopgrad.training.distributed import connect, restartable, started_by_torchrun
 from stopgrad.training.given import given_settings
 from stopgrad.training.plan import seconds_of
 from stopgrad.training.probes import probe_features
@@ -48,8 +48,6 @@ from stopgrad.training.run_data import (
 
 log = logging.getLogger(__name__)
 
-PartName = Literal["train", "val", "test"]
-Layer = Literal["h", "z"]
 Data = str | Path | Mapping[str, Any] | None
 
 
@@ -277,8 +275,12 @@ def embed(
     device: str = "auto",
     precision: Precision = "fp32",
     quiet: bool = False,
+    fast: bool = False,
+    distributed: bool = False,
 ) -> dict[str, Any]:
     """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths, labels and splits.
+
+    A second call embeds only the images that are new or have changed, or that a stopped call did not reach.
 
     Args:
         run: a run folder, for the encoder that the run exported; or one of its checkpoints.
@@ -291,32 +293,27 @@ def embed(
         device: "auto", "cpu", "cuda" or "mps".
         precision: "fp32", or "bf16", which is faster on some machines but keeps only about three digits.
         quiet: whether to hide the progress.
+        fast: whether to decode large JPEGs at a smaller size, which changes their vectors a little.
+        distributed: whether the processes of torchrun share the work. All must then make this call.
+
+    Returns:
+        The number of ``images``, how many vectors were ``reused``, their ``width``, and the ``skipped``
+        files. Of processes that share the work, all but the first return an empty dictionary.
 
     Raises:
         UsageError: for a wrong suffix, a missing run, or a folder without readable images.
     """
     path = Path(out)
     check_suffix(path)
-    loaded = load_run(Path(run), device, precision)
+    if path.is_dir():
+        raise UsageError(f"--out {path}: is a folder; choose the name of a file")
+    fabric = connect(device, precision) if distributed and started_by_torchrun() else None
+    loaded = load_run(Path(run), device, precision, fabric)
     named = "name" in data if isinstance(data, Mapping) else data is not None
     with display(not quiet), listed_once(), _data(loaded, data, data_dir, labels) as settings:
-        images, classes, skipped, splits, notes = _images(settings, named, part)
-        with phase("Embedding", len(images)):
-            embedding = loaded.embedder.embed_evaluating(loaded.learner, images)
-    vectors = embedding.h if layer == "h" else embedding.z
-    skipped = {file.path: file for file in (*skipped, *images.damaged)}
-    if len(kept := images.readable) < len(images):  # some files turned out to be damaged
-        vectors, images = vectors[kept], images.take(kept)
-    save_vectors(path, vectors, images.ids, images.labels, classes, [splits[i] for i in kept.tolist()])
-    return {
-        "run": str(run),
-        "out": str(path),
-        "layer": layer,
-        "images": len(images),
-        "width": vectors.shape[1],
-        "skipped": [asdict(file) for file in skipped.values()],
-        "notes": list(notes),
-    }
+        find = partial(Images.find, settings, named, part)
+        counts = embedding.run(loaded, find, path, fabric, layer=layer, precision=precision, fast=fast)
+    return counts and {"run": str(run), "out": str(path), "layer": layer, **counts}
 
 
 @names_checked()
@@ -419,19 +416,6 @@ def _write_report(folder: RunFolder) -> None:
         log.warning("no report.html: %s", missing)
 
 
-def _images(
-    settings: DataSettings, named: bool, part: PartName
-) -> tuple[ArrayPart | FilePart, tuple[str, ...] | None, Any, list[str], tuple[str, ...]]:
-    """Return the images to embed, their classes, the skipped files, the split of each image, and notes."""
-    if named and not is_data_set(settings.name):
-        found = load_all(settings)
-        splits = [SPLIT_NAMES[split] for split in found.split.tolist()]
-        return found.images, found.classes, found.skipped, splits, found.partition.notes
-    dataset = load_dataset(settings)
-    images, notes = getattr(dataset, part), () if dataset.partition is None else dataset.partition.notes
-    return images, dataset.classes, dataset.skipped, [part] * len(images), notes
-
-
 def _data(
     loaded: LoadedRun, data: Data, data_dir: str | Path | None, labels: str | Path | None
 ) -> AbstractContextManager[DataSettings]:
@@ -439,5 +423,5 @@ def _data(
     changes = _changes({"data": data, "data_dir": data_dir, "labels": labels}, {}).get("data", {})
     asked = own = loaded.settings.data
     if place := {key: changes.pop(key) for key in ("name", "dir") if key in changes}:
-        asked = with_changes(DataSettings(name=own.name), place).read_as(loaded.reading)
+        asked = with_changes(DataSettings(name=own.name, workers=own.workers), place).read_as(loaded.reading)
     return run_data(loaded.folder, own, asked, changes)

@@ -26,6 +26,7 @@ LAYERS = (
     ("config",),
     ("training", "report", "theory"),
     ("postmortem", "adaptation"),
+    ("embedding",),
     ("jobs",),
     ("lab", "selftest"),
     ("explorer",),

@@ -57,7 +57,7 @@ def test_a_failed_write_leaves_the_old_file(suffix, tmp_path, monkeypatch):
         path.write_bytes(b"half")
         raise OSError("disk full")
 
-    monkeypatch.setattr(f"stopgrad.evaluation.vectors.{writer}", dies_half_way)
+    monkeypatch.setattr(f"stopgrad.evaluation.vector_files.{writer}", dies_half_way)
     with pytest.raises(OSError, match="disk full"):
         save_vectors(path, torch.zeros(2, 2), ["a", "b"])
     assert path.read_bytes() == old

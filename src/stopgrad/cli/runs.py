@@ -196,8 +196,14 @@ def embed(
     as_json: Json = False,
     labels: Labels = None,
     sets: DataSets = None,
+    fast: Annotated[
+        bool, typer.Option("--fast", help="Decode large JPEGs at a smaller size. Changes vectors a little.")
+    ] = False,
+    distributed: Annotated[
+        bool, typer.Option(help="Under torchrun, share the work among the processes.")
+    ] = True,
 ) -> None:
-    """Write the vectors of images to a file. It also has the paths and labels of the images."""
+    """Write the vectors of images to a file, with paths and labels. Run it again to continue or update."""
     with at_work() as jobs:
         result = jobs.embed(
             run,
@@ -209,8 +215,14 @@ def embed(
             layer=layer,
             device=device,
             precision=precision,
+            fast=fast,
+            distributed=distributed,
         )
+    if not result:  # the first process reports
+        return
     lines = [f"{result['images']} vectors of width {result['width']} in {result['out']}"]
+    if result["reused"]:
+        lines.append(f"{result['reused']} were computed before, {result['images'] - result['reused']} now")
     lines += [f"skipped {s['path']}: {s['reason']}" for s in result["skipped"]]
     lines += [f"note: {note}" for note in result["notes"]]
     show(result, as_json, lines)

@@ -3,18 +3,14 @@
 Shapes: N vectors, D features, K classes.
 """
 
-import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
-import numpy as np
 import torch
 from torch import Tensor
 
 from stopgrad.errors import UsageError, require
-from stopgrad.files import whole_file
-from stopgrad.stored.formats import TAG, VECTORS, stamp_npz
+from stopgrad.evaluation.vector_files import Rows, write_blocks
 
 SUFFIXES = (".npz", ".parquet")
 CHECKED_AT_ONCE = 16_384
@@ -87,7 +83,7 @@ def save_vectors(
     Raises:
         UsageError: unknown suffix, or lengths that differ.
     """
-    suffix = check_suffix(path)
+    check_suffix(path)
     if vectors.ndim != 2 or len(ids) != len(vectors):
         raise UsageError(f"{path}: {len(ids)} ids for vectors of shape {tuple(vectors.shape)}")
     if labels is not None:
@@ -95,55 +91,9 @@ def save_vectors(
         labels = labels.long().cpu()
         if classes is not None and len(labels) and int(labels.max()) >= len(classes):
             raise UsageError(f"{path}: label {int(labels.max())} has no name among {len(classes)} classes")
-    write = _write_npz if suffix == ".npz" else _write_parquet
-    with whole_file(path) as temporary:
-        write(temporary, vectors.detach().float().cpu().numpy(), list(ids), labels, classes, splits)
-
-
-def _write_npz(
-    path: Path,
-    vectors: np.ndarray,
-    ids: list[str],
-    labels: Tensor | None,
-    classes: Sequence[str] | None,
-    splits: Sequence[str] | None,
-) -> None:
-    arrays: dict[str, Any] = {"vectors": vectors, "ids": np.array(ids, dtype=str)}
-    if labels is not None:
-        arrays["labels"] = labels.numpy()
-    if classes is not None:
-        arrays["classes"] = np.array(list(classes), dtype=str)
-    if splits is not None:
-        arrays["splits"] = np.array(splits, dtype=str)
-    with path.open("wb") as file:  # given the name, numpy would append .npz to .NPZ
-        np.savez(file, **arrays)
-    stamp_npz(path)
-
-
-def _write_parquet(
-    path: Path,
-    vectors: np.ndarray,
-    ids: list[str],
-    labels: Tensor | None,
-    classes: Sequence[str] | None,
-    splits: Sequence[str] | None,
-) -> None:
-    arrow = require("pyarrow", "data")
-    width = vectors.shape[1]
-    flat = arrow.array(vectors.reshape(-1), type=arrow.float32())
-    columns = {
-        "id": arrow.array(ids, type=arrow.string()),
-        "vector": arrow.FixedSizeListArray.from_arrays(flat, width),
-    }
-    if labels is not None:
-        columns["label"] = arrow.array(labels.numpy())
-        if classes is not None:
-            names = [*classes, None]
-            columns["class"] = arrow.array([names[label] for label in labels.tolist()], type=arrow.string())
-    if splits is not None:
-        columns["split"] = arrow.array(splits, type=arrow.string())
-    metadata = {TAG: str(VECTORS.version)}
-    if classes is not None:
-        # The column holds only the classes that occur, but labels are indices into all of them.
-        metadata[b"stopgrad.classes"] = json.dumps(list(classes))
-    require("pyarrow.parquet", "data").write_table(arrow.table(columns, metadata=metadata), path)
+    numbers, split = (
+        None if labels is None else labels.numpy(),
+        None if splits is None else splits.__getitem__,
+    )
+    rows = Rows(len(ids), list(ids).__getitem__, numbers, classes, split)
+    write_blocks(path, [vectors.detach().float().cpu().numpy()], rows)

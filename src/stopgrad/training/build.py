@@ -101,7 +101,7 @@ def build_embedder(
         return images.contiguous(memory_format=torch.channels_last) if channels_last else images
 
     return Embedder(
-        settings.view_size, fabric.device, normalise, fabric.autocast, workers=settings.data.workers,
+        settings.view_size, fabric.device, normalise, fabric.autocast,
         shares=Shares(fabric.global_rank, fabric.world_size, fabric.device),
         resize=learner.encoder.settings.resize,
     ).for_batches_of(learner.encoder)  # fmt: skip
@@ -138,7 +138,9 @@ class LoadedRun:
         return self.settings.data.reading.but(channels=self.facts.channels)
 
 
-def load_run(path: Path, device: str = "auto", precision: Precision | None = None) -> LoadedRun:
+def load_run(
+    path: Path, device: str = "auto", precision: Precision | None = None, fabric: Fabric | None = None
+) -> LoadedRun:
     """Load a run from its last checkpoint. The training data are not needed.
 
     If earlier weights were better than the last ones, those are loaded.
@@ -147,6 +149,7 @@ def load_run(path: Path, device: str = "auto", precision: Precision | None = Non
         path: the run's folder, or one of its checkpoints.
         device: see `RunSettings`.
         precision: number format for embedding images; by default the one of the training.
+        fabric: that of one of several processes, in place of ``device`` and ``precision``.
 
     Raises:
         UsageError: if there is no run or no checkpoint, or if it is damaged.
@@ -165,7 +168,7 @@ def load_run(path: Path, device: str = "auto", precision: Precision | None = Non
     numbers: str = precision or settings.precision
     if numbers == "fp16" and resolve_device(device) != "cuda":
         numbers = "fp32"
-    fabric = make_fabric(device, numbers)
+    fabric = fabric or make_fabric(device, numbers)
     fabric.to_device(learner.eval())
     embedder = build_embedder(settings, facts, fabric, learner)
     return LoadedRun(folder, settings, facts, learner, embedder, int(content["step"]))

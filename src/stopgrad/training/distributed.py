@@ -21,6 +21,10 @@ from stopgrad.errors import PeerLost, UsageError
 from stopgrad.training.fabric import DDPStrategy, Fabric, environments
 
 FABRIC: dict[str, Any] = {"fp32": "32-true", "bf16": "bf16-mixed", "fp16": "16-mixed"}
+RESUME = (
+    "any checkpoint is kept: start the job again with --resume, or let torchrun restart it with "
+    "--max-restarts"
+)
 TIMEOUT = timedelta(minutes=30)
 """How long a process waits for the others before it gives up. This limit is for processes that hang: one that
 died is noticed at once, by its closed connection or by torchrun. The longest normal wait is for the first
@@ -28,6 +32,11 @@ process, because it alone downloads or indexes the data."""
 
 
 def launch(settings: RunSettings | AdaptSettings) -> Fabric:
+    """Call `connect` with the device and the precision of a run."""
+    return connect(settings.device, settings.precision)
+
+
+def connect(device: str, precision: str) -> Fabric:
     """Create Fabric for this process, which runs alone or was started by torchrun or SLURM's srun.
 
     Raises:
@@ -37,7 +46,7 @@ def launch(settings: RunSettings | AdaptSettings) -> Fabric:
     environment = cluster()
     world = environment.world_size()
     if world == 1:
-        return make_fabric(settings.device, settings.precision)
+        return make_fabric(device, precision)
     # Two warnings of DDP need no action: the oldest supported PyTorch does not know the new name, and the
     # strides that differ belong to 1x1 kernels in channels_last, whose memory layout is the same under both.
     warnings.filterwarnings("ignore", "`broadcast_buffers` is deprecated")
@@ -55,9 +64,7 @@ def launch(settings: RunSettings | AdaptSettings) -> Fabric:
         raise UsageError(
             f"{world} processes, {local} on this node: start the same number of processes on every node"
         )
-    fabric = make_fabric(
-        settings.device, settings.precision, devices=local, num_nodes=nodes, strategy=strategy
-    )
+    fabric = make_fabric(device, precision, devices=local, num_nodes=nodes, strategy=strategy)
     try:
         _rejoin_after_restart(fabric.device, environment)
         fabric.launch()
@@ -135,7 +142,7 @@ def make_fabric(device: str, precision: str, **processes: Any) -> Fabric:
 
 
 @contextmanager
-def peers(fabric: Fabric) -> Iterator[None]:
+def peers(fabric: Fabric, advice: str = RESUME) -> Iterator[None]:
     """While open, raise `PeerLost` with advice if communication with another process fails.
 
     gloo and NCCL raise different errors. Those of gloo are plain RuntimeErrors, recognised by their text.
@@ -150,8 +157,7 @@ def peers(fabric: Fabric) -> Iterator[None]:
             raise
         raise PeerLost(
             f"process {fabric.global_rank} of {fabric.world_size} lost the connection to another one "
-            f"({reason}); any checkpoint is kept: start the job again with --resume, or let "
-            "torchrun restart it with --max-restarts"
+            f"({reason}); {advice}"
         ) from error
 
 

@@ -7,10 +7,9 @@ import signal
 import statistics
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import count, pairwise
-from types import FrameType
 from typing import Any
 
 import torch
@@ -41,6 +40,7 @@ from stopgrad.training.optimizer import set_learning_rate
 from stopgrad.training.plan import TimeLimit
 from stopgrad.training.progress import Progress
 from stopgrad.training.side_by_side import SideBySide
+from stopgrad.training.signals import noted_signals
 from stopgrad.training.start import save_start
 from stopgrad.training.state import TrainState
 
@@ -144,7 +144,7 @@ class Trainer:
         if self.state.step == 0:
             self._write_epoch_row(loss=None)
         self._began = time.monotonic(), self.state.step
-        with self.progress.shown(), _signals() as asked:
+        with self.progress.shown(), noted_signals() as asked:
             saved_at = time.perf_counter()
             for _ in self.steps():
                 # with several processes every check costs a message, so they check every `LOG_EVERY` steps
@@ -481,25 +481,3 @@ def _join(rows: list[Nodes]) -> Nodes:
     h, z, p, t = (tuple(torch.cat(views) for views in zip(*column, strict=True)) for column in columns)
     indices = [nodes.indices for nodes in rows if nodes.indices is not None]
     return Nodes(loss, h, z, p, t, torch.cat(indices) if indices else None)
-
-
-@contextmanager
-def _signals() -> Iterator[list[int]]:
-    """While open, SIGINT and SIGTERM are added to the list instead of ending the process at once."""
-    asked: list[int] = []
-
-    def note(number: int, frame: FrameType | None) -> None:
-        if asked and number == signal.SIGINT:
-            raise KeyboardInterrupt  # the second Ctrl-C stops at once
-        asked.append(number)
-
-    try:
-        before = {number: signal.signal(number, note) for number in (signal.SIGINT, signal.SIGTERM)}
-    except ValueError:  # only the main thread can set signal handlers
-        yield asked
-        return
-    try:
-        yield asked
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)

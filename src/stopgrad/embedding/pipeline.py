@@ -1,0 +1,112 @@
+"""A whole `stopgrad embed`: find out which vectors are missing, compute them, and write the file.
+
+Of several processes, each computes a share. Only the first one writes, so they need no common disk for that.
+"""
+
+import signal
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+import numpy as np
+import torch.distributed as dist
+
+from stopgrad.adaptation.features import on_first
+from stopgrad.data.sources import Skipped
+from stopgrad.data.sources.checks import Ints
+from stopgrad.embedding.compute import Layer, Round, Rounds
+from stopgrad.embedding.images import Images
+from stopgrad.embedding.keys import fingerprint, keys_of
+from stopgrad.embedding.saved import AGAIN, Saved
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.shares import Shares
+from stopgrad.evaluation.vector_files import write_blocks
+from stopgrad.progress import note, phase
+from stopgrad.training.build import LoadedRun
+from stopgrad.training.distributed import make_fabric, peers
+from stopgrad.training.fabric import Fabric
+from stopgrad.training.memory import freed_memory_kept
+from stopgrad.training.signals import noted_signals
+
+T = TypeVar("T")
+
+
+def run(
+    loaded: LoadedRun, find: Callable[[], Images], out: Path, fabric: Fabric | None, *,
+    layer: Layer, precision: str, fast: bool,
+) -> dict[str, Any]:  # fmt: skip
+    """Embed the images that ``find`` returns. Return the counts; all processes but the first return none.
+
+    Raises:
+        UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
+        PeerLost: if another process has ended.
+    """
+    if fabric is None or len(set(_of_all(fabric, str(out)))) > 1:  # each process has a file of its own
+        fabric = make_fabric("cpu", "fp32")
+    with peers(fabric, AGAIN), ExitStack() as stack:
+        with phase("Finding the images", kept=False), fabric.rank_zero_first():
+            images = find()
+        how = fingerprint(loaded, images.part, layer, precision, fast)
+        if fabric.world_size > 1 and len(set(_of_all(fabric, how + images.listing()))) > 1:
+            raise UsageError("embed: the processes see different images or weights; give all the same files")
+        saved = Saved(out)
+        on_first(fabric, lambda: stack.enter_context(saved.locked()))
+        keys = keys_of(images.part, how) if fabric.is_global_zero else np.empty(0, np.int64)
+        with phase("Looking for saved vectors", kept=False):
+            missing = on_first(fabric, partial(saved.missing, keys))
+        own = missing[Shares(fabric.global_rank, fabric.world_size).of(len(missing))]
+        reused = len(images.part) - len(missing)
+        with (
+            phase("Embedding", len(images.part), reused),
+            freed_memory_kept(),
+            closing(Rounds(loaded, images.part, own, layer, fast)) as rounds,
+        ):
+            unreadable = _compute(rounds, len(missing), saved, keys, fabric)
+        with phase("Writing the file", kept=False):
+            written = on_first(fabric, partial(_write, images, unreadable, saved, keys))
+    return {**written, "reused": reused} if fabric.is_global_zero else {}
+
+
+def _compute(rounds: Rounds, left: int, saved: Saved, keys: Ints, fabric: Fabric) -> dict[int, str]:
+    """Compute and save ``left`` vectors; return why rows were unreadable. A signal waits for the saving."""
+    unreadable: dict[int, str] = {}
+
+    def save(made: list[Round]) -> None:
+        for one in made:
+            saved.add(keys[one.rows], one.vectors)
+
+    while left:
+        with noted_signals() as stops:
+            made = _of_all(fabric, rounds.next(stops))
+            on_first(fabric, partial(save, made))
+        for one in made:
+            unreadable |= one.unreadable
+            left -= len(one.rows) + len(one.unreadable)
+        if stops:
+            if fabric.is_global_zero:
+                note(f"stopped after {len(keys) - left:,} of {len(keys):,} images; {AGAIN}")
+            signal.raise_signal(stops[0])
+    return unreadable
+
+
+def _write(images: Images, unreadable: dict[int, str], saved: Saved, keys: Ints) -> dict[str, Any]:
+    damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
+    kept = np.delete(np.arange(len(keys)), list(unreadable))
+    if not len(kept):
+        example = f" ({damaged[0].path}: {damaged[0].reason})" if damaged else ""
+        raise UsageError(f"embed: no image can be read{example}")
+    with saved.replacing(keys := keys[kept]) as path:
+        width = write_blocks(path, saved.blocks(keys), images.rows(kept))
+    skipped = [asdict(file) for file in (*images.skipped, *damaged)]
+    return {"images": len(kept), "width": width, "skipped": skipped, "notes": list(images.notes)}
+
+
+def _of_all(fabric: Fabric, own: T) -> list[T]:
+    """Return the value of each process."""
+    values = [own] * fabric.world_size
+    if fabric.world_size > 1:
+        dist.all_gather_object(values, own)
+    return values

@@ -1,0 +1,261 @@
+"""`stopgrad embed` again and again: whatever happened before, the file holds the present vectors."""
+
+import errno
+import os
+import shutil
+import signal
+import sys
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.data import loaders
+from stopgrad.embedding import compute
+from stopgrad.errors import UsageError
+from stopgrad.evaluation import vector_files
+from stopgrad.networks.encoders import Encoder
+from stopgrad.run import RunFolder
+
+both_formats = pytest.mark.parametrize("out", ["v.parquet", "v.npz"])
+posix = pytest.mark.skipif(sys.platform == "win32", reason="needs fork and ctime")
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory, quick_probes):
+    folder = tmp_path_factory.mktemp("embedding") / "run"
+    data = {"name": "digits", "limit": 64}
+    sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", epochs=1, batch_size=16, quiet=True)
+    return folder
+
+
+@pytest.fixture(autouse=True)
+def photos(draw, tmp_path, monkeypatch):
+    """20 files of the same length, in batches of 3 and blocks of 7."""
+    for i in range(20):
+        (folder := tmp_path / "photos" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(draw(20, 24, i)).save(folder / f"{i:02}.bmp")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(compute, "batch_size", lambda _: 3)
+    monkeypatch.setattr(vector_files, "BLOCK_ROWS", 7)
+    return folder.parent
+
+
+@pytest.fixture
+def check(run, photos, embedding):
+    """Compares a file with what the exported encoder gives for each image of the folder."""
+    encoder = sg.load_encoder(run)
+
+    def compare(out):
+        file, paths = embedding(photos.parent / out), sorted(photos.rglob("*.bmp"))
+        assert list(file["ids"]) == [path.relative_to(photos).as_posix() for path in paths]
+        assert list(file["classes"][file["labels"]]) == [path.parent.name for path in paths]
+        with torch.no_grad():
+            wanted = encoder(torch.stack([encoder.transform(path) for path in paths]))
+        assert torch.pdist(wanted).min() > 1e-3
+        np.testing.assert_allclose(file["vectors"], wanted, atol=1e-5)
+
+    return compare
+
+
+@pytest.fixture
+def embed(run):
+    """Embeds, and returns how many images the network saw. ``before`` is called before each batch."""
+
+    def call(out="v.parquet", before=lambda done, images: None, run=run, data="photos", **options):
+        sizes, forward = [], Encoder.forward
+
+        def counted(encoder, images):
+            before(sum(sizes), images)
+            sizes.append(len(images))
+            return forward(encoder, images)
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Encoder, "forward", counted)
+            result = sg.embed(run, out, data, quiet=True, **options)
+        assert result["images"] - result["reused"] == sum(sizes)
+        return sum(sizes)
+
+    return call
+
+
+@posix
+@both_formats
+def test_only_new_and_changed_images_are_embedded(out, embed, check, photos, draw):
+    assert (embed(out), embed(out)) == (20, 0)
+    check(out)
+    old = (changed := photos / "a/04.bmp").stat()
+    Image.fromarray(draw(20, 24, 100)).save(changed)
+    os.utime(changed, ns=(old.st_atime_ns, old.st_mtime_ns))
+    assert changed.stat().st_size == old.st_size
+    (photos / "b/01.bmp").unlink()
+    (photos / "0").mkdir()  # a new first class changes all labels
+    (photos / "b/07.bmp").rename(photos / "0/07.bmp")
+    Image.fromarray(draw(20, 24, 101)).save(photos / "0/new.bmp")
+    assert embed(out) == 3
+    check(out)
+    assert sorted(os.listdir()) == [f".{out}.stopgrad", "photos", out]
+    assert sum(file.stat().st_size for file in os.scandir(f".{out}.stopgrad")) < 500
+
+
+def stop_at_the_second_batch(done, images):
+    if done == 3:
+        signal.raise_signal(signal.SIGINT)
+
+
+@pytest.mark.parametrize("other", ["weights", "layer", "precision", "fast", "data"])
+def test_vectors_that_were_made_in_another_way_are_not_used(other, embed, check, run, tmp_path):
+    options = {other: {"layer": "z", "precision": "bf16", "fast": True, "data": "copy"}.get(other)}
+    shutil.copytree("photos", "copy")
+    if other == "weights":
+        options = {"run": shutil.copytree(run, tmp_path / "other")}
+        content = torch.load(file := RunFolder(options["run"]).checkpoint)
+        next(iter(content["learner"].values())).mul_(1.01)
+        torch.save(content, file)
+    with pytest.raises(KeyboardInterrupt):
+        embed(before=stop_at_the_second_batch, **options)
+    assert embed() == 20
+    check("v.parquet")
+    assert embed(**options) == 20
+
+
+def test_a_signal_loses_no_batch_and_a_cut_piece_is_made_again(embed, check, tmp_path):
+    for out, left in (("v.npz", 14), ("cut.npz", 20)):
+        with pytest.raises(KeyboardInterrupt):
+            embed(out, stop_at_the_second_batch)
+        assert not os.path.exists(out)
+        for piece in tmp_path.glob(".cut*/*.piece"):
+            piece.write_bytes(piece.read_bytes()[:-4])
+        assert embed(out) == left
+        check(out)
+
+
+def test_a_full_disk_at_any_write_keeps_the_old_file_and_its_vectors(embed, check, photos, draw, tmp_path):
+    embed()
+    replace = os.replace
+    for failing in range(7):  # three pieces of old vectors, one of new ones, the file, its keys, its name
+        Image.fromarray(draw(20, 24, 100 + failing)).save(photos / "a/00.bmp")
+        old, calls = (tmp_path / "v.parquet").read_bytes(), iter(range(failing, -99, -1))
+
+        def full(source, target, calls=calls):
+            if "v.parquet" in str(target) and next(calls) == 0:
+                raise OSError(errno.ENOSPC, "No space left on device")
+            replace(source, target)
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(os, "replace", full)
+            with pytest.raises(UsageError, match=r"^v\.parquet: No space"):
+                embed()
+        assert (tmp_path / "v.parquet").read_bytes() == old
+        assert embed() == (failing < 4)
+        check("v.parquet")
+    assert not list(tmp_path.glob("*.bak*"))
+
+
+def test_a_file_that_the_user_wrote_or_changed_is_kept(embed, check, embedding, tmp_path, caplog):
+    (out := tmp_path / "v.npz").write_bytes(b"my notes")
+    embed(out)
+    np.savez(out, **embedding(out) | {"vectors": 2 * embedding(out)["vectors"]})
+    doubled = out.read_bytes()
+    assert embed(out) == 20
+    check(out)
+    assert [file.read_bytes() for file in sorted(tmp_path.glob("*.bak*"))] == [b"my notes", doubled]
+    assert "v.npz.bak1" in caplog.text
+    os.mkdir("table.parquet")
+    with pytest.raises(UsageError, match="is a folder"):
+        embed("table.parquet")
+
+
+@pytest.mark.parametrize("many", [0, 1000], ids=["processes", "threads"])
+def test_a_damaged_image_gets_no_vector(many, run, check, photos, draw, monkeypatch):
+    for name, value in {"MANY": many, "WORTH_PROCESSES": 0, "SHORT": 1e-12}.items():
+        monkeypatch.setattr(loaders, name, value)
+    Image.fromarray(draw(20, 24, 0)).save(damaged := photos / "b/10.png")
+    damaged.write_bytes(damaged.read_bytes()[:41] + bytes(40) + damaged.read_bytes()[81:])
+    for reused in (0, 20):
+        result = sg.embed(run, "v.npz", {"name": "photos", "workers": 2})
+        assert (result["reused"], [file["path"] for file in result["skipped"]]) == (reused, ["b/10.png"])
+        check("v.npz")
+
+
+def test_the_batch_shrinks_when_memory_runs_out(embed, check, caplog):
+    def small_device(done, images):
+        if len(images) > 1:
+            raise torch.OutOfMemoryError
+
+    assert embed(before=small_device) == 20
+    check("v.parquet")
+    assert "out of memory" in caplog.text
+
+
+def test_images_in_memory_are_recognised_by_their_pixels(embed, monkeypatch):
+    monkeypatch.setattr(compute, "batch_size", lambda _: 256)
+    counts = [embed(data={"limit": limit}, part="train") for limit in (30, 30, 50)]
+    assert counts == [30, 0, 20]
+
+
+def test_fast_changes_large_jpegs_a_little_and_nothing_else(embed, embedding, photos, draw, tmp_path):
+    Image.fromarray(draw(600, 800, 0)).save(photos / "b/large.jpg")
+    embed("exact.npz")
+    embed("fast.npz", fast=True)
+    exact, fast = (embedding(tmp_path / name)["vectors"] for name in ("exact.npz", "fast.npz"))
+    assert np.array_equal(exact[:-1], fast[:-1])
+    assert 0 < np.linalg.norm(exact[-1] - fast[-1]) < 0.02 * np.linalg.norm(exact[-1])
+
+
+DYING = """
+import os, sys
+from stopgrad import cli
+from stopgrad.embedding import compute
+
+compute.batch_size, compute.SECONDS = lambda _: 2, float(os.environ["ROUND"])
+embed, seen = compute.Rounds._embed, []
+
+def dying(rounds, pixels):
+    seen.append(len(pixels))
+    os.write(2, b"<%s>" % os.environ.get("RANK", "0").encode() * len(pixels))
+    if len(seen) == 3:
+        os.kill(os.getpid(), int(os.environ["SIGNAL"]))
+    return embed(rounds, pixels)
+
+compute.Rounds._embed = dying
+cli.main()
+"""
+
+
+@posix
+def test_processes_share_what_a_kill_and_a_signal_have_left(forks, run, check, tmp_path):
+    (script := tmp_path / "dying.py").write_text(DYING, encoding="utf-8")
+    command = (script, "embed", run, "--data", "photos", "--out", "v.parquet")
+    assert forks.start(*command, SIGNAL="9", ROUND="0").wait()[0] == -9
+    status, _, err = forks.start(*command, launcher="torchrun", world=2, SIGNAL="15", ROUND="99").wait()
+    assert (status, err.count("stopped after 16 of 20")) == (-15, 1), err
+    status, out, err = forks.start(*command, launcher="torchrun", world=3, SIGNAL="0", ROUND="0").wait()
+    assert (status, [err.count(f"<{rank}>") for rank in range(3)]) == (0, [2, 1, 1]), err
+    assert out.count("16 were computed before, 4 now") == 1
+    check("v.parquet")
+
+
+SCRIPT = """
+import os, sys, pytest
+import stopgrad as sg
+
+run, rank = sys.argv[1], int(os.environ["RANK"])
+if rank == 0:
+    sg.embed(run, "first.npz", "photos")
+assert sg.embed(run, f"{rank}.npz", "photos/" + "ab"[rank], distributed=True)["images"] == 10
+print(sg.embed(run, "both.npz", "photos")["reused"], flush=True)
+with pytest.raises(ValueError, match="different images"):
+    sg.embed(run, "mixed.npz", "photos/" + "ab"[rank], distributed=True)
+"""
+
+
+@posix
+def test_processes_that_do_not_share_a_task_do_not_disturb_each_other(forks, run, check, tmp_path):
+    (script := tmp_path / "script.py").write_text(SCRIPT, encoding="utf-8")
+    status, out, err = forks.start(script, run, launcher="torchrun", world=2).wait()
+    assert (status, sorted(out.split())) == (0, ["0", "20"]), err
+    check("first.npz")
+    check("both.npz")
