@@ -25,6 +25,7 @@ import torch
 
 from stopgrad.data.sources.assemble import FEWEST, PART_NAMES, Found, grouped, skipped_rows
 from stopgrad.data.sources.checks import Checks, Ints, read_cache, write_cache
+from stopgrad.data.sources.contents import settle
 from stopgrad.data.sources.decode import UnreadableImage, check_image
 from stopgrad.data.sources.parts import FilePart, Held, Loaded, Skipped, held_out_count
 from stopgrad.data.sources.settings import DataSettings
@@ -293,7 +294,11 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
     many = min(x for x in (None if length is None else length - start, settings.limit) if x is not None)
     if many < FEWEST:
         raise UsageError(f"data hf: {place}: only {many} images to train on, at least {FEWEST} are needed")
-    channels, size = settings.channels or 3, settings.image_size
+    channels, size = _settled(held["probe"], settings).reading, settings.image_size
+    held = {
+        name: FilePart(part.store, part.labels, channels, size, workers=part.workers)
+        for name, part in held.items()
+    }
     only = _undecoded(train, [column])
     stream = FilePart(
         Stream(place, only, column, start, many), None, channels, size, workers=settings.workers
@@ -301,6 +306,16 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
     labelled = names is not None and all(part.labels is not None for part in held.values())
     classes, bank = (tuple(names), held["probe"]) if labelled and names else (None, None)
     return Loaded(stream, held["val"], held["test"], classes, tuple(skipped), bank)
+
+
+def _settled(first: FilePart, settings: DataSettings) -> DataSettings:
+    """Decide on the first images of a stream how all are read."""
+    checks = Checks.none(len(first))
+    checks.complete(first.store, "Checking images", 0, lambda: None)
+    contents = settle(first.store, checks, checks.readable, settings)
+    for line in contents.warnings:
+        log.warning("%s", line)
+    return settings.but(**contents.decided)
 
 
 def _undecoded(data: Any, columns: list[str]) -> Any:
@@ -352,6 +367,4 @@ def _held(
         raise UsageError(f"data hf: {place}: none of the first {len(cells)} images for {part} is readable")
     store = Held(place, names, images)
     numbers = torch.tensor(labels) if min(labels) >= 0 else None
-    return FilePart(
-        store, numbers, settings.channels or 3, settings.image_size, workers=settings.workers
-    ), skipped
+    return FilePart(store, numbers, settings.reading, settings.image_size, workers=settings.workers), skipped

@@ -44,7 +44,7 @@ class Reading(Frozen):
 
     @field_validator("bands", mode="before")
     @classmethod
-    def _listed(cls, given: Any) -> Any:
+    def _split_bands(cls, given: Any) -> Any:
         return given.split(",") if isinstance(given, str) else [given] if isinstance(given, int) else given
 
     @field_validator("range", mode="before")
