@@ -56,6 +56,7 @@ nav:
   - Start: index.md
   - Guides:
       - guides/data.md
+      - guides/bands.md
       - guides/adapt.md
       - guides/pretrain.md
       - guides/vectors.md

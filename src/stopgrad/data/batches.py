@@ -50,7 +50,7 @@ class Batches:
 
     Args:
         part: training images, in memory or in files.
-        views: how the views are made; files are cropped in the worker processes that decode them.
+        views: how the views are made; files of different sizes are cropped by the workers that decode them.
         batch_size: images per batch, over all ranks.
         seed: for the order and the views.
         rank, world: index of this rank, from 0, and number of ranks.
@@ -89,12 +89,15 @@ class Batches:
         self.part, self.views, self.batch_size, self.seed = part, views, batch_size, seed
         self.device, self._map_views, self._count = torch.device(device), map_views, count
         self._near = None if isinstance(part, ArrayPart) else part.store.near
+        # Files of one size are cropped in batches, which is faster. Earlier runs rounded each crop instead.
+        shrunk = isinstance(part, FilePart) and part.size and self._near is None and part.reading.decoder > 1
+        self._whole = isinstance(part, ArrayPart) or bool(shrunk)
         self._share = slice(rank * batch_size // world, (rank + 1) * batch_size // world)
         if isinstance(part, ArrayPart):
             self._resident = part.images.nbytes <= ON_DEVICE or self.device.type == "cpu"
             self._images = part.images.to(self.device) if self._resident else part.images
         else:
-            read = partial(_crops, part, views, seed, count)
+            read = partial(_stacked, part) if self._whole else partial(_crops, part, views, seed, count)
             self._loader = Loader(read, part, workers_for(part, workers), self.device.type == "cuda")
 
     def __len__(self) -> int:
@@ -110,29 +113,33 @@ class Batches:
 
     def epoch(self, epoch: int, start: int = 0) -> Iterator[Batch]:
         """Yield the batches of ``epoch`` from number ``start`` on. Skipping the earlier ones is free."""
-        if isinstance(self.part, ArrayPart):
-            yield from self._from_memory(self.order(epoch), epoch, start)
+        if self._whole:
+            yield from self._from_whole_images(self.order(epoch), epoch, start)
             return
         order = self.order(epoch)[start:]
         for index, crops in zip(order, self._loader((epoch, row.tolist()) for row in order), strict=True):
             crops = send(crops, self.device)
             yield self._batch(index, self.views.finish(crops, index, seed=self.seed, epoch=epoch))
 
-    def _from_memory(self, order: Tensor, epoch: int, start: int) -> Iterator[Batch]:
+    def _from_whole_images(self, order: Tensor, epoch: int, start: int) -> Iterator[Batch]:
         """Make the views of several small batches together, in a quarter of the time.
 
         The groups of batches do not depend on ``start``. Rounding depends on what is computed together, and
         a resumed run must give the same result, bit for bit.
         """
         size = order.shape[1]
-        view_bytes = size * self._images.shape[1] * self.views.size**2 * torch.float32.itemsize
+        view_bytes = size * self.part.channels * self.views.size**2 * torch.float32.itemsize
         together = max(1, VIEWED_TOGETHER // view_bytes)
-        for first in range(start - start % together, len(order), together):
-            rows = order[first : first + together]
-            index = rows.flatten()
-            view = partial(
-                self.views.view, images=self._gather(index), index=index, seed=self.seed, epoch=epoch
-            )
+        groups = {
+            at: order[at : at + together] for at in range(start - start % together, len(order), together)
+        }
+        if isinstance(self.part, ArrayPart):
+            gathered = (self._gather(rows.flatten()) for rows in groups.values())
+        else:
+            tasks = ((epoch, rows.flatten().tolist()) for rows in groups.values())
+            gathered = (send(images, self.device) for images in self._loader(tasks))
+        for (first, rows), images in zip(groups.items(), gathered, strict=True):
+            view = partial(self.views.view, images=images, index=rows.flatten(), seed=self.seed, epoch=epoch)
             split = [made.split(size) for made in self._map_views(view, range(self._count))]
             for number, own, *views in zip(itertools.count(first), rows, *split, strict=False):
                 if number >= start:
@@ -206,6 +213,12 @@ def regrouped(pieces: Iterable[Tensor], size: int) -> Iterator[Tensor]:
 def _squares(part: FilePart, size: int, resize: Resize, rows: range) -> Tensor:
     """Return the images ``rows`` as squares (B,C,size,size), with values from 0 to 255."""
     return torch.cat([resize_square(part[i][None], size, resize).contiguous() for i in rows])
+
+
+def _stacked(part: FilePart, task: tuple[int, list[int]]) -> Tensor:
+    """Return the images of a task, which have one size, as uint8 (B,C,H,W)."""
+    batch: Tensor = default_collate([part[i] for i in task[1]])
+    return batch.contiguous()
 
 
 def _crops(part: FilePart, views: Views, seed: int, count: int, task: tuple[int, list[int]]) -> Tensor:

@@ -14,7 +14,7 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad.data.sources import earlier
-from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts
+from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, undecoded
 from stopgrad.data.sources.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.digits import load_digits
 from stopgrad.data.sources.folder import find_folder
@@ -48,6 +48,7 @@ __all__ = [
     "load_dataset",
     "load_folder_part",
     "survey",
+    "to_decode",
 ]
 
 log = logging.getLogger(__name__)
@@ -178,6 +179,18 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
         partition=partition,
         decided=decided,
     )
+
+
+def to_decode(settings: DataSettings) -> FilePart | None:
+    """Return the files that a training has to decode before its first step; cached ones are not among them.
+
+    None for a stream, and for a data set that is not made of image files.
+    """
+    settings, found = _find(settings)
+    if not isinstance(found, Found):
+        return None
+    rows = _trainable(found, settings).used(settings.limit)
+    return undecoded(found, np.concatenate(list(rows.values())), settings)
 
 
 def load_all(settings: DataSettings) -> AllImages:

@@ -16,6 +16,7 @@ from stopgrad.data.sources.parts import (
     summarise,
 )
 from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.shrunk import OnDisk, Shrunk, limit
 from stopgrad.errors import UsageError
 
 #: name of a folder or split -> part
@@ -25,6 +26,8 @@ FEWEST = 8
 MEMORY = 2**32
 #: the same in version 0.1. Its runs depend on it, because images in memory get another mean and std.
 FIRST_MEMORY = 2**30
+#: files with so many pixels on average are cached on disk even if they fit into memory once shrunk
+LARGE = 10**6
 
 Classes = tuple[str, ...] | None
 
@@ -112,27 +115,53 @@ def build_parts(
 
     ``label`` has the class of each row of the store.
     """
-    channels, size, first = settings.count, settings.image_size, settings.rules == 1
-    files: dict[str, FilePart] = {}
-    for name, own in rows.items():
-        labels = None if label is None else torch.from_numpy(label[own])
-        files[name] = FilePart(
-            found.store,
-            labels,
-            settings.reading,
-            size,
-            torch.from_numpy(own),
-            legacy_resize=first,
-            workers=settings.workers,
-        )
     everything = np.concatenate(list(rows.values()))
-    heights, widths = found.checks.height[everything], found.checks.width[everything]
-    if size:
-        height = width = size
+    shape = _shape_in_memory(found, everything, settings) if in_memory else None
+    cache = _cache(found, everything, settings) if in_memory else None
+    files = {name: _files(found, own, label, settings, cache) for name, own in rows.items()}
+    if shape is None:
+        return {**files}
+    next(iter(files.values())).fill_cache()
+    return {name: part.in_memory(*shape, settings.workers) for name, part in files.items()}
+
+
+def undecoded(found: Found, rows: Ints, settings: DataSettings) -> FilePart:
+    """Return those of the ``rows`` that would be decoded before a training, into memory or into the cache."""
+    if (cache := _cache(found, rows, settings)) is not None:
+        rows = cache.missing(rows)
+    elif _shape_in_memory(found, rows, settings) is None:
+        rows = rows[:0]
+    return _files(found, rows, None, settings, None)
+
+
+def _files(
+    found: Found, rows: Ints, label: Ints | None, settings: DataSettings, cache: Shrunk | None
+) -> FilePart:
+    return FilePart(
+        found.store, None if label is None else torch.from_numpy(label[rows]), settings.reading,
+        settings.image_size, torch.from_numpy(rows), legacy_resize=settings.rules == 1,
+        workers=settings.workers, cache=cache,
+    )  # fmt: skip
+
+
+def _shape_in_memory(found: Found, rows: Ints, settings: DataSettings) -> tuple[int, int] | None:
+    """Return height and width of the loaded images; None if these differ, or the images are too many."""
+    heights, widths = found.checks.height[rows], found.checks.width[rows]
+    if settings.image_size:
+        height = width = settings.image_size
     elif (heights == heights[0]).all() and (widths == widths[0]).all():
         height, width = int(heights[0]), int(widths[0])
     else:
-        return {**files}
-    if not in_memory or len(everything) * channels * height * width > (FIRST_MEMORY if first else MEMORY):
-        return {**files}
-    return {name: part.in_memory(height, width, settings.workers) for name, part in files.items()}
+        return None
+    memory = FIRST_MEMORY if settings.rules == 1 else MEMORY
+    return (height, width) if len(rows) * settings.count * height * width <= memory else None
+
+
+def _cache(found: Found, rows: Ints, settings: DataSettings) -> Shrunk | None:
+    """Return the cache for local images that are shrunk, if they are large or do not fit into memory."""
+    if not settings.image_size or settings.rules == 1 or not isinstance(found.store, OnDisk) or not limit():
+        return None
+    large = np.mean(found.checks.height[rows] * found.checks.width[rows]) >= LARGE
+    if large or _shape_in_memory(found, rows, settings) is None:
+        return Shrunk(found.store, rows, settings.reading, settings.image_size)
+    return None

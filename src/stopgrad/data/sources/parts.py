@@ -30,6 +30,7 @@ from stopgrad.data.sources.decode import (
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.partition import Partition
 from stopgrad.data.sources.reading import Reading
+from stopgrad.data.sources.shrunk import Shrunk
 from stopgrad.errors import UsageError
 from stopgrad.resize import legacy_square, resize_square
 
@@ -169,6 +170,10 @@ class Files:
         """The full path."""
         return os.path.join(self.root, self.paths[row])
 
+    def location(self, row: int) -> tuple[str, int]:
+        """Return the file of an image, and where it begins in there."""
+        return self.open(row), 0
+
 
 class FilePart:
     """Images of any size, decoded on access.
@@ -185,6 +190,7 @@ class FilePart:
         bad: bool, whether each row of the store was found damaged; shared by all processes.
         legacy_resize: whether images are resized to ``size`` as in version 0.1.
         workers: how many threads or processes may read it, see ``DataSettings.workers``.
+        cache: holds images that have been decoded and resized before.
     """
 
     def __init__(
@@ -197,7 +203,9 @@ class FilePart:
         bad: Tensor | None = None,
         legacy_resize: bool = False,
         workers: int | None = None,
+        cache: Shrunk | None = None,
     ) -> None:
+        self.cache = cache
         self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
         self.channels, self.legacy_resize, self.workers = self.reading.count, legacy_resize, workers
         self._rows = torch.arange(len(store)) if rows is None else rows
@@ -227,7 +235,7 @@ class FilePart:
         labels = None if self.labels is None else self.labels[rows]
         return FilePart(
             self.store, labels, self.reading, self.size, self._rows[rows], self._bad, self.legacy_resize,
-            self.workers,
+            self.workers, self.cache,
         )  # fmt: skip
 
     def __getitem__(self, i: int) -> Tensor:
@@ -288,15 +296,31 @@ class FilePart:
     def decode(self, i: int, shrink: Shrink | None = None) -> Pixels:
         """Do `read`, but raise `UnreadableImage` instead of replacing the image."""
         row = self.row(i)
+        cached = None if self.cache is None else self.cache.get(row)
+        return self._from_store(row, shrink) if cached is None else cached
+
+    def fill_cache(self) -> None:
+        """Decode the images that the cache lacks, also those of the other parts that share it."""
+
+        def decode(row: int) -> Pixels | None:
+            try:
+                return self._from_store(row, None)
+            except UnreadableImage:  # it is reported when it is needed
+                return None
+
+        if self.cache is not None:
+            self.cache.fill(decode, self.workers)
+
+    def _from_store(self, row: int, shrink: Shrink | None) -> Pixels:
         if self.size is not None and self.legacy_resize:
             whole = torch.from_numpy(read_image(self.store.open(row), self.reading))
             return legacy_square(whole[None], self.size)[0].numpy()
         if self.size is not None:
             shrink = partial(shrink_to, self.size)
         image = read_image(self.store.open(row), self.reading, shrink)
-        return (
-            image if self.size is None else resize_square(torch.from_numpy(image)[None], self.size)[0].numpy()
-        )
+        if self.size is None or image.shape[1:] == (self.size, self.size):
+            return image
+        return resize_square(torch.from_numpy(image)[None], self.size)[0].numpy()
 
     def _stand_ins(self, i: int) -> Iterator[int]:
         """Yield ``i``, then the images that may replace it."""
@@ -362,6 +386,11 @@ class Dataset:
             return part
         rows = torch.nonzero(self.train.labels < 0)[:ENOUGH, 0]
         return self.train.take(rows) if len(rows) > 2 * len(part) else part
+
+    def fill_cache(self) -> None:
+        """Shrink images that are not in memory into the cache on disk. Call it in all processes at once."""
+        if isinstance(self.train, FilePart):
+            self.train.fill_cache()
 
     def with_labelled(self, most: int | None) -> "Dataset":
         """Return the data set with at most ``most`` images in ``probe``, a fixed choice. None keeps all."""

@@ -148,6 +148,10 @@ class Shards:
         except OSError as error:
             raise UnreadableImage(error.strerror or str(error)) from error
 
+    def location(self, row: int) -> tuple[str, int]:
+        """Return the shard of an image, and where it begins in there."""
+        return self._paths[self._find(row)[0]], int(self._offset[row])
+
     def _find(self, row: int) -> tuple[int, int]:
         shard = int(torch.searchsorted(self._starts, row, right=True)) - 1
         return shard, row - int(self._starts[shard])
