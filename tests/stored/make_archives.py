@@ -49,7 +49,8 @@ RUNS = {
 }
 COMMITS = {
     "405c27a0": {**RUNS, "folder": {**RUNS["folder"], "recipe": "folder"}},
-    "6d9ab097": {"memory": RUNS["memory"]},
+    # Checkpoint format 2, never released. At smaller sizes it decoded JPEGs below 8 kB in a way of its own.
+    "6d9ab097": {"memory": {**RUNS["memory"], "data": {**FOLDER, "image_size": 16}}},
     "4063960f": {
         **RUNS,
         "distilled": {

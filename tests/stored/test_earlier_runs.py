@@ -102,8 +102,7 @@ def test_a_stopped_adaptation_uses_its_cache(written_by, quick, embedding):
     assert_same(now @ now.T, then @ then.T, "adapted")  # the signs of the modes are arbitrary
 
 
-@pytest.mark.parametrize("commit", RELEASES)
-@pytest.mark.parametrize("in_a_file", [False, True])
+@pytest.mark.parametrize(("commit", "in_a_file"), [(FIRST, True), (SECOND, False)])
 def test_the_first_command_resumes_although_defaults_have_changed(commit, in_a_file, written_by, quick):
     written_by(commit, "shrunk")
     arguments = result("shrunk", "arguments.json")

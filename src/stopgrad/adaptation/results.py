@@ -101,7 +101,7 @@ def finish(
             result, published, features.dataset, settings.evaluation, passes, left, known
         )
         speed = compared["result"]["images_per_second"]
-    row = {
+    row: dict[str, Any] = {
         "kind": "epoch",
         "step": 0,
         "epoch": 0,

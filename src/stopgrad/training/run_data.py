@@ -8,7 +8,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from stopgrad.config import parse
+from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings
 from stopgrad.data.sources.describe import describe
 from stopgrad.data.sources.kept import Kept, following, keep_splits
@@ -68,7 +68,7 @@ def with_changes(settings: DataSettings, changes: Mapping[str, Any]) -> DataSett
     try:
         return DataSettings.model_validate({**dict(settings), **changes})
     except ValidationError as error:
-        raise UsageError(f"data.{parse.describe(error, DataSettings)}") from None
+        raise UsageError(f"data.{messages.describe(error, DataSettings)}") from None
 
 
 @contextmanager
