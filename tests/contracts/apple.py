@@ -1,0 +1,54 @@
+"""Run commands on the accelerator of `accelerator.py`, with the limits of an Apple GPU, on few images.
+
+python tests/contracts/apple.py FOLDER (default | patches) COMMAND...
+
+The second argument names the sources of `adapt`.
+"""
+
+import os
+import shlex
+import sys
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+import torch
+
+from stopgrad import cli
+from stopgrad.config.auto import photographs
+
+SHORT = {
+    "config.auto.photographs": lambda *given, epochs=None, **more: photographs(*given, epochs=1, **more),
+    "training.trainer.TRIED": 2,
+    "training.published.MOST": 8,
+    "adaptation.plan.MOST_VIEWS": 1,
+    "adaptation.plan.SHARES": (0.25,),
+    "evaluation.linear.GRID": (1.0,),
+    "evaluation.linear.MAX_ITERATIONS": 5,
+    "evaluation.linear.DOUBLE_UP_TO": 0,
+}
+
+
+def main(folder, sources, *commands):
+    patch = pytest.MonkeyPatch()
+    patch.syspath_prepend(Path(__file__).parent)
+    import accelerator
+
+    for name, value in SHORT.items():
+        patch.setattr(f"stopgrad.{name}", value)
+    if sources == "patches":
+        patch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})
+    os.chdir(folder)
+    accelerator.install_apple()
+    with accelerator.accelerator(), pytest.raises(TypeError, match="no float64"):
+        torch.ones(1, device=accelerator.DEVICE).double()
+    for command in commands:
+        sys.argv = shlex.split(command, comments=True)
+        device = nullcontext() if sys.argv[1] == "export" else accelerator.accelerator()  # always on the CPU
+        with device, pytest.raises(SystemExit) as ended:
+            cli.main()
+        assert not ended.value.code, command
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

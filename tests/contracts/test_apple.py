@@ -1,0 +1,44 @@
+"""The commands keep to the limits of an Apple GPU: no float64, and only the operations that it has."""
+
+import re
+from pathlib import Path
+
+import pytest
+from PIL import Image
+
+from stopgrad.catalog import CATALOG
+from stopgrad.run import Run
+
+SCRIPT = Path(__file__).with_name("apple.py")
+README = (Path(__file__).parents[2] / "README.md").read_text(encoding="utf-8")
+COMMANDS = "".join(re.findall(r"^```sh\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)).splitlines()
+
+
+@pytest.fixture
+def place(tmp_path, draw):
+    for i in range(48):
+        (tmp_path / f"photos/{i % 2}").mkdir(parents=True, exist_ok=True)
+        Image.fromarray(draw(20, 24, i)).save(tmp_path / f"photos/{i % 2}/{i}.jpg")
+    return tmp_path
+
+
+def test_the_readmes_commands(forks, place):
+    status, _, errors = forks.start(SCRIPT, place, "patches", *COMMANDS).wait(600)
+    assert status == 0, errors
+    assert errors.count("computing on elsewhere") == 2
+    assert "modes" in Run(place / "runs/trained").epochs[-1]
+
+
+@pytest.mark.slow
+def test_pretrained_networks_and_the_selftest(forks, place):
+    continued = "stopgrad pretrain --data photos --weights hf:facebook/dinov2-small --out continued"
+    more = ("stopgrad compare continued runs/first --data photos", "stopgrad selftest")
+    forks.run(SCRIPT, place, "default", COMMANDS[0], continued, *more, within=1200)
+    assert "published" in Run(place / "continued").summary
+
+
+@pytest.mark.slow
+def test_every_method(forks, place):
+    short = "stopgrad pretrain --data photos --recipe digits --epochs 1 --batch-size 32 --quiet"
+    forks.run(SCRIPT, place, "patches", *(f"{short} --method {m} --out {m}" for m in CATALOG), within=2400)
+    assert all(Run(place / name).summary for name in CATALOG)
