@@ -81,6 +81,11 @@ def test_only_one_file_of_weights_is_downloaded_also_for_a_path_of_windows(hub):
     assert hub.sent == ["config.json", "model.safetensors"]
 
 
+def test_a_mirror_that_does_not_say_what_is_missing(hub):
+    hub.models["a/b"] = {"main": {**model_of(1), "preprocessor_config.json": (404, "")}}
+    assert weights_of("hf:a/b")["w"] == 1
+
+
 def test_shards_are_the_weights_of_one_file(hub, tmp_path):
     sizes = {"hidden_size": 12, "num_hidden_layers": 1, "intermediate_size": 8, "image_size": 16}
     network = transformers.ViTModel(transformers.ViTConfig(**sizes))

@@ -145,7 +145,9 @@ def _described(source: str) -> tuple[Path, list[str]]:
     weights = next((name for name in _WEIGHTS if _exists(model.size, name)), None)
     if weights is None or not _exists(model.size, DESCRIPTIONS[0]):
         lacks = f"neither {' nor '.join(FILES)}" if weights is None else f"no {DESCRIPTIONS[0]}"
-        raise Unreachable(source, f"it has {lacks}", "download the weights and give their file")
+        raise Unreachable(
+            source, f"it has {lacks}", "check the name, or download the weights and give their file"
+        )
     folder = model.fetch(DESCRIPTIONS[0]).parent
     _exists(model.fetch, DESCRIPTIONS[1])
     return folder, [file.name for file in shards_of(model.fetch(weights))] if weights in INDEXES else [
@@ -154,11 +156,15 @@ def _described(source: str) -> tuple[Path, list[str]]:
 
 
 def _exists(ask: Callable[[str], object], file: str) -> bool:
+    errors = _errors()
     try:
         ask(file)
-    except _errors().LocalEntryNotFoundError:  # the hub did not answer, so the file may well exist
-        raise
-    except _errors().EntryNotFoundError:
+    except (errors.HfHubHTTPError, errors.EntryNotFoundError) as error:
+        answer: Any = error.__cause__ if isinstance(error, errors.LocalEntryNotFoundError) else error
+        # Mirrors of the hub answer with a bare 404. After any other failure, the file may well exist.
+        bare = type(answer) is errors.HfHubHTTPError and answer.response.status_code == 404
+        if not (bare or isinstance(answer, errors.EntryNotFoundError)):
+            raise
         return False
     return True
 
