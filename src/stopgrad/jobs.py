@@ -1,6 +1,7 @@
 """The main tasks of the package as Python functions. The command line calls the same functions."""
 
 import logging
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import asdict
@@ -33,6 +34,7 @@ from stopgrad.progress import display, phase
 from stopgrad.report.answer import student_command
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.run import Run, RunFolder
+from stopgrad.shell import WINDOWS
 from stopgrad.stored.exports import export_files
 from stopgrad.training import pretrain as training
 from stopgrad.training.build import LoadedRun, load_run
@@ -400,6 +402,8 @@ def _resumes(asked: bool, out: str | Path | None) -> bool:
 
 def _new_folder(data: str, method: str, seed: int) -> Path:
     stem = f"{Path(data).resolve().name}-{method}-{seed}"
+    if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
+        stem = re.sub(r'[<>:"|?*]', "-", stem)
     names = [stem, *(f"{stem}-{i}" for i in range(2, 10_000))]
     return next(Path("runs") / name for name in names if not (Path("runs") / name).exists())
 

@@ -22,6 +22,8 @@ NAMES: dict[str, dict[str, str]] = {
         "config.flags": "Compile",
     },
     "training.recipes": {"config.recipes": "*", "config.auto": "*"},
+    "training.distributed": {"training.batch_norm": "join_batch_norm JointBatchNorm"},
+    "networks.weight_files": {"networks.hub": "HUB locate"},
     "training.flags": {"config.flags": "*"},
     "training.reference": {"config.reference": "*"},
     "training.adapted": {"config.adapt": "AdaptSettings"},
