@@ -1,15 +1,31 @@
 """Measure how fast this machine trains."""
 
 import time
+from collections.abc import Callable
+from dataclasses import replace
+
+import torch
+from torch import Tensor
 
 from stopgrad.config.auto import work_in
 from stopgrad.config.machine import speed
+from stopgrad.config.schema import RunSettings
+from stopgrad.data.loaders import workers_for
+from stopgrad.data.sources import FilePart, Part, load_dataset, to_decode
+from stopgrad.data.sources.parallel import SHORT, processors
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
+from stopgrad.evaluation.passes import drawn
+from stopgrad.resize import resize_square
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.plan import Pace
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 from stopgrad.training.teacher import Teaching
+
+TRIED = 256
+"""Number of images of each part that are loaded to measure the speed."""
+READ_SECONDS = 0.5
+"""Time after which no more files are read for that."""
 
 
 def work_of(fabric: Fabric, seconds: float | None) -> float:
@@ -17,18 +33,70 @@ def work_of(fabric: Fabric, seconds: float | None) -> float:
     return fabric.broadcast(work_in(seconds, fabric.world_size * speed(fabric.device)))
 
 
-def measure_pace(session: Session) -> tuple[Pace, int]:
-    """Measure the speed of this machine with some real steps; also count the encoder's weights."""
-    weights = sum(w.numel() for w in session.learner.encoder.parameters())
+def measure_pace(settings: RunSettings, fabric: Fabric, images: int) -> tuple[Pace, int]:
+    """Measure the speed of this machine on a few of all ``images``; also count the encoder's weights.
+
+    Files and networks are measured apart, because the first steps of a training find their images waiting.
+    """
+    with fabric.rank_zero_first():
+        few = load_dataset(settings.data, most=max(TRIED, settings.batch_size))
+    once, always = to_decode(settings.data), to_decode(settings.data, always=True)
+    if isinstance(few.train, FilePart):
+        always = few.train if always is None else always  # a stream
+        train, val = (_in_memory(part, settings) for part in (few.train, few.val))
+        few = replace(few, train=train, val=val)
+    session = Session.of(settings, fabric, few)
+    pace = _of_networks(session)
+    if once:
+        pace = replace(pace, load=_seconds_to_read(once, once.read) * len(once) / images)
+    if always:
+        pace = _with_files(pace, always, session)
+    return fabric.broadcast(pace), sum(w.numel() for w in session.learner.encoder.parameters())
+
+
+def _of_networks(session: Session) -> Pace:
     step = build_trainer(session, None, None, only_speed=True).pace()
-    began, part = time.perf_counter(), session.dataset.val
-    session.embedder.embed_evaluating(session.evaluated(), part)
+    learner, part, teacher = session.evaluated(), session.dataset.val, 0.0
+    # this pass also loads the kernels of a GPU
+    same = same_in_both_modes(learner, session.embedder, materialise(part, 2, session.settings.view_size))
+    began = time.perf_counter()
+    session.embedder.embed_evaluating(learner, part)
     embedded = time.perf_counter()
-    times = [embedded - began, 0.0]
     if (teaching := Teaching.of(session.learner)) is not None:
         teaching.features(session.embedder, part)
-        times[1] = time.perf_counter() - embedded
-    image, teacher = (seconds / len(part) for seconds in times)
-    two = materialise(part, 2, session.settings.view_size)
-    modes = 1 if same_in_both_modes(session.evaluated(), session.embedder, two) else 2
-    return Pace(*session.fabric.broadcast((step, image, teacher, modes))), weights
+        teacher = time.perf_counter() - embedded
+    return Pace(step, (embedded - began) / len(part), teacher / len(part), modes=1 if same else 2)
+
+
+def _with_files(pace: Pace, files: FilePart, session: Session) -> Pace:
+    """Add the time for files that are decoded whenever they are used."""
+    settings, world = session.settings, session.fabric.world_size
+
+    def cropped(i: int) -> Tensor:
+        crops = session.views.crops(i, seed=0, epoch=0, count=2)
+        return crops.cut(files.read(i, crops.shrink))
+
+    batch = settings.batch_size // world * _seconds_to_read(files, cropped)
+    # workers read while a GPU computes, but they share the cores of a CPU with it
+    beside = session.fabric.device.type != "cpu" and workers_for(files) > 0
+    whole = _seconds_to_read(files, lambda i: resize_square(files[i][None], settings.view_size)) / world
+    return replace(pace, step=max(pace.step, batch) if beside else pace.step + batch, read=whole)
+
+
+def _seconds_to_read(files: FilePart, read: Callable[[int], Tensor]) -> float:
+    """Return the seconds for each file when all workers read. Small files gain nothing from workers."""
+    began, count = time.perf_counter(), 0
+    for row in drawn(files, TRIED).tolist():
+        read(row)
+        count += 1
+        if count >= 4 and time.perf_counter() - began > READ_SECONDS:
+            break
+    each = (time.perf_counter() - began) / count
+    shared = each >= SHORT and files.store.near is None
+    return each / max(1, min(workers_for(files), processors())) if shared else each
+
+
+def _in_memory(part: Part, settings: RunSettings) -> Part:
+    """Return a batch of images in memory, as repeats of the first few: their content does not matter."""
+    few = materialise(part.take(torch.arange(min(16, len(part)))), 16, settings.view_size)
+    return few.take(torch.arange(min(len(part), settings.batch_size)) % len(few))

@@ -14,7 +14,9 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.describe import describe
 from stopgrad.errors import UsageError
+from stopgrad.networks.patches import PATCHES
 from stopgrad.progress import clock
+from stopgrad.training.teacher import LOOKED_AT
 
 REST = 8.0
 """Time per encoder that does not depend on the number of images: linear probes, files, the report."""
@@ -45,12 +47,16 @@ class Pace:
         teacher: time for the teacher to embed one image, 0 without a teacher.
         modes: in how many modes an evaluation embeds its images: 2, or 1 if the encoder gives the same
             features in training and in evaluation mode.
+        load: time for each image to decode the files before the first step, into memory or the cache.
+        read: time to decode an image that is kept in neither. ``step`` includes that of its batch.
     """
 
     step: float
     image: float
     teacher: float = 0.0
     modes: int = 2
+    load: float = 0.0
+    read: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -79,7 +85,7 @@ class Plan:
     """The plan of a run, made before it starts from its complete settings.
 
     ``images``, ``held_out`` and ``weights`` are the numbers of training images, of images for evaluation, and
-    of trained weights. ``spent`` is the time from the start of the command until the images are loaded.
+    of trained weights. ``spent`` is the time from the start of the command until the plan is made.
     ``labelled`` says whether the images have labels; without them no neighbours are searched.
     ``timed`` says whether the settings were fitted to a time that the user gave. ``comparison`` is the time
     for the comparison with the starting weights as published. ``read`` and ``skipped`` are of the `Survey`.
@@ -106,6 +112,8 @@ class Plan:
 
     machine: Sequence[str] = ()
     """Lines about the device."""
+    test: int | None = None
+    """How many of the held-out images are test images, if that is known."""
 
     @property
     def steps(self) -> int:
@@ -113,14 +121,37 @@ class Plan:
         return self.images // self.settings.batch_size
 
     @property
+    def fitting(self) -> float:
+        """Time to decode the samples for a whitened first layer, also the control's, and for patches."""
+        own, teacher = self.settings, self.settings.any_teacher
+        whitened = own.encoder.first_layer == "whitened" and not own.has_start
+        samples = whitened * (1 + own.has_control) + (teacher is not None and teacher.name == PATCHES)
+        return samples * min(LOOKED_AT, self.images) * self.pace.read
+
+    @property
+    def preparing(self) -> float:
+        """Time to load one training image, and for the teacher to embed it."""
+        return (
+            self.pace.load
+            + self.pace.teacher
+            + (self.pace.read if self.pace.teacher else 0)
+            + self.fitting / self.images
+        )
+
+    @property
     def asking(self) -> float:
-        """Time for the teacher to embed the images before the first step."""
-        return self.images * self.pace.teacher
+        """Time of `preparing` for all images, before the first step."""
+        return self.images * self.preparing
+
+    @property
+    def tested(self) -> float:
+        """Number of test images. The other held-out images are for validation."""
+        return self.held_out / 2 if self.test is None else self.test
 
     @property
     def sample(self) -> float:
-        """Time to embed the images of an evaluation once. They are of the validation or the test part."""
-        return min(self.settings.evaluation.images, self.held_out / 2) * self.pace.image
+        """Time to embed the validation images of an evaluation once."""
+        return min(self.settings.evaluation.images, self.held_out - self.tested) * self.pace.image
 
     @property
     def look(self) -> float:
@@ -130,9 +161,12 @@ class Plan:
 
     @property
     def first_look(self) -> float:
-        """Time of the evaluation before the first step."""
+        """Time of the evaluation before the first step. It loads the images that all evaluations keep."""
         calibrated = self.settings.evaluation.calibrated and not self.settings.has_start
-        return self.look + calibrated * CALIBRATED * self.pace.image
+        most = self.settings.evaluation.images
+        kept = min(most, self.held_out - self.tested) + self.labelled * min(most, self.images)
+        loading = self.held_out * self.pace.load + (kept + calibrated * CALIBRATED) * self.pace.read
+        return loading + self.look + calibrated * CALIBRATED * self.pace.image
 
     @property
     def epoch(self) -> float:
@@ -157,7 +191,7 @@ class Plan:
     @property
     def embedding(self) -> float:
         """Time to embed one training image at the end. The teacher's share is part of `asking`."""
-        return self.labelled * self.encoders * self.pace.image
+        return self.labelled * (self.encoders * self.pace.image + self.pace.read)
 
     @property
     def rest(self) -> float:
@@ -167,11 +201,13 @@ class Plan:
         if self.labelled:
             held_out = self.held_out * (self.embedding + self.evaluates_teacher * self.pace.teacher)
         else:
-            held_out = min(SHOWN, self.held_out / 2) * self.pace.image
-            passes += 2 * self.encoders * self.settings.has_start  # validation images choose among them
+            held_out = min(SHOWN, self.tested) * (self.pace.image + self.pace.read)
+            held_out += 2 * self.encoders * self.settings.has_start * self.sample  # to choose among them
         calibrated = CALIBRATED * (self.settings.has_control and self.settings.evaluation.calibrated)
-        fixed = self.encoders * REST + self.comparison
-        return fixed + passes * self.sample + held_out + calibrated * self.pace.image
+        measured = min(self.settings.evaluation.images, self.tested) * (
+            passes * self.pace.image + self.pace.read
+        )
+        return self.encoders * REST + self.comparison + measured + held_out + calibrated * self.pace.image
 
     @property
     def comparing(self) -> float:
@@ -210,11 +246,11 @@ class Plan:
             limit = int(self.steps * exact / epochs) * self.settings.batch_size
             return {"epochs": epochs, "data": {"limit": limit}}
         batch, embedded = self.settings.batch_size, self.embedding + self.comparing
-        look, labelled = self.pace.teacher + embedded, self.searched
+        look, labelled = self.preparing + embedded, self.searched
         for epochs in range(fewest, 0, -1):
             # teacher and training use fewer images; at most `labelled` of them are embedded at the end
             each, room = epochs * self.pace.step / batch, left - self.rest - epochs * self.look
-            images = max(room / (each + look), (room - labelled * embedded) / (each + self.pace.teacher))
+            images = max(room / (each + look), (room - labelled * embedded) / (each + self.preparing))
             if images >= batch:
                 return {"epochs": epochs, "data": {"limit": min(int(images / batch) * batch, self.images)}}
         if self.comparison:  # it can do with a few images

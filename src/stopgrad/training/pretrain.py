@@ -12,7 +12,7 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
-from stopgrad.data.sources import load_dataset, survey
+from stopgrad.data.sources import survey
 from stopgrad.data.sources.places import moved
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
@@ -42,10 +42,6 @@ from stopgrad.training.trainer import Collapsed, Diverged, Trainer
 
 log = logging.getLogger(__name__)
 
-TRIED = 256
-"""Number of images of each part that are loaded to measure the speed."""
-LOADING = 2e-4
-"""Approximate seconds to load one image."""
 
 Again = Callable[[Mapping[str, Any]], RunSettings]
 """Function that returns the settings of a run with more changes, and with the defaults adapted to them."""
@@ -136,21 +132,19 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
     with phase("Measuring the speed of this machine", kept=False):
         with fabric.rank_zero_first():  # it may have to download
             found = survey(settings.data)
-            few = load_dataset(settings.data, most=max(TRIED, 2 * settings.batch_size))
-        session = Session.of(settings, fabric, few)
-        pace, weights = measure_pace(session)
+        pace, weights = measure_pace(settings, fabric, found.images + found.held_out)
     with display() as shown:
-        loading = LOADING * (found.images + found.held_out)
-        spent = fabric.broadcast(time.monotonic() - shown.started + loading)
+        spent = fabric.broadcast(time.monotonic() - shown.started)
     planned = Plan(settings, found.images, found.held_out, weights, pace, spent, found.classes is not None)
     planned = replace(
         planned,
         machine=describe_device(fabric.device, fabric.world_size),
         read=found.read,
+        test=found.test,
         skipped=found.skipped,
     )
     if (published := published_start(settings)) is not None:
-        each = pace.image * (1 + (published.size / settings.view_size) ** 2)
+        each = pace.image * (1 + (published.size / settings.view_size) ** 2) + 2 * pace.read
         images = min(2 * MOST, found.held_out + planned.labelled * found.images)
         planned = replace(planned, comparison=min(comparison_time(seconds), each * images))
     if seconds is not None:

@@ -14,7 +14,7 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad.data.sources import earlier
-from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, undecoded
+from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
 from stopgrad.data.sources.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.digits import load_digits
 from stopgrad.data.sources.folder import find_folder
@@ -87,6 +87,8 @@ class Survey:
     skipped: tuple[Skipped, ...] = ()
     decided: dict[str, Any] = field(default_factory=dict, compare=False)
     """As `Dataset.decided`."""
+    test: int | None = field(default=None, compare=False)
+    """How many of the held-out files are test images."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -124,7 +126,15 @@ def survey(settings: DataSettings) -> Survey:
         height, width = (int(np.median(side[own])) for side in (found.checks.height, found.checks.width))
         held_out = len(rows["val"]) + len(rows["test"])
         return Survey(
-            len(own), held_out, height, width, partition.classes, partition.to_dict(), found.skipped, decided
+            len(own),
+            held_out,
+            height,
+            width,
+            partition.classes,
+            partition.to_dict(),
+            found.skipped,
+            decided,
+            len(rows["test"]),
         )
     train, held_out = found.train, len(found.val) + len(found.test)
     count = min(len(train), settings.limit or len(train))
@@ -181,16 +191,17 @@ def load_dataset(settings: DataSettings, most: int | None = None, in_memory: boo
     )
 
 
-def to_decode(settings: DataSettings) -> FilePart | None:
+def to_decode(settings: DataSettings, *, always: bool = False) -> FilePart | None:
     """Return the files that a training has to decode before its first step; cached ones are not among them.
 
+    With ``always``, return those that it decodes again whenever it uses them.
     None for a stream, and for a data set that is not made of image files.
     """
     settings, found = _find(settings)
     if not isinstance(found, Found):
         return None
     rows = _trainable(found, settings).used(settings.limit)
-    return undecoded(found, np.concatenate(list(rows.values())), settings)
+    return (never_kept if always else undecoded)(found, np.concatenate(list(rows.values())), settings)
 
 
 def load_all(settings: DataSettings) -> AllImages:

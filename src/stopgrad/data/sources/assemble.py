@@ -134,6 +134,12 @@ def undecoded(found: Found, rows: Ints, settings: DataSettings) -> FilePart:
     return _files(found, rows, None, settings, None)
 
 
+def never_kept(found: Found, rows: Ints, settings: DataSettings) -> FilePart:
+    """Return the ``rows`` if a training would keep them neither in memory nor in the cache, else none."""
+    kept = _cache(found, rows, settings) is not None or _shape_in_memory(found, rows, settings) is not None
+    return _files(found, rows[:0] if kept else rows, None, settings, None)
+
+
 def _files(
     found: Found, rows: Ints, label: Ints | None, settings: DataSettings, cache: Shrunk | None
 ) -> FilePart:
