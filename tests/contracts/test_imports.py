@@ -207,10 +207,8 @@ def test_diagnostics_need_torch_alone():
     )
     names = ast.literal_eval(loaded)
     assert "stopgrad.diagnostics" in names
-    light = ("stopgrad.diagnostics", "stopgrad._compat", "stopgrad.version")
-    assert [
-        n for n in names if n != "stopgrad" and not n.startswith(("stopgrad.diagnostics", "stopgrad.shell"))
-    ] == []
+    light = ("stopgrad.diagnostics", "stopgrad._compat", "stopgrad.shell", "stopgrad.version")
+    assert [n for n in names if n != "stopgrad" and not n.startswith(light)] == []
 
 
 def test_the_explorers_page_is_there_before_the_theory():
