@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
+ARCHIVES = ("tarfile", "archive")
+"""What they open is bytes in any mode."""
 POSITION = {"read_text": 0, "write_text": 1, "FileHandler": 2, "TextIOWrapper": 1}
 """Functions that always handle text, and which of their arguments is the encoding."""
 
@@ -26,8 +28,8 @@ def lacks_encoding(call):
         return False
     words = [node.value for node in (*call.args[:2], given.get("mode")) if isinstance(node, ast.Constant)]
     if modes := [word for word in words if isinstance(word, str) and set(word) <= set("rwaxbt+")]:
-        return "b" not in modes[-1] and owner != "tarfile"
-    return name == "open" and not (owner and call.args) and owner != "tarfile"  # not Image.open(file)
+        return "b" not in modes[-1] and owner not in ARCHIVES
+    return name == "open" and not (owner and call.args) and owner not in ARCHIVES  # not Image.open(file)
 
 
 def faults(source):
