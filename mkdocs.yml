@@ -57,6 +57,7 @@ nav:
   - Guides:
       - guides/data.md
       - guides/bands.md
+      - guides/labels.md
       - guides/adapt.md
       - guides/pretrain.md
       - guides/vectors.md
@@ -83,6 +84,7 @@ nav:
       - measurements/defaults.md
       - measurements/pretrained.md
       - measurements/diagnosis.md
+      - measurements/folders.md
       - measurements/speed.md
   - Research:
       - Theory:

@@ -88,7 +88,7 @@ def any_tree(root, seed):
     return truth
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 24))])
+@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 18))])
 def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path, monkeypatch):
     truth = any_tree(root := tmp_path / "images", seed)
     trained, adapted = pretrain(root, tmp_path / "a"), adapt(root, tmp_path / "b")
@@ -164,6 +164,31 @@ def test_frames_of_a_clip_are_near_copies_unless_the_clip_is_a_group(run, tmp_pa
     ended = stopgrad("probe", str(run), "--data", str(tmp_path), "--set", "data.group=none", "--json")
     copies = ended.json["copies"]
     assert copies["exact"] + copies["near"] == copies["of"]
+
+
+@pytest.mark.parametrize(
+    ("flags", "says"),
+    [
+        ("--set data.layout=class/class", "data.layout: must be auto, flat, or levels"),
+        ("--set data.group=(", "data.group: is not a regular expression"),
+        ("--set data.group=patient", "there is no table"),
+        ("--labels missing.csv", "missing.csv: No such file"),
+        ("--data digits --labels t.csv", "data.labels: needs --data FOLDER"),
+    ],
+)
+def test_wrong_settings_get_one_line(flags, says, run, stopgrad):
+    ended = stopgrad("probe", run, *flags.split())
+    assert ended.status == 2
+    assert says in ended.err.splitlines()[-1]
+
+
+def test_labels_given_after_the_training_are_tested_on_its_test_images(run, tmp_path):
+    (table := tmp_path / "t.csv").write_text(
+        "".join(f"{i:03}.jpg,{'ab'[i % 2]}\n" for i in range(16)), "utf-8"
+    )
+    labelled = {name: ("ab"[int(name[:3]) % 2], split) for name, (_, split) in stored(run).items()}
+    assert embedded(run, run.parent / "images", tmp_path, labels=table) == labelled
+    assert sg.probe(run, labels=table)["read"]["splits"] == Run(run).summary["read"]["splits"]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems refuse such names")

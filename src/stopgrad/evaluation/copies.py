@@ -15,7 +15,7 @@ from stopgrad.evaluation.passes import read
 SIDE, MARGIN = 32, 2
 """Images are compared at this size in pixels, without a margin, by which they may be moved or cropped."""
 NEAR = 0.96
-"""Correlation of their edges above which two images are near copies (docs/measurements/data.md)."""
+"""Correlation of their edges above which two images are near copies (docs/measurements/folders.md)."""
 _PAIRS, _AT_ONCE, _STEPS = 32, 4096, 4
 
 

@@ -148,7 +148,7 @@ class _Draw:
         rows = np.flatnonzero((split == TRAIN) & (label >= 0))
         left, size, classes = np.bincount(label[rows]).tolist(), len(there), set(there.tolist())
         fewest, most = max(1, min(FEWEST, self.size // 4)), max(1, int(self.size * max(0.25, 1.1 * share)))
-        kinds = min(2, np.count_nonzero(left)) if part == TEST else 1
+        kinds = min(2, sum(map(bool, left))) if part == TEST else 1
         # a part that a run has drawn stays as it is, unless hardly any of its images has a label
         if size and 2 * size >= min(fewest, int((split == part).sum())):
             rows, fewest, kinds = rows[free[rows]], 0, 0
