@@ -43,6 +43,7 @@ DIGITS = {"name": "digits", "limit": 24}
 FOLDER = {"name": "images", "workers": 0}
 RUNS = {
     "digits": {"data": DIGITS, "method": "directpred", "view_size": 16},
+    # whole batches: the first target of an image that the first epoch left out has been corrected since
     "memory": {"data": {**FOLDER, "limit": 24}, "method": "simsiam-moving-average"},
     "folder": {"data": FOLDER, "method": "byol", "predictor": {"hidden": 8}},
     "shrunk": {"data": {**FOLDER, "image_size": 12}, "method": "simclr"},
@@ -50,7 +51,7 @@ RUNS = {
 COMMITS = {
     "405c27a0": {**RUNS, "folder": {**RUNS["folder"], "recipe": "folder"}},
     # Checkpoint format 2, never released. At smaller sizes it decoded JPEGs below 8 kB in a way of its own.
-    "6d9ab097": {"memory": {**RUNS["memory"], "data": {**FOLDER, "image_size": 16}}},
+    "6d9ab097": {"memory": {**RUNS["memory"], "data": {**FOLDER, "image_size": 16, "limit": 25}}},
     "4063960f": {
         **RUNS,
         "distilled": {

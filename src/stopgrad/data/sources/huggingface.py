@@ -296,12 +296,19 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
         raise UsageError(f"data hf: {place}: only {many} images to train on, at least {FEWEST} are needed")
     channels, size = _settled(held["probe"], settings).reading, settings.image_size
     held = {
-        name: FilePart(part.store, part.labels, channels, size, workers=part.workers)
+        name: FilePart(
+            part.store, part.labels, channels, size, legacy_resize=settings.rules == 1, workers=part.workers
+        )
         for name, part in held.items()
     }
     only = _undecoded(train, [column])
     stream = FilePart(
-        Stream(place, only, column, start, many), None, channels, size, workers=settings.workers
+        Stream(place, only, column, start, many),
+        None,
+        channels,
+        size,
+        legacy_resize=settings.rules == 1,
+        workers=settings.workers,
     )
     labelled = names is not None and all(part.labels is not None for part in held.values())
     classes, bank = (tuple(names), held["probe"]) if labelled and names else (None, None)
