@@ -43,7 +43,7 @@ def rescued(
     fix = first_fix(found, session.settings)
     assert fix is not None
     checkpoint = None if "views" in fix[1] else _last_healthy(folder, found)
-    settings = apply_changes(session.settings, fix[1])
+    failed, settings = session.settings, apply_changes(session.settings, fix[1])
     session = Session.open(settings, session.fabric, session.start)
     if checkpoint is not None:
         checkpoint = transplant(checkpoint, session.learner)
@@ -54,7 +54,7 @@ def rescued(
         back_to = 0 if checkpoint is None else int(checkpoint["step"])
         rescue = Rescue(found.verdict, step, found.first_bad_step, back_to, fix[0].change, fix[1])
         before, first = read_rescues(folder)
-        write_rescues(folder, [*before, rescue], first or session.settings.model_dump(mode="json"))
+        write_rescues(folder, [*before, rescue], first or failed.model_dump(mode="json"))
         log.warning("rescue: training continues from step %d with this change: %s", back_to, rescue.fix)
     session.fabric.barrier()
     return session, checkpoint
