@@ -2,7 +2,8 @@
 
     python -m benchmarks.data.index [--files 50000]
 
-The files are links to small JPEGs in 100 classes. Each measurement is a new process without workers.
+The files are links to small JPEGs in 100 classes. Each measurement is a new process without workers. The
+smaller folder is measured before and after the larger one, because a machine's speed drifts.
 """
 
 import json
@@ -14,6 +15,7 @@ import tempfile
 import time
 from pathlib import Path
 
+import numpy as np
 from PIL import Image
 
 from benchmarks.harness import command, machine, markdown, options, save
@@ -65,7 +67,8 @@ def main():
         measure(*arguments.measure)
         return
     sizes = arguments.files, 10 * arguments.files
-    small, large = map(of_size, sizes)
+    before, large, after = map(of_size, (*sizes, sizes[0]))
+    small = {name: np.mean([before[name], after[name]], axis=0) for name in large}
     rows = [["index", *(f"CPU s, {files:,} files" for files in sizes), "ratio", "peak MB of each"]]
     for name in small:
         (short, low), (long, high) = small[name], large[name]

@@ -133,8 +133,11 @@ def _no_folder(path: Path) -> UsageError:
 
 def _unchanged(old: _Listing, new: _Listing) -> tuple[Ints, Ints]:
     """Return the rows of unchanged files (same path, size and time) in the old and in the new listing."""
-    place = {path: row for row, path in enumerate(old.paths)}
-    there = np.array([place.get(path, -1) for path in new.paths], dtype=np.int64)
+    if all(map(np.array_equal, old.paths.columns("").values(), new.paths.columns("").values())):
+        there = np.arange(len(new.paths))
+    else:
+        place = {path: row for row, path in enumerate(old.paths)}
+        there = np.array([place.get(path, -1) for path in new.paths], dtype=np.int64)
     here = np.flatnonzero(there >= 0)
     there = there[here]
     same = (old.size[there] == new.size[here]) & (old.changed[there] == new.changed[here])
