@@ -66,7 +66,7 @@ BAD = {
     "command": (["pretrian"], ["pretrian"]),
     "flag": (["pretrain", "--epoch", "3"], ["--epoch", "--epochs"]),
     "flag without value": (["pretrain", "--epochs"], ["--epochs"]),
-    "no epochs": (["pretrain", "--epochs", "0"], ["--epochs", "greater than or equal to 1"]),
+    "no epochs": (["pretrain", "--epochs", "0"], ["--epochs", "1"]),  # typer's wording depends on its version
     "ill-typed flag": (["pretrain", "--epochs", "ten"], ["--epochs", "integer"]),
     "ill-typed setting": (["pretrain", "--set", "epochs=ten"], ["epochs", "'ten'", "integer"]),
     "part without value": (["pretrain", "--set", "target=null"], ["target", "directpred", "null"]),

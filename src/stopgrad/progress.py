@@ -102,7 +102,8 @@ class Display:
 
     def __exit__(self, *_: object) -> None:
         self._ended.set()
-        self._bars.stop()
+        if self.live:  # older versions of rich would print an empty line
+            self._bars.stop()
 
     @contextmanager
     def phase(self, title: str, total: int | None, done: int, kept: bool) -> Iterator[Phase]:
