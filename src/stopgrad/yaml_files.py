@@ -33,7 +33,7 @@ class _Loader(yaml.SafeLoader):
 
 _Loader.add_constructor("tag:yaml.org,2002:int", _Loader.construct_whole_number)
 _Loader.add_constructor(
-    "tag:yaml.org,2002:timestamp", _Loader.construct_yaml_str
+    "tag:yaml.org,2002:timestamp", lambda loader, node: node.value
 )  # a folder named 2026-01-31
 
 

@@ -63,10 +63,10 @@ def load_foreign(path: Path, model: str, image_size: int | None = None) -> Forei
             weights do not match the model exactly.
         MissingExtra: if timm is not installed.
     """
-    weights = read_weights(path)
+    stored = read_weights(path)
     settings = _settings(network_of(str(path), model))
     encoder = _build(settings, 3, image_size or _usual_size(settings))
-    weights, match, others = recognise(path, encoder, weights, model)
+    weights, match, others = recognise(path, encoder, stored, model)
     first = next(name for name, w in encoder.body.state_dict().items() if w.ndim == 4)
     shape = weights[match.key(first)].shape
     if len(shape) != 4 or shape[1] not in (1, 3):
