@@ -10,13 +10,14 @@ Shapes: B batch, C channels, H W a picture, S image side, D features.
 """
 
 import copy
+import io
 import json
 import os
 import subprocess
 import sys
 import warnings
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stdout
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -472,7 +473,7 @@ def _write_onnx(encoder: PretrainedEncoder, path: Path) -> None:
     for library in ("onnx", "onnxscript", "onnxruntime"):
         require(library, "onnx")
     module, images, sizes = _traceable(encoder)
-    with _traced("onnx", encoder):
+    with _traced("onnx", encoder), redirect_stdout(io.StringIO()):  # older versions of onnxscript print
         torch.onnx.export(
             module, images, path, dynamo=True, dynamic_shapes=sizes, input_names=["images"],
             output_names=["features"], external_data=False, verbose=False,

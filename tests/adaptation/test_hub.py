@@ -48,7 +48,7 @@ def test_a_model_of_the_hub_is_planned_adapted_and_compared_as_published(
         for part in (data.train, data.test)
     )
     frozen, passes = Published.of(f"hf:{MODEL}", None).frozen(), Passes(torch.device("cpu"))
-    ours = passes(frozen.on(passes.device), data.test, torch.arange(9), frozen.size, frozen.unchanged)
+    ours = passes(frozen.on(passes.device), data.test, torch.arange(len(test)), frozen.size, frozen.unchanged)
     torch.testing.assert_close(ours[:, 0], test, atol=1e-4, rtol=1e-4)
     expected = knn_accuracy(test, data.test.labels, train, data.train.labels, 3)
     assert summary["published"]["frozen"]["score"] == pytest.approx(expected)

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from stopgrad.data.sources.checks import Ints
 from stopgrad.errors import UsageError, first_line
 from stopgrad.evaluation.vector_files import Floats, read_blocks, rows_at_once
-from stopgrad.files import whole_file
+from stopgrad.files import replace_file, whole_file
 from stopgrad.progress import phase
 
 log = logging.getLogger(__name__)
@@ -97,7 +97,7 @@ class Saved:
                 names = (f"{self.out}.bak{number or ''}" for number in itertools.count())
                 os.rename(self.out, kept := next(name for name in names if not os.path.lexists(name)))
                 log.warning("%s: was written or changed by something else; it is kept as %s", self.out, kept)
-            os.replace(new, self.out)
+            replace_file(new, self.out)
             self._remove("*.piece", "*.keys", but=record)
 
     def _find(self, keys: Ints) -> Ints:

@@ -62,6 +62,8 @@ def _refused(scope: Scope) -> PlainTextResponse | None:
         return PlainTextResponse("The explorer only reads.", 405, {"allow": "GET, HEAD"})
     if len(scope["query_string"]) > LONGEST:
         return PlainTextResponse(f"The query is longer than {LONGEST} bytes.", 414)
+    if "\0" in scope["path"]:  # older versions of Starlette fail on it
+        return PlainTextResponse("No such page.", 404)
     return None
 
 
