@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from PIL import Image, ImageOps
 
+from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.checks import Checks
 from stopgrad.data.sources.contents import settle
@@ -140,6 +141,17 @@ def test_one_pixel_does_not_change_the_scale(dtype, gain, corner):
     file = tiff(values[0], dtype)
     for read in (alone(file), together(file)[0][0]):
         same(read[0, 1:], picture()[0, 1:])
+
+
+def test_colours_are_not_tinted():
+    hazy = picture(3).clip([[[0]], [[20]], [[40]]])
+    same(together(png(hazy * 16))[0][0], hazy)
+
+
+def test_a_tiff_that_the_user_has_opened_with_pillow_keeps_its_bits(tmp_path):
+    (tmp_path / "x.tif").write_bytes(tiff(last(picture(3) * 4), "uint16"))
+    with Image.open(tmp_path / "x.tif") as image:
+        same(pixels_of(image, Reading(range=(0, 1020))), picture(3))
 
 
 def test_one_wild_image_does_not_change_the_scale():

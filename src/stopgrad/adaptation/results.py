@@ -110,7 +110,7 @@ def finish(
         **nodes,
     }
     facts = sample.facts | size_facts(dataset)
-    start = [{"kind": "start", "step": 0, "epoch": 0, "facts": facts}] if facts else []
+    start: list[dict[str, Any]] = [{"kind": "start", "step": 0, "epoch": 0, "facts": facts}] if facts else []
     write_text(folder.metrics, "".join(to_json(METRICS.stamped(one)) + "\n" for one in (*start, row)))
     run = Run(folder.path)
     found, seconds = run.examined(run.readings_with(nodes)).to_dict(), time.monotonic() - started

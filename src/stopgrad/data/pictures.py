@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 
 def pixels_of(picture: "str | Path | Image | Values | Tensor", reading: Reading) -> Tensor:
     """Return uint8 (C, H, W); see `stopgrad.exports.Transform`. Warn if bands are left out unasked."""
+    unread_tiff = getattr(picture, "format", None) == "TIFF" and getattr(picture, "tile", None)
+    if unread_tiff and (reading.range or reading.spectral) and not getattr(picture, "is_animated", False):
+        picture = getattr(picture, "filename", None) or picture  # Pillow would drop bits and bands
     name, form = picture if isinstance(picture, str | Path) else "transform", None
     try:
         if isinstance(picture, Tensor):

@@ -45,7 +45,11 @@ def _without_filler(ordered: Floats) -> Floats:
 
 def common_range(images: Floats) -> Spans:
     """Return one range for each band from the `extremes` of some images, (N, C, 4)."""
-    return tuple(_span(band[~np.isnan(band[:, 0])]) for band in images.swapaxes(0, 1))
+    spans = tuple(_span(band[~np.isnan(band[:, 0])]) for band in images.swapaxes(0, 1))
+    black, white = envelope(spans)
+    if len(spans) == 3 and all(high - low >= 0.75 * (white - black) for low, high in spans):
+        return ((black, white),) * 3  # ranges of their own would gain few levels, and tint the colours
+    return spans
 
 
 def _span(images: Floats) -> tuple[float, float]:
@@ -81,7 +85,8 @@ def customary(low: float, high: float, dtype: str) -> Spans | None:
 def own_range(values: Floats, dtype: str) -> Spans:
     """Return the range of an image (C, H, W) that belongs to no data set. All its bands share it."""
     found = extremes(values)
-    ends = np.where([True, False, True, False], np.fmin.reduce(found), np.fmax.reduce(found))
+    ends: Floats = np.fmin.reduce(found)
+    ends[1::2] = np.fmax.reduce(found)[1::2]
     low, high = ends[:2] if ends[0] < ends[1] else ends[2:]
     return customary(low, high, dtype) or common_range(ends[None, None])
 

@@ -109,7 +109,7 @@ def check_size(height: int, width: int, planes: int = 1) -> None:
 def upright(values: Values, orientation: object) -> Values:
     """Apply an EXIF orientation to (C, H, W)."""
     values = values.swapaxes(1, 2) if orientation in (5, 6, 7, 8) else values
-    return np.flip(values, mirrored(orientation))
+    return np.flip(values, tuple(mirrored(orientation)))
 
 
 def mirrored(orientation: object) -> list[int]:
