@@ -51,14 +51,15 @@ def test_it_finds_the_stripes_that_the_frozen_network_misses(run):
     assert sg.probe(run)["knn"] == summary["knn"] == compared["result"]["score"] == 1
     assert compared["gain"] == pytest.approx(1 - compared["frozen"]["score"])
     assert compared["gain"] > 0
-    assert (compared["frozen"]["size"], compared["train_images"], compared["test_images"]) == (160, 72, 9)
+    assert (compared["frozen"]["size"], compared["train_images"], compared["test_images"]) == (160, 74, 8)
 
 
 def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp_path, monkeypatch):
     """Turned stripes could be from the same folder, but they belong to another class."""
     monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    data = {"name": str(stripes), "rules": 2}  # on so few images, the guess depends on which are held out
     guessed, checked = (
-        sg.adapt(stripes, tmp_path / way, sources=sources, choose_by=way, views=4) for way in ("rule", "auto")
+        sg.adapt(data, tmp_path / way, sources=sources, choose_by=way, views=4) for way in ("rule", "auto")
     )
     assert "rotation" in guessed["adapted"]["ignored"]
     assert "if that is wrong, add --ignore none" in guessed._repr_html_()
@@ -125,11 +126,9 @@ def test_the_refusal_of_timm_gives_a_command_that_teaches_a_student(
     assert "(adapted/" in joined["adapted"]["encoder"]
 
 
-def test_the_rule_reads_no_label_and_a_config_repeats_a_run(run, stripes, stopgrad, tmp_path):
-    (flat := tmp_path / "flat").mkdir()
-    for file in stripes.glob("*/*"):
-        shutil.copy(file, flat / f"{file.parent.name}{file.name}")
-    ended = stopgrad("adapt", "--config", run / "config.yaml", "--data", flat, "--out", tmp_path / "again")
+def test_the_rule_reads_no_label_and_a_config_repeats_a_run(run, stopgrad, tmp_path):
+    flat = ("--set", "data.layout=flat")
+    ended = stopgrad("adapt", "--config", run / "config.yaml", *flat, "--out", tmp_path / "again")
     assert "Accuracy needs labels" in ended.out
     assert Run(tmp_path / "again").summary["published"]["measure"] == "quality"
     torch.testing.assert_close(*(sg.load_encoder(one).state_dict() for one in (run, tmp_path / "again")))

@@ -36,7 +36,7 @@ def vectors(run, stripes):
 def test_every_view_counts_once_with_its_image_and_once_with_neighbours(alone):
     assert Run(alone).summary["adapted"]["chosen"]["views"] == "both"
     counted = torch.load(alone / "cached-features/moments.pt")["value"]["moments"]["count"]
-    assert counted == 72 * 2 * 2
+    assert counted == 74 * 2 * 2
 
 
 def test_streamed_equals_whole(alone, stripes, tmp_path, monkeypatch):
@@ -68,10 +68,10 @@ def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sour
     while stops:
         with pytest.raises(KeyboardInterrupt):
             sg.adapt(images, out, sources=sources[::2], views=2, width=12, resume=True)
-    shutil.copy(images / "a/00.png", images / "a/new.png")
-    with pytest.raises(UsageError, match="images were added"):
+    (images / "a/00.png").rename(images / "a/new.png")
+    with pytest.raises(UsageError, match=r"missing or unreadable \(a/00.png\), 1 image added"):
         sg.adapt(out=out, resume=True)
-    (images / "a/new.png").unlink()
+    shutil.copy(images / "a/new.png", images / "a/00.png")
     sg.adapt(out=out, resume=True)
     assert len(done) == len(set(done))
     assert torch.equal(vectors(out, stripes), vectors(alone, stripes))

@@ -209,7 +209,7 @@ def test_survey_is_what_would_be_loaded(fill, tmp_path: Path, monkeypatch):
     own = settings(tmp_path, limit=25)
     data = load_dataset(own)
     with monkeypatch.context() as patch:
-        patch.setattr(FilePart, "_decode", None)
+        patch.setattr(FilePart, "decode", None)
         found = survey(own)
     assert (found.images, found.classes) == (len(data.train), data.classes) == (25, ("a", "b"))
     assert (found.height, found.width) == (int(np.median([image.shape[1] for image in data.train])), 10)
