@@ -112,7 +112,7 @@ def test_a_run_that_starts_from_another_keeps_its_range(run, tiles):
 def test_too_few_bands_and_strips_are_refused_in_one_line(run, tmp_path):
     for size, reason in (((16, 16), "3 of the 13 bands"), ((2_000_000, 1), "aspect ratio")):
         Image.new("1", size).save(tmp_path / "x.png")
-        with pytest.raises(UsageError, match=reason):
+        with pytest.raises(UsageError, match=f"1 unsuitable.*{reason}"):
             sg.embed(run, tmp_path / "v.npz", tmp_path, **QUIET)
 
 

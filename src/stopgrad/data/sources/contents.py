@@ -221,7 +221,7 @@ class _Files:
         if own := [dtype for dtype in types if reading.spans_of(dtype) is None]:
             warnings.append(
                 f"each {' or '.join(own)} image is scaled by its own values, because the run has no range "
-                "for them; differences in brightness between images are lost"
+                "for them; set data.range to keep differences in brightness"
             )
         for dtype, ends in (self._extremes(reading, SMALLEST_SAMPLE) if own != types else {}).items():
             found, given = common_range(ends), reading.spans_of(dtype)

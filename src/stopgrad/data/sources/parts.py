@@ -6,6 +6,7 @@ Shapes: N images, C channels, H W pixels.
 import io
 import logging
 import os
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -69,6 +70,8 @@ class Skipped:
 
 
 NO_IMAGES = "no images"
+_INTACT = re.compile("data.bands|data.decoder|exceeds limit|an array|not installed|without an image")
+"""Words in the reasons for skipping a file that is not damaged."""
 
 
 def summarise(skipped: Iterable[Skipped]) -> str:
@@ -77,16 +80,19 @@ def summarise(skipped: Iterable[Skipped]) -> str:
     >>> summarise([Skipped("*.mov", NO_IMAGES, 12), Skipped("a.jpg", "empty file")])
     '12 .mov, 1 damaged: a.jpg'
     """
-    kinds, damaged = [], []
+    kinds: list[str] = []
+    single: dict[str, list[str]] = {}
     for file in skipped:
         if file.count is None:
-            damaged.append(file.path)
+            single.setdefault("unsuitable" if _INTACT.search(file.reason) else "damaged", []).append(
+                file.path
+            )
         else:
             hint = "" if file.reason == NO_IMAGES else f" ({file.reason})"
             kinds.append(f"{file.count} {file.path.removeprefix('*') or 'without a suffix'}{hint}")
-    if damaged:
-        more = ", ..." if len(damaged) > 3 else ""
-        kinds.append(f"{len(damaged)} damaged: {', '.join(damaged[:3])}{more}")
+    for word, paths in single.items():
+        more = ", ..." if len(paths) > 3 else ""
+        kinds.append(f"{len(paths)} {word}: {', '.join(paths[:3])}{more}")
     return ", ".join(kinds)
 
 
