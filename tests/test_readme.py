@@ -1,5 +1,6 @@
 """A newcomer types what the README and the guides say, in their order, with a folder of photographs."""
 
+import multiprocessing
 import re
 import shlex
 import sys
@@ -41,7 +42,40 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
     monkeypatch.setattr("stopgrad.training.published.MOST", 8)
 
 
+@pytest.fixture
+def spawn():
+    """Processes start as on macOS and Windows."""
+    before = multiprocessing.get_start_method(allow_none=True)
+    multiprocessing.set_start_method("spawn", force=True)
+    yield
+    multiprocessing.set_start_method(before, force=True)
+
+
+UNGUARDED = """
+import multiprocessing, resource
+from stopgrad.adaptation import plan, sources
+from stopgrad.evaluation import linear
+
+print("begins", flush=True)
+multiprocessing.set_start_method("spawn", force=True)
+sources.DEFAULTS, plan.MOST_VIEWS, linear.GRID, linear.MAX_ITERATIONS = {}, 1, (1.0,), 5
+%s
+files = {"name": "photos", "image_size": None, "workers": 1}
+sg.pretrain(files, out="runs/files", recipe="digits-smoke", epochs=1, batch_size=8, quiet=True)
+assert resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime > 0, "no worker was needed"
+"""
+
+
 @pytest.mark.usefixtures("photos")
+def test_the_readmes_python_and_a_training_need_no_main_guard(forks, tmp_path):
+    blocks = re.findall(r"^```python\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)
+    (script := tmp_path / "script.py").write_text(UNGUARDED % "".join(blocks), encoding="utf-8")
+    status, out, err = forks.start(script).wait()
+    assert (status, out.count("begins")) == (0, 1), err
+    assert len(list(tmp_path.glob("runs/*/report.html"))) == 2
+
+
+@pytest.mark.usefixtures("photos", "spawn")
 def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
     done = 0
     for kind, text in re.findall(r"^```(sh|python)\n(.*?)^```$", README, re.DOTALL | re.MULTILINE):

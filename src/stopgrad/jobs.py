@@ -308,7 +308,7 @@ def embed(
     path = Path(out)
     check_suffix(path)
     if path.is_dir():
-        raise UsageError(f"--out {path}: is a folder; choose the name of a file")
+        raise UsageError(f"--out {path}: is a directory; choose the name of a file")
     fabric = connect(device, precision) if distributed and started_by_torchrun() else None
     loaded = load_run(Path(run), device, precision, fabric)
     named = "name" in data if isinstance(data, Mapping) else data is not None

@@ -164,7 +164,7 @@ def test_a_file_that_the_user_wrote_or_changed_is_kept(embed, check, embedding, 
     assert [file.read_bytes() for file in sorted(tmp_path.glob("*.bak*"))] == [b"my notes", doubled]
     assert "v.npz.bak1" in caplog.text
     os.mkdir("table.parquet")
-    with pytest.raises(UsageError, match="is a folder"):
+    with pytest.raises(UsageError, match="is a directory"):
         embed("table.parquet")
 
 
