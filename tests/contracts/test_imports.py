@@ -34,7 +34,7 @@ LAYERS = (
     ("__init__", "__main__"),
 )
 # Stricter than the rows
-ONLY: dict[str, set[str]] = {"diagnostics": {"files", "ranks"}, "__main__": {"cli"}}
+ONLY: dict[str, set[str]] = {"diagnostics": {"files", "ranks", "shell"}, "__main__": {"cli"}}
 NEVER = {("training", "theory")}
 
 LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}
