@@ -41,7 +41,7 @@ from stopgrad.training.build import LoadedRun, load_run
 from stopgrad.training.distributed import connect, restartable, started_by_torchrun
 from stopgrad.training.given import given_settings
 from stopgrad.training.plan import seconds_of
-from stopgrad.training.probes import probe_features
+from stopgrad.training.probes import probe_with_copies
 from stopgrad.training.run_data import (
     run_data,
     what_was_read,
@@ -259,7 +259,7 @@ def probe(
             f"probe: {settings.name} has no labels{why}; sort its images into one folder per class, or add "
             "--labels FILE"
         )
-    figures = probe_features(loaded.learner, loaded.embedder, dataset, loaded.settings.evaluation)
+    figures = probe_with_copies(loaded.learner, loaded.embedder, dataset, loaded.settings.evaluation)
     about = {"run": str(run), "data": settings.name, "step": loaded.step}
     return {**about, **figures, "read": read, "skipped": skipped}
 

@@ -156,18 +156,26 @@ def probe_teacher(
 
 def probe_features(
     learner: Learner, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
-) -> dict[str, Any]:
+) -> dict[str, float | None]:
     """Return accuracies of kNN and linear probes on the encoder's features h, in [0, 1], on the test part.
 
     kNN searches among the labelled training images. The linear probes choose their regularisation on the
     validation part. Probes with ``_20`` are fitted with 20 labels per class, those with ``_raw`` without
     standardising. ``linear_probe_top5`` counts an image as right if its class is among the five best of
     ``linear_probe``. All values are None if there are no labels or the features are not finite. See also
-    `BALANCED`, and `Probed.copies` for the entry ``copies``.
+    `BALANCED`.
     """
+    found = probe_learners([learner], embedder, dataset, settings)[:1]
+    return figures_of(found, dataset, settings, embedder.device)[0]
+
+
+def probe_with_copies(
+    learner: Learner, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
+) -> dict[str, Any]:
+    """Return the accuracies of `probe_features`, and `Probed.copies` as the entry ``copies``."""
     found, pixels = probe_learners([learner], embedder, dataset, settings)
     figures = figures_of([found], dataset, settings, embedder.device)[0]
-    return {**figures, "copies": copies} if pixels and (copies := pixels.copies(dataset)) else figures
+    return {**figures, "copies": pixels and pixels.copies(dataset)}
 
 
 def figures_of(
