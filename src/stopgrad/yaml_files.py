@@ -65,8 +65,10 @@ def parse_yaml(text: str, called: str) -> Any:
     except (yaml.YAMLError, ValueError, LookupError) as error:  # the last two: a tag that does not fit
         mark, problem = getattr(error, "problem_mark", None), getattr(error, "problem", None) or ""
         line = f" in line {mark.line + 1}" if mark else ""
-        hints = {"'\\t'": "; indent with spaces, not tabs", "escape": _BACKSLASH}
+        hints = {"'\\t'": "; indent with spaces, not tabs", "escape": _BACKSLASH, "'`'": "; remove the ```"}
         hint = next((hint for sign, hint in hints.items() if sign in problem), "")
+        if not hint and "\xa0" in text:
+            hint = "; replace its no-break spaces by plain ones"
         raise UsageError(f"{called} not YAML{line}{hint}") from None
 
 

@@ -19,6 +19,8 @@ REFUSED = {
     "tabs": ("data:\n\tname: a", "line 2; indent with spaces"),
     "no escape": (r'data: "C:\Users"', "single quotes"),
     "escape": (r'data: "C:\tiles"', "single quotes"),
+    "fence": ("```yaml\nseed: 1\n```", "remove the ```"),
+    "pasted": ("seed:\xa01\nepochs: 1", "no-break spaces"),
     "tag": ("seed: !!bool x", "not YAML"),
 }
 
