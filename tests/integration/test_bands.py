@@ -22,6 +22,7 @@ from stopgrad.data.sources.formats.arrays import from_array
 from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError
 from stopgrad.run import Run
+from stopgrad.training.published import Published
 
 slow = pytest.mark.slow
 QUIET = {"device": "cpu", "quiet": True}
@@ -107,6 +108,13 @@ def test_a_run_that_starts_from_another_keeps_its_range(run, tiles):
         != resolve({"data": data}).data.range
     )
     assert all(op.op != "grayscale" for op in started.but(views="simclr-32").make_views().first)
+
+
+@pytest.mark.parametrize("bands", [1, 3])
+def test_weights_for_13_bands_can_be_compared_on_fewer(bands, run):
+    frozen = Published.of(str(run), None).frozen(bands)
+    assert frozen.encoder.channels == bands
+    assert frozen.on(torch.device("cpu"))(torch.rand(2, bands, 16, 16)).isfinite().all()
 
 
 def test_too_few_bands_and_strips_are_refused_in_one_line(run, tmp_path):

@@ -72,7 +72,8 @@ class Published(NamedTuple):
 
     def frozen(self, bands: int = 3) -> "Prepared":
         """Load the network for images with so many bands; `UsageError` if the weights do not fit."""
-        encoder = build_encoder(self.encoder, len(self.mean) if bands in (1, 3) else bands, self.size)
+        channels = len(self.mean) if {bands, len(self.mean)} <= {1, 3} else bands
+        encoder = build_encoder(self.encoder, channels, self.size)
         read_into(encoder, self.weights)
         return Prepared(encoder, self.mean, self.std)
 
