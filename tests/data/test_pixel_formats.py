@@ -182,6 +182,24 @@ def test_nodata_is_black_and_outside_the_range(dtype, mark, how):
     same(together(*files, nodata=mark if how == "setting" else None)[0][:, 0], [expected, 0 * expected])
 
 
+@pytest.mark.parametrize(("dtype", "mark"), [("uint16", 0), ("float32", -999), ("float32", 1e20)])
+def test_nodata_that_is_not_declared_is_outside_the_range(dtype, mark):
+    values = picture()[0] + 29000.0
+    values[:20] = mark
+    files = [tiff(one, dtype) for one in (values, np.full_like(values, mark))]
+    same(together(*files)[0][0, 0, 20:], picture()[0, 20:])
+
+
+def test_images_that_the_range_leaves_blank_are_counted():
+    files = [tiff(picture()[0] * gain, "uint16") for gain in (1, 100, 200)]
+    assert "1 of 3 measured images are nearly blank" in together(*files)[1].warnings[0]
+    assert together(*files[1:])[1].warnings == ()
+
+
+def test_nodata_for_8_bit_images_gets_a_warning():
+    assert "data.nodata is not applied" in together(png(picture(), "uint8"), nodata=255)[1].warnings[0]
+
+
 def test_a_fourth_band_is_data_unless_it_looks_like_alpha():
     pixels = picture(4)
     file = tiff(last(pixels * 16), "uint16")

@@ -17,11 +17,12 @@ import stopgrad as sg
 from stopgrad import jobs
 from stopgrad.adaptation import pipeline
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.copies import NEAR, likeness
 from stopgrad.report.answer import answer
 from stopgrad.report.data import what_was_read
 from stopgrad.run import Run
 
-from .trees import clips, fill, write
+from .trees import clips, fill, picture, write
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
 TINY = {
@@ -156,6 +157,27 @@ def test_copies_are_counted_beside_the_accuracy(run, tmp_path, stopgrad):
     shutil.copytree(tmp_path / "train/cat", tmp_path / "test/cat")
     Image.open(tmp_path / "train/dog/000.jpg").resize((96, 64)).save(tmp_path / "test/dog/larger.jpg")
     assert "11 of 21 (10 exact, 1 near)" in stopgrad("probe", str(run), "--data", str(tmp_path)).out
+
+
+def test_a_shared_border_of_nodata_makes_no_copy():
+    tiles = [torch.from_numpy(picture(seed) // 4 + 150).permute(2, 0, 1) for seed in range(9)]
+    for tile in tiles:
+        tile[:, :8] = 0
+    assert likeness(tiles[1:], tiles[:-1]).max() < NEAR < likeness(tiles, [x // 2 for x in tiles]).min()
+
+
+@pytest.mark.slow
+def test_two_processes_equal_one_with_few_labels(tmp_path, forks):
+    fill(root := tmp_path / "images", "cat", "dog", count=6)
+    fill(root, "unlabelled", count=42)  # most batches of a process have no label
+    one, two = tmp_path / "one", tmp_path / "two"
+    pretrain(root, one, lr=1e-4)
+    forks.run(
+        "stopgrad", "pretrain", "--config", one / "config.yaml", "--out", two, launcher="torchrun", world=2
+    )
+    assert stored(one) == stored(two)
+    probes = [torch.load(Run(out).folder.checkpoint)["probe"] for out in (one, two)]
+    torch.testing.assert_close(*probes, atol=1e-3, rtol=1e-3)
 
 
 def test_frames_of_a_clip_are_near_copies_unless_the_clip_is_a_group(run, tmp_path, stopgrad):

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import torch
 from torch import Tensor
-from torch.nn.functional import affine_grid, avg_pool2d, grid_sample, interpolate, normalize
+from torch.nn.functional import affine_grid, avg_pool2d, grid_sample, interpolate, max_pool2d, normalize
 
 from stopgrad.data.sources.parts import FilePart, Part
 from stopgrad.evaluation.passes import read
@@ -16,6 +16,8 @@ SIDE, MARGIN = 32, 2
 """Images are compared at this size in pixels, without a margin, by which they may be moved or cropped."""
 NEAR = 0.96
 """Correlation of their edges above which two images are near copies (docs/measurements/folders.md)."""
+BLACK, WITHIN = 2, 0.7
+"""Grey level below which a pixel may be a border, and the correlation that the edges away from it need."""
 _PAIRS, _AT_ONCE, _STEPS = 32, 4096, 4
 
 
@@ -47,21 +49,32 @@ def likeness(first: list[Tensor], second: list[Tensor]) -> Tensor:
     """Return the correlation (N,) of the edges of N pairs of images (C, H, W), after aligning each pair.
 
     Brightness would not do: it is alike in all cells, faces or X-rays. Shift and zoom are found by
-    Gauss-Newton steps, as by Lucas and Kanade (1981).
+    Gauss-Newton steps, as by Lucas and Kanade (1981). Pairs that share only a black border, as tiles with
+    no-data do, get 0.
     """
-    fixed, moving, motion = _inner(_grey(first)), _grey(second), torch.zeros(len(first), 3)
+    grey, moving, motion = _grey(first), _grey(second), torch.zeros(len(first), 3)
+    fixed, black = _inner(grey), (grey.minimum(moving) < BLACK).float()
+    away = max_pool2d(black, 10, 2, 4)[:, 0, MARGIN:-MARGIN, MARGIN:-MARGIN] == 0
     place = (torch.arange(MARGIN, SIDE - MARGIN) + 0.5) * 2 / SIDE - 1
     down, right = torch.gradient(fixed, spacing=2 / SIDE, dim=(1, 2))
     slopes = torch.stack([right, down, right * place + down * place[:, None]], dim=1).flatten(2)
     solve = torch.linalg.solve(slopes @ slopes.mT + 1e-3 * torch.eye(3), slopes)
     moved, edges, most = _inner(moving), _edges(fixed), 2 * MARGIN / SIDE
-    best = (edges * _edges(moved)).sum(1)
+    within = _edges(fixed.where(away, torch.nan))
+    # drawings have hardly any edges away from their black lines
+    unknown = (within.abs() > 1e-3).float().mean(1) < 0.2
+
+    def correlation(other: Tensor) -> Tensor:
+        agree = (within * _edges(other.where(away, torch.nan))).sum(1) > WITHIN
+        return (edges * _edges(other)).sum(1).where(agree | unknown, 0)
+
+    best = correlation(moved)
     for _ in range(_STEPS):
         motion = (motion + (solve @ (fixed - moved).flatten(1)[..., None])[..., 0]).clamp(-most, most)
         matrix = torch.cat([(1 + motion[:, 2, None, None]) * torch.eye(2), motion[:, :2, None]], dim=2)
         grid = affine_grid(matrix, list(moving.shape), align_corners=False)
         moved = _inner(grid_sample(moving, grid, padding_mode="border", align_corners=False))
-        best = best.maximum((edges * _edges(moved)).sum(1))
+        best = best.maximum(correlation(moved))
     return best
 
 
@@ -78,7 +91,7 @@ def _inner(greys: Tensor) -> Tensor:
 
 
 def _edges(x: Tensor) -> Tensor:
-    return normalize(torch.cat([x.diff(dim=1).flatten(1), x.diff(dim=2).flatten(1)], dim=1))
+    return normalize(torch.cat([x.diff(dim=1).flatten(1), x.diff(dim=2).flatten(1)], dim=1).nan_to_num())
 
 
 def _standard(vectors: Tensor) -> Tensor:

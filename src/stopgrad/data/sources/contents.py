@@ -70,9 +70,13 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
         )
     warnings = files.left_out(reading)
     if reading.range is None:
-        reading = reading.but(range=files.range(reading))
+        found = files.extremes(reading, SAMPLE)
+        reading = reading.but(range=files.range(found))
+        warnings += _faint(found, reading)
     else:
         warnings += files.outside_range(reading)
+    if reading.nodata and any(not form.type for form in files.groups):
+        warnings.append("data.nodata is not applied to 8-bit images")
     decided = {name: value for name, value in reading if value != getattr(settings, name)}
     return Contents(decided, unfit, files.describe(reading), tuple(warnings))
 
@@ -179,7 +183,7 @@ class _Files:
                         unfit[row] = f"{error} (with data.decoder=1, as in runs before version 0.3)"
         return unfit
 
-    def _extremes(self, reading: Reading, most: int) -> dict[str, Floats]:
+    def extremes(self, reading: Reading, most: int) -> dict[str, Floats]:
         """Return the `extremes` (N, C, 4) of a sample of each number type that needs a range."""
 
         def look(row: int) -> tuple[str, Floats] | None:
@@ -199,9 +203,9 @@ class _Files:
             for dtype in dict(found)
         }
 
-    def range(self, reading: Reading) -> Range | None:
-        """Measure the range. Number types share it unless their values have different scales."""
-        if not (found := self._extremes(reading, SAMPLE)):
+    def range(self, found: dict[str, Floats]) -> Range | None:
+        """Return the range for some `extremes`. Number types share it unless they have different scales."""
+        if not found:
             return None
         each = {dtype: common_range(ends) for dtype, ends in found.items()}
         if any(not form.type for form in self.groups):  # keep the look of the 8-bit pictures beside them
@@ -223,7 +227,7 @@ class _Files:
                 f"each {' or '.join(own)} image is scaled by its own values, because the run has no range "
                 "for them; set data.range to keep differences in brightness"
             )
-        for dtype, ends in (self._extremes(reading, SMALLEST_SAMPLE) if own != types else {}).items():
+        for dtype, ends in (self.extremes(reading, SMALLEST_SAMPLE) if own != types else {}).items():
             found, given = common_range(ends), reading.spans_of(dtype)
             if given and min(_levels(found, given), 4 * _levels(given, found)) < FEWEST_LEVELS:
                 warnings.append(
@@ -269,6 +273,21 @@ class _Files:
                 f"{dtype} from {_from_to(spans)}{each}" if spans else f"{dtype} scaled image by image"
             )
         return ", ".join([what, *types])
+
+
+def _faint(found: dict[str, Floats], reading: Reading) -> list[str]:
+    """Return a warning if the measured range leaves many images hardly any contrast in any band."""
+    faint, total = 0, sum(map(len, found.values()))
+    for dtype, ends in found.items():
+        widths = np.resize(np.diff(np.array(reading.spans_of(dtype))), ends.shape[1])
+        levels = np.nan_to_num(255 * (ends[..., 3] - ends[..., 2]) / widths).max(1)
+        faint += int(((levels > 0) & (levels < FEWEST_LEVELS / 4)).sum())
+    if 10 * faint <= total:
+        return []
+    return [
+        f"{faint:,} of {total:,} measured images are nearly blank in the range of the data set; "
+        "data.range=image gives each its own"
+    ]
 
 
 def _levels(values: Spans, given: Spans) -> float:

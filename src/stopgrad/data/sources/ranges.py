@@ -17,6 +17,8 @@ OUTLYING_PIXELS, OUTLYING_IMAGES = 0.001, 0.02
 """Shares of an image's pixels, and of the images, that may lie outside the range at each end."""
 _FILLERS = (-99999, -32768, -32767, -9999, 32767, 65535)
 """Usual marks of no-data, which files often do not declare."""
+_FAR = 8
+"""Any other value is such a mark if it lies below the rest by this many times their spread."""
 _LOOKED_AT = 1 << 18
 
 
@@ -36,10 +38,13 @@ def extremes(values: Floats) -> Floats:
 
 def _without_filler(ordered: Floats) -> Floats:
     for end in ordered[:1].tolist() + ordered[-1:].tolist():
-        if end in _FILLERS:
+        if end in _FILLERS or end >= 1e19:  # NumPy's masked arrays are filled with 1e20
             rest = ordered[ordered != end]
             if not len(rest) or 0 < rest[-1] - rest[0] < np.abs(rest[[0, -1]] - end).min():
                 ordered = rest
+    rest = ordered[ordered > ordered[:1]]
+    if len(rest) and rest[0] - ordered[0] > _FAR * (rest[-1] - rest[0]) and len(np.unique(rest)) >= 16:
+        return rest
     return ordered
 
 
@@ -55,6 +60,9 @@ def common_range(images: Floats) -> Spans:
 def _span(images: Floats) -> tuple[float, float]:
     if not len(images):
         return 0.0, 1.0
+    if 4 * (varied := images[:, 2] < images[:, 3]).sum() >= len(images):  # others may hold only no-data
+        least, most = images[varied, 0].min(), images[varied, 1].max()
+        images = images[varied | (images[:, 2] >= least - _FAR * (most - least))]
     lows, highs = np.sort(images[:, :2], axis=0).T
     cut = math.ceil(OUTLYING_IMAGES * len(images)) if len(images) >= 10 else 0
     margin = (highs[-1 - cut] - lows[cut]) / 2
