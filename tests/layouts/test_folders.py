@@ -57,6 +57,16 @@ train train_masks:- test:test
 train trainannot:- val:val valannot:-
 JPEGImages Segmentation{Class,Object}:-
 leftImg8bit/train leftImg8bit/val:val gtFine/{train,val}:-
+P pets/P
+train/train test/test:test
+train/P test/test:unused
+train_v2/P test/P:test
+train/P train_more/P
+train/P test_{easy,hard}/P:test
+Training {Public,Private}Test:test
+. test:test
+P P/test:test
+ISIC_Training_Input ISIC_Test_Input:test ISIC_Training_GroundTruth:-
 P cat/@eaDir/000.jpg:- #recycle:- $RECYCLE.BIN:- __MACOSX/P:- .Trash-1000:-
 """
 
@@ -93,6 +103,38 @@ def test_usual_trees(tree, tmp_path):
 def test_classes_with_misleading_names(names, parents, tmp_path):
     fill(tmp_path, *(f"{parent}/{name}" for parent in parents for name in names.split()), count=5)
     assert load_dataset(at(tmp_path), in_memory=False).classes == tuple(names.split())
+
+
+def test_a_class_called_train_above_the_splits(tmp_path):
+    fill(tmp_path, *braceexpand("{bus,train}/{train,test}"), count=6)
+    data = load_dataset(at(tmp_path))
+    assert (data.classes, data.test.labels.tolist()) == (("bus", "train"), [0] * 6 + [1] * 6)
+
+
+def test_a_class_called_mask_beside_one_called_original(tmp_path):
+    write(tmp_path, "mask/a.jpg", "original/b.jpg", "replay/c.jpg")
+    assert list(read(tmp_path)[0].values()) == ["mask", "original", "replay"]
+
+
+@pytest.mark.parametrize("layout", ["auto", "split/class"])
+def test_splits_may_spell_a_class_differently(layout, tmp_path):
+    write(tmp_path, *braceexpand("{train/{01,cafe\u0301,no_tumor},test/{1,caf\xe9,no Tumor}}/0.jpg"))
+    assert list(read(tmp_path, layout=layout)[0].values()) == ["01", "caf\xe9", "no_tumor"] * 2
+
+
+@pytest.mark.parametrize(
+    ("files", "named", "setting"),
+    [
+        ("patient{1,2,3}/0.png", "patient1/", "data.layout=group"),
+        ("{train/{a,b}/p{1..4},test/a/p4}/0.png", "in several splits: p4;", "data.group"),
+        ("r01c0{1,2}-ch{1..5}sk1.tiff", "r01c01-ch2sk1.tiff", "data.group"),
+        ("T32_B0{2,3,4}.tif", "T32_B02.tif", "data.group"),
+        ("{images,1st_manual}/0.png", "1st_manual/", "data.exclude"),
+    ],
+)
+def test_what_may_be_misread_gets_a_note(files, named, setting, tmp_path):
+    write(tmp_path, *braceexpand(files))
+    assert any(named in note and setting in note for note in read(tmp_path)[2].splitlines())
 
 
 def test_split_and_class_in_one_name(tmp_path):

@@ -123,3 +123,14 @@ def test_splits_that_cannot_be_read(content, says, tmp_path):
     (tmp_path / "splits.json").write_text(json.dumps(content), encoding="utf-8")
     with pytest.raises(UsageError, match=f"json: .*{says}"):
         Kept.read(tmp_path / "splits.json")
+
+
+def test_a_copy_with_names_in_another_normal_form_is_the_same_folder(tmp_path):
+    fill(tmp_path, "cafe\u0301", "the\u0301")
+    keep_splits(tmp_path / "splits.json", (before := load_dataset(at(tmp_path))).partition)
+    for stem in ("caf", "th"):
+        (tmp_path / f"{stem}e\u0301").rename(tmp_path / f"{stem}\xe9")
+    kept = Kept.read(tmp_path / "splits.json")
+    assert kept.lies_in(tmp_path)
+    with following(kept, exactly=True):
+        assert load_dataset(at(tmp_path)).test.images.equal(before.test.images)

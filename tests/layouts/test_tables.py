@@ -27,6 +27,7 @@ FORMS = {
     "another machine": PLAIN.replace("img/", "C:\\Users\\me\\img\\"),
     "names alone": PLAIN.replace("img/", "").replace(".jpg", ".JPG"),
     "numbers": PLAIN.replace("img/00", "").replace("img/0", "").replace(".jpg", ""),
+    "numbers in a folder": PLAIN.replace("img/0", "img/").replace(".jpg", ""),
     "converted": PLAIN.replace(".jpg", ".dcm"),
     "spelling": PLAIN.replace("big dog", "Big\xa0 Dog", 1).replace("é", "e\u0301", 1),
     "pandas": ",label,path\n" + "".join(f"{11 - i},{v},{k}\n" for i, (k, v) in enumerate(LABELS.items())),
@@ -139,3 +140,39 @@ def test_a_group_follows_the_split_of_any_of_its_rows(tmp_path, table):
     with pytest.raises(UsageError, match=r"'P0' is in test \(000.jpg\) and in train .* data.group=none"):
         read(tmp_path, labels=torn)
     assert read(tmp_path, labels=torn, group="none")[1]["001.jpg"] in ("train", "val")
+
+
+def test_names_without_a_suffix_and_the_label_minus_one(tmp_path, table):
+    write(tmp_path, "01.jpg", "001.jpg", "x.ome.tif", "y.jpg")
+    labels = read(tmp_path, labels=table("id,label\n01,-1\n001,1\nx,1\ny,NA"))[0]
+    assert labels == {"01.jpg": "-1", "001.jpg": "1", "x.ome.tif": "1", "y.jpg": None}
+
+
+def test_the_labels_are_not_taken_for_file_names(root, table):
+    with pytest.raises(UsageError, match="no row names an image of the folder: P1"):
+        read(root, labels=table("patient,label\nP1,0\nP2,1"))
+
+
+def test_an_empty_column_leaves_the_classes_of_the_folders(root, table):
+    assert read(root, labels=table("file,label\na/x.jpg,"))[0] == read(root)[0]
+
+
+def test_a_table_with_the_classes_of_the_folders_keeps_their_groups(tmp_path, table):
+    write(tmp_path, *(names := [f"{'ab'[i // 16]}/p{i // 4}/{i}.jpg" for i in range(32)]))
+    splits = read(tmp_path, labels=table("".join(f"{name},kind {name[0]}\n" for name in names)))[1]
+    assert len({(name[:4], split) for name, split in splits.items()}) == 8
+    other = table("".join(f"{name},{'xy'[i % 2]}\n" for i, name in enumerate(names)))
+    assert "data.group=folder" in read(tmp_path, labels=other)[2]
+
+
+@pytest.mark.parametrize(
+    ("content", "says"),
+    [
+        ("id,number,label\n0,1,a\n1,2,a\n2,0,b", "file names are from 'id', not 'number'"),
+        ("file,label,group,patient\n0.jpg,a,control,P1", "groups are from 'group', not 'patient'"),
+        ("file,split\n2.jpg,train", "in train by the table, which decides: test/2.jpg"),
+    ],
+)
+def test_a_choice_between_two_readings_gets_a_note(content, says, tmp_path, table):
+    write(tmp_path, "train/0.jpg", "train/1.jpg", "test/2.jpg")
+    assert says in read(tmp_path, labels=table(content))[2]

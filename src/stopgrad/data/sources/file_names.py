@@ -18,6 +18,8 @@ from stopgrad.data.sources.words import some
 from stopgrad.errors import UsageError
 
 MISSING, SEVERAL = -1, -2
+_WHOLE, _STEM, _NUMBER = range(3)
+"""How a file may be named: with its suffix, without it, or also without leading zeros."""
 
 
 class _Positions:
@@ -45,7 +47,7 @@ class FileNames:
         self._top = _key(os.path.basename(os.path.abspath(root)))
         self._exact = _Positions(paths)
         self._deepest = 1 + max((path.count("/") for path in paths), default=0)
-        self._endings: dict[tuple[int, bool], _Positions] = {}
+        self._endings: dict[tuple[int, int], _Positions] = {}
 
     def seen_from(self, below: str) -> "FileNames":
         """Return these images for a table in the subfolder ``below``, whose names may begin there."""
@@ -79,7 +81,9 @@ class FileNames:
             at = rows.index(SEVERAL)
             last = _key(names[at]).rpartition("/")[2]
             alike = (
-                p for p in self._paths if _ending(p, 1, False) == last or _ending(p, 1, True) == _bare(last)
+                p
+                for p in self._paths
+                if _ending(p, 1, _WHOLE) == last or _ending(p, 1, _NUMBER) == _bare(last)
             )
             raise UsageError(
                 f"line {lines[at]}: {some([names[at]])} fits several images ({some(alike)}); write its path "
@@ -112,10 +116,12 @@ class FileNames:
     def _ending_in(self, key: str, whole: bool = False) -> int:
         """Return the image whose path ends in ``key``, or is all of it."""
         depth = self._deepest if whole else key.count("/") + 1
-        for bare in (False, True):
-            if (depth, bare) not in self._endings:
-                self._endings[depth, bare] = _Positions(_ending(path, depth, bare) for path in self._paths)
-            if (row := self._endings[depth, bare][_bare(key) if bare else key]) != MISSING:
+        for form in (_WHOLE, _STEM, _NUMBER):
+            if form == _STEM and key == _bare(key):
+                continue  # 7 may have been 007
+            if (depth, form) not in self._endings:
+                self._endings[depth, form] = _Positions(_ending(path, depth, form) for path in self._paths)
+            if (row := self._endings[depth, form][_bare(key) if form == _NUMBER else key]) != MISSING:
                 return row
         return MISSING
 
@@ -124,11 +130,15 @@ def _key(path: str) -> str:
     return unicodedata.normalize("NFC", path).replace("\\", "/").replace("\xa0", " ").casefold()
 
 
-def _ending(path: str, depth: int, bare: bool) -> str:
+def _ending(path: str, depth: int, form: int) -> str:
     ending = "/".join(_key(path).split("/")[-depth:])
-    return _bare(posixpath.splitext(ending)[0]) if bare else ending
+    if form == _WHOLE:
+        return ending
+    stem = posixpath.splitext(ending)[0]
+    return _bare(stem) if form == _NUMBER else stem
 
 
 def _bare(stem: str) -> str:
     """Return a name without suffix as a spreadsheet would, which takes 007 for the number 7."""
-    return number[1] if (number := re.fullmatch(r"0*(\d+)(?:\.0+)?", stem)) else stem
+    above, slash, name = stem.removesuffix(".ome").rpartition("/")
+    return above + slash + (number[1] if (number := re.fullmatch(r"0*(\d+)(?:\.0+)?", name)) else name)

@@ -5,7 +5,7 @@ import os
 import re
 from array import array
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import compress
 from pathlib import Path
 
@@ -17,11 +17,20 @@ from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decode import printable
 from stopgrad.data.sources.index import Index, index_folder
 from stopgrad.data.sources.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
-from stopgrad.data.sources.layout import Folder, guessed_layout, mask_files, mask_folders, stated_layout
+from stopgrad.data.sources.layout import (
+    FEWEST_GROUPS,
+    Folder,
+    Layout,
+    band_files,
+    guessed_layout,
+    mask_files,
+    mask_folders,
+    stated_layout,
+)
 from stopgrad.data.sources.partition import PARTS
 from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import NONE, RULES, DataSettings
-from stopgrad.data.sources.words import counted, some
+from stopgrad.data.sources.words import composed, counted, some
 from stopgrad.errors import UsageError
 
 Images = dict[Folder, dict[str, int]]
@@ -44,21 +53,45 @@ def find_folder(settings: DataSettings) -> Found:
     index = index_folder(settings.dir, settings.workers)
     images, skipped, notes = _images(index, settings)
     layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
+    if settings.group is None and (bands := band_files(images)):
+        notes.append(
+            f"read as separate images: {some(bands)}; if they are bands of one, save them in one file, or "
+            "keep them in one split with data.group"
+        )
     rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
     members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
     table = _table(index, rows.tolist(), settings)
     notes += [*layout.notes, *table.notes]
     if "label" not in table.columns:
         notes += layout.class_notes
-    elif settings.layout == "auto":
-        layout.group = {}
-    if "label" not in table.columns and not layout.label and index.tables and settings.labels is None:
-        notes.append(f"if {some(index.tables)} has labels, name it with --labels")
+    elif settings.layout == "auto" and not _same_classes(layout, members, table):
+        folders, layout.group = {*layout.label.values(), *layout.group.values()}, {}
+        if len(folders) >= FEWEST_GROUPS and settings.group is None and "group" not in table.columns:
+            notes.append(
+                f"the images of folders like {some([min(folders)])}/ may be in several splits; for patients "
+                "or clips, add --set data.group=folder"
+            )
+    if stated := table.columns.get("split"):
+        moved = [
+            row
+            for one, own in layout.split.items()
+            if own != "train"
+            for row in members[one]
+            if stated.get(row) == "train"
+        ]
+        if moved:
+            notes.append(
+                f"{counted(len(moved))} in the folders of val or test, but in train by the table, which "
+                f"decides: {some(map(index.store.name, moved))}"
+            )
+    unread = [path for path in index.tables if path.rpartition("/")[2].lower() not in FOUND_BY_ITSELF]
+    if "label" not in table.columns and not layout.label and unread and settings.labels is None:
+        notes.append(f"if {some(unread)} has labels, name it with --labels")
 
     def column(role: str, of_folder: dict[Folder, str]) -> Column:
         values: Column = [None] * len(index.store)
         for folder, value in of_folder.items() if role == "split" or role not in table.columns else ():
-            shown = printable(value)
+            shown = composed(printable(value))
             for row in members[folder]:
                 values[row] = shown
         for row, value in table.columns.get(role, {}).items():
@@ -81,13 +114,24 @@ def find_folder(settings: DataSettings) -> Found:
     )  # fmt: skip
 
 
+def _same_classes(layout: Layout, members: Mapping[Folder, Iterable[int]], table: LabelTable) -> bool:
+    """Whether the labels of a table are the classes of the folders, perhaps under other names."""
+    labels = table.columns["label"]
+    pairs = {
+        (name, labels[row]) for one, name in layout.label.items() for row in members[one] if row in labels
+    }
+    return 1 < len(pairs) == len(dict(pairs)) == len({label for _, label in pairs})
+
+
 def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:
     """Return the readable images that are neither excluded nor masks, what was left out, and notes."""
     patterns = {text: _matcher(text) for text in settings.exclude}
     excluded = dict.fromkeys(patterns, 0)
     by_path: dict[str, dict[str, int]] = defaultdict(dict)
     for row, (path, height) in enumerate(zip(index.store.paths, index.checks.height.tolist(), strict=True)):
-        if patterns and (hit := next((text for text, one in patterns.items() if one.match(path)), None)):
+        if patterns and (
+            hit := next((text for text, one in patterns.items() if one.match(composed(path))), None)
+        ):
             excluded[hit] += 1
         elif height > 0:
             above, _, name = path.rpartition("/")
@@ -112,7 +156,7 @@ def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped]
 
 def _matcher(pattern: str) -> re.Pattern[str]:
     """Return an expression for the paths in which a file or folder, at any depth, has this pattern."""
-    name = pattern.replace("\\", "/").removeprefix("./").strip("/")
+    name = composed(pattern).replace("\\", "/").removeprefix("./").strip("/")
     forms = (before + name + after for before in ("", "*/") for after in ("", "/*"))
     return re.compile("|".join(map(fnmatch.translate, forms)), re.IGNORECASE)
 
@@ -145,7 +189,7 @@ def _by_pattern(index: Index, rows: Iterable[int], settings: DataSettings, notes
     groups: Column = [None] * len(index.store)
     without = []
     for row in rows:
-        if match := pattern.search(name := index.store.name(row)):
+        if match := pattern.search(name := composed(index.store.name(row))):
             groups[row] = "/".join(match.groups(""))
         else:
             without.append(name)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import unicodedata
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,7 +19,7 @@ from stopgrad.data.sources.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.partition import SPLIT_NAMES, Partition, split_by_row
 from stopgrad.data.sources.parts import Files
-from stopgrad.data.sources.words import counted, some
+from stopgrad.data.sources.words import composed, counted, some
 from stopgrad.errors import UsageError
 from stopgrad.files import write_text
 from stopgrad.stored.formats import SPLITS
@@ -66,12 +67,21 @@ class Kept:
     def lies_in(self, root: Path) -> bool:
         """Whether a folder holds these images: most of a sample of them, under the same names."""
         sample = range(0, len(self.ids), max(1, len(self.ids) // _COMPARED))
-        return 2 * sum(_checksum(root / self.ids[i]) == self.checksums[i] for i in sample) > len(sample)
+
+        def is_there(i: int) -> bool:
+            names = {self.ids[i], composed(self.ids[i]), unicodedata.normalize("NFD", self.ids[i])}
+            return any(_checksum(root / name) == self.checksums[i] for name in names)
+
+        return 2 * sum(map(is_there, sample)) > len(sample)
 
     def rows_in(self, found: Found) -> Ints:
         """Return the row of each image among those that were found now, or -1."""
         place = {found.store.name(row): row for rows in found.rows.values() for row in rows.tolist()}
-        return np.array([place.get(name, -1) for name in self.ids], np.int64)
+        rows = np.array([place.pop(name, -1) for name in self.ids], np.int64)
+        place = {composed(name): row for name, row in place.items()}  # a copy to or from macOS renames files
+        for at in np.flatnonzero(rows < 0):
+            rows[at] = place.pop(composed(self.ids[at]), -1)
+        return rows
 
     def split_in(self, found: Found) -> Split:
         """Return the run's split for each row of what was found now, or -1."""

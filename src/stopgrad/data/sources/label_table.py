@@ -14,12 +14,11 @@ from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.file_names import MISSING, FileNames
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.spreadsheet import LOOKED_AT, Row, read_text, rows_of
-from stopgrad.data.sources.words import UNLABELLED, counted, some, splits_among
+from stopgrad.data.sources.words import GROUPS, UNLABELLED, counted, some, splits_among
 from stopgrad.errors import UsageError
 
 FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
 _SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$")
-_GROUPS = ("group", "patient", "subject", "case", "slide", "lesion", "video", "clip")
 HEADINGS = {
     "image": (
         "filepath", "imagepath", "imgpath", "path", "filename", "filenames", "file", "files", "fname",
@@ -30,7 +29,7 @@ HEADINGS = {
         "classid", "labelid", "categoryid", "diagnosis", "dx", "species", "breed",
     ),
     "split": ("split", "splits", "set", "subset", "partition", "part", "dataset", "usage", "phase", "fold"),
-    "group": tuple(name + end for name in _GROUPS for end in ("", "s", "id", "name", "number")),
+    "group": tuple(name + end for name in ("group", *GROUPS) for end in ("", "s", "id", "name", "number")),
 }  # fmt: skip
 """The usual headings of each column, the most certain first, without case, spaces and punctuation."""
 EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—"}
@@ -74,7 +73,10 @@ def read_tables(files: Sequence[Path], root: Path, paths: Texts, settings: DataS
             notes = [f"not used: {error}"]
         table.notes += [f"{some([f'{below}/{file.name}'.lstrip('/')])}: {note}" for note in notes]
     for role in ("label", "group"):
-        if role in table.columns:
+        if table.columns.get(role) == {}:
+            del table.columns[role]
+            table.notes.append(f"the table's column of {role}s is empty")
+        elif role in table.columns:
             table.columns[role] = _one_spelling(role, table.columns[role], table.notes)
     return table
 
@@ -194,7 +196,12 @@ def _columns(
         if not free():
             raise _Unusable("has no rows")
         unnamed = [at for at, title in enumerate(titles) if not title and names_files(at)[0]]
-        places["image"] = max([*free("image"), *free(), *unnamed], key=names_files)
+        possible = [at for at in free() if at not in free("label")] or free()
+        places["image"] = best = max([*free("image"), *possible, *unnamed], key=names_files)
+        certain, _, count = names_files(best)
+        rivals = (at for at in possible if cells[at] != cells[best] and names_files(at)[2] >= count > 2)
+        if not certain and (rival := next(rivals, None)) is not None:
+            notes.append(f"file names are from '{titles[best]}', not '{titles[rival]}' (see data.image)")
     if "label" not in places and (usual := free("label")):
         places["label"] = usual[0]
         if len(usual) > 1:
@@ -205,6 +212,8 @@ def _columns(
         places["split"] = splits[0]
     if settings.group is None and (usual := free("group")):
         places["group"] = usual[0]
+        if len(usual) > 1:
+            notes.append(f"groups are from '{titles[usual[0]]}', not '{titles[usual[1]]}' (see data.group)")
     if "label" not in places:
         left = free()
         repeats = len(left) == 1 and 2 * len(set(cells[left[0]])) <= len(cells[left[0]])
@@ -234,7 +243,11 @@ def _meanings(role: str, cells: set[str]) -> dict[str, str]:
         return splits_among(cells) | {cell: "" for cell in cells if cell.casefold() in EMPTY}
     meant = {cell: _plain(cell) for cell in cells}
     empty = set(EMPTY) - ({"-"} if "+" in cells else set())
-    if role == "label" and set(meant.values()) - {""} != {"-1", "1"} and "+1" not in cells:
+    if (
+        role == "label"
+        and set(map(str.casefold, meant.values())) - empty != {"-1", "1"}
+        and "+1" not in cells
+    ):
         empty.add("-1")
     return {cell: "" if value.casefold() in empty else value for cell, value in meant.items()}
 

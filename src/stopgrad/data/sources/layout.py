@@ -8,8 +8,10 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from itertools import islice
 
 from stopgrad.data.sources.words import (
+    GROUPS,
     IMAGES,
     LABELLED,
     MASKS,
@@ -18,6 +20,7 @@ from stopgrad.data.sources.words import (
     core,
     counted,
     some,
+    spelling,
     splits_among,
     words,
 )
@@ -30,7 +33,8 @@ Tree = Mapping[Folder, Collection[str]]
 FEWEST_GROUPS = 4
 """Subfolders of the classes are taken for groups if they have at least this many different names."""
 _MASK_ENDING = re.compile(r"[ _.-](masks?|gt|seg|segmentation|labels?)([_-]?\d+)?$", re.IGNORECASE)
-_PICTURES = {"", "raw", "rgb", "input", "inputs", "original", "originals", "photos", "frames", "leftbit"}
+_BAND = re.compile(r"(?<=[_-])(ch|w|b|band)\d\d?(?=[._-]|sk\d)", re.IGNORECASE)
+_PICTURES = {"raw", "rgb", "input", "inputs", "original", "originals", "photos", "frames", "leftbit"}
 
 
 @dataclass
@@ -68,12 +72,13 @@ def stated_layout(tree: Tree, pattern: str) -> Layout:
                         f"data.layout={pattern}: {_shown([folder[: depth + 1]])} is not called train, val or "
                         "test; rename it, or leave it out with data.exclude"
                     )
+    layout.label = _one_spelling(layout.label, layout.split)
     return layout
 
 
 def guessed_layout(tree: Tree) -> Layout:
     """Read folders by their names: splits at any depth, and as classes the first level that branches."""
-    layout, tops = Layout(), _split_folders(_children(tree))
+    layout, tops = Layout(), _split_folders(tree)
     depths: dict[Folder, int] = {}  # where the name of the split is
     for folder in tree:
         if top := next((top for top in _path(folder) if top in tops), None):
@@ -83,8 +88,10 @@ def guessed_layout(tree: Tree) -> Layout:
     if "train" not in layout.split.values():  # the images outside are the training images
         inside, outside = named, []
     places = _class_places({folder: range(depths.get(folder, -1) + 1, len(folder)) for folder in inside})
+    places = _without_wrappers(places, depths)
     apart = _differ_by_split(places, layout.split)
-    if not places or apart or _images(tree, outside) > _images(tree, inside):
+    bare = not places or (bool(depths) and places.keys().isdisjoint(depths))
+    if bare or apart or _images(tree, outside) > _images(tree, inside):
         above = _class_places({folder: range(depths.get(folder, len(folder))) for folder in named})
         if len({folder[at] for folder, at in above.items() if folder in depths}) > 1 or (
             above and all(depths.values()) and _images(tree, outside) > _images(tree, inside)
@@ -101,8 +108,11 @@ def guessed_layout(tree: Tree) -> Layout:
         layout.label = _one_spelling(names, layout.split)
         _read_subfolders(tree, layout, places, depths)
         _note_doubts(tree, layout, inside if outside else named)
+        _note_numbered(layout, places, depths)
     elif len({core(one[depths[one]]) for one in inside if layout.split.get(one) == "train"} - {""}) > 1:
         layout.label = {one: name for one in inside if (name := core(one[depths[one]]))}  # train_cat
+    else:
+        _note_beside_images(layout, inside)
     if outside:
         classes = set(layout.label.values())
         layout.label |= {one: one[1] for one in outside if len(one) > 1 and one[1] in classes}
@@ -118,14 +128,18 @@ def mask_folders(tree: Tree) -> list[Folder]:
     children, found = _children(tree), []
     for parent, names in children.items():
         plain = any(_of_images(name) and not core(name) for name in names)
-        masks = [name for name in names if core(name) in MASKS or (plain and core(name).endswith("masks"))]
+        endings = ("masks", "groundtruth") if plain else ("groundtruth",)
+        masks = [name for name in names if core(name) in MASKS or core(name).endswith(endings)]
         others = [name for name in names if name not in masks]
+        pictures = [name for name in others if not _PICTURES.isdisjoint((core(name), *words(name)[-1:]))]
         for name in masks:
             own, word = (*parent, name), core(name).removesuffix("s")
             if any(word in core(other) and core(other) not in LABELLED | UNLABELLED for other in others):
                 continue  # mask and no_mask
             if (
-                any(words(other) and core(other) in _PICTURES for other in others)
+                any(words(other) and not core(other) for other in others)
+                or (others and all(core(other) in _PICTURES for other in others))
+                or any(_named_alike(tree, children, own, (*parent, other)) for other in pictures)
                 or (len(others) == 1 and _of_images(others[0]))
                 or (parent in tree and not others)
                 or (own in children and set(children[own]) <= set(others))
@@ -148,6 +162,22 @@ def mask_files(names: Iterable[str]) -> set[str]:
     images = {re.sub(r"[_-](image|img|sat|rgb|raw)$", "", stem) for stem in stems.values()}
     images.update(stems.values())
     return {name for name, stem in masks.items() if stem in images}
+
+
+def band_files(tree: Tree) -> list[str]:
+    """Return the files of the first picture whose bands seem to be separate files, as on a plate.
+
+    >>> band_files({(): ["A1_w1.tif", "A1_w2.tif", "A1_w3.tif", "A2_w1.tif"]})
+    ['A1_w1.tif', 'A1_w2.tif', 'A1_w3.tif']
+    """
+    for names in islice(tree.values(), 20):
+        pictures = defaultdict(list)
+        for name in islice(names, 50):
+            if name.lower().endswith((".tif", ".tiff", ".png")):
+                pictures[_BAND.sub("", name)].append(name)
+        if bands := next((own for own in pictures.values() if 2 < len(own) < 16), None):
+            return bands
+    return []
 
 
 def _of_images(name: str) -> bool:
@@ -175,23 +205,32 @@ def _children(tree: Tree) -> dict[Folder, list[str]]:
     return dict(found)
 
 
-def _split_folders(children: Mapping[Folder, list[str]]) -> dict[Folder, str]:
+def _split_folders(tree: Tree) -> dict[Folder, str]:
     """Return the folders that are splits. One name alone may be a class: train beside bus."""
     sure: dict[Folder, str] = {}
     possible: dict[Folder, str] = {}
+    children, ends = _children(tree), Counter(folder[-1] for folder in tree if folder)
     for parent, names in children.items():
         if not (splits := splits_among(names)):
             continue
-        others = [name for name in names if name not in splits and core(name) not in UNLABELLED]
         inner = {name for split in splits for name in children.get((*parent, split), ())}
+        alike = {name for name in names if len(inner.intersection(children.get((*parent, name), ()))) > 1}
+        worded = splits_among({*splits, *alike}, any_words=True)
+        if alike <= worded.keys() and len(set(worded.values())) > 1:
+            splits = worded  # test_hard/cat beside train/cat
+        others = [name for name in names if name not in splits and core(name) not in UNLABELLED]
         kinds = set(splits.values())
         plain = all(inner.issuperset(children.get((*parent, name), ())) for name in others)
         alone = (
             kinds == {"train"}
             and len(splits) == 1
+            and not (len(inner) > 1 and inner == splits_among(inner).keys())
             and (not others or (len(inner) > 1 and len(others) <= 2 and plain))
         )
-        is_sure = len(kinds) > 1 or alone or not inner.isdisjoint(others)
+        # every folder of images has one subfolder, such as test/, with fewer of them
+        paired = len(names) == 1 and not inner and 2 * ends[names[0]] == len(tree)
+        set_aside = paired and len(tree.get(parent, ())) >= len(tree[*parent, *names])
+        is_sure = len(kinds) > 1 or alone or set_aside or not inner.isdisjoint(others)
         (sure if is_sure else possible).update({(*parent, name): split for name, split in splits.items()})
     levels = {(len(folder), folder[-1]) for folder in sure}
     return sure | {folder: split for folder, split in possible.items() if (len(folder), folder[-1]) in levels}
@@ -205,11 +244,13 @@ def _class_places(depths: Mapping[Folder, range]) -> dict[Folder, int]:
         empty = {name for name in names if core(name) in LABELLED or (not core(name) and _of_images(name))}
         beside = {folder[: own[0]] for folder, own in left.items() if folder[own[0]] not in empty}
         few = len(names - empty) < 2
+        again = _holds_the_others(left, names)
         passed = {
             folder
             for folder, own in left.items()
             if (folder[own[0]] in empty and (few or len(own) > 1 or folder[: own[0]] not in beside))
             or _repeats_split(folder, own)
+            or folder[own[0]] == again
         }
         deeper = {folder: own for folder in passed if len(own := left[folder]) > 1}
         parents = {folder[: own[0]] for folder, own in deeper.items()}
@@ -231,6 +272,31 @@ def _class_places(depths: Mapping[Folder, range]) -> dict[Folder, int]:
     return {}
 
 
+def _holds_the_others(depths: Mapping[Folder, range], names: set[str]) -> str | None:
+    """Return the name that has all other ``names`` below it, as pets/cat and pets/dog beside cat and dog."""
+    inner = defaultdict(set)
+    for folder, own in depths.items():
+        if len(own) > 1 and folder[own[1]] in names:
+            inner[folder[own[0]]].add(folder[own[1]])
+    if len(inner) != 1 or len(names) < 3:
+        return None
+    name, below = inner.popitem()
+    return name if below == names - {name} else None
+
+
+def _without_wrappers(places: Mapping[Folder, int], depths: Mapping[Folder, int]) -> dict[Folder, int]:
+    """Forget a class that only repeats the name of its split and is alone there, as in test/test."""
+    inside, uses = (
+        Counter(one[:at] for one, at in places.items()),
+        Counter(one[at] for one, at in places.items()),
+    )
+    return {
+        one: at
+        for one, at in places.items()
+        if not (one in depths and one[at] == one[depths[one]] and inside[one[:at]] == uses[one[at]] == 1)
+    }
+
+
 def _repeats_split(folder: Folder, depths: range) -> bool:
     """Whether an archive was unpacked into a folder of its own name, as in train/train/cat."""
     at = depths[0]
@@ -242,7 +308,7 @@ def _differ_by_split(places: Mapping[Folder, int], split: Mapping[Folder, str]) 
     """Whether held-out images lie in other subfolders than training images, as those of patients do."""
     names: dict[bool, set[str]] = {True: set(), False: set()}
     for folder, at in places.items():
-        names[split.get(folder, "train") == "train"].add(folder[at].casefold())
+        names[split.get(folder, "train") == "train"].add(spelling(folder[at]))
     return bool(names[True]) and len(names[False]) > 1 and names[True].isdisjoint(names[False])
 
 
@@ -251,9 +317,9 @@ def _one_spelling(names: Mapping[Folder, str], split: Mapping[Folder, str]) -> d
     known: dict[str, set[str]] = defaultdict(set)
     for folder, name in names.items():
         if split.get(folder, "train") == "train":
-            known[name.casefold().strip()].add(name)
+            known[spelling(name)].add(name)
     only = {key: min(spellings) for key, spellings in known.items() if len(spellings) == 1}
-    return {folder: only.get(name.casefold().strip(), name) for folder, name in names.items()}
+    return {folder: only.get(spelling(name), name) for folder, name in names.items()}
 
 
 def _read_subfolders(
@@ -276,6 +342,12 @@ def _read_subfolders(
         layout.group = {
             one: f"{layout.split.get(one, '')}/{one[at]}".lstrip("/") for one, at in below.items()
         }
+        splits = Counter(group.rpartition("/")[2] for group in set(layout.group.values()))
+        if shared := sorted(name for name, count in splits.items() if count > 1):
+            layout.notes.append(
+                f"subfolders in several splits: {some(shared)}; if each is one patient or clip, the accuracy "
+                "is too high (see data.group)"
+            )
     what = "are groups, each kept in one split" if layout.group else "only divide their class"
     layout.class_notes.append(
         f"subfolders like {_shown([first[: below[first] + 1]])} {what} (see data.group); if they are the "
@@ -300,6 +372,23 @@ def _note_doubts(tree: Tree, layout: Layout, folders: Iterable[Folder]) -> None:
             f"{counted(_images(tree, loose))} outside the folders of the classes, used for training only: "
             f"{some(_files(tree, loose))}; if the folders are no classes, add --set data.layout=flat"
         )
+
+
+def _note_numbered(layout: Layout, places: Mapping[Folder, int], depths: Mapping[Folder, int]) -> None:
+    """Note classes such as patient1 and patient2."""
+    kinds, first = {core(name) for name in layout.label.values()}, next(iter(places))
+    if len(kinds) == 1 and kinds.pop().removesuffix("id") in (*GROUPS, "p", "plate", "study", "series"):
+        layout.class_notes.append(
+            f"folders like {_shown([first[: places[first] + 1]])} are read as classes; if each must stay in "
+            f"one split, {_setting({depths.get(first): 'split', places[first]: 'group'})}"
+        )
+
+
+def _note_beside_images(layout: Layout, folders: Collection[Folder]) -> None:
+    """Note the folders beside images/, which may hold masks under an unusual name."""
+    parents = {one[:-1] for one in folders if one and one[-1].lower() in IMAGES}
+    if odd := [one for one in folders if one and one[:-1] in parents and core(one[-1])]:
+        layout.notes.append(f"also read as images: {_shown(odd)}; data.exclude leaves folders out")
 
 
 def _setting(levels: Mapping[int | None, str]) -> str:

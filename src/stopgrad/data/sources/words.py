@@ -21,6 +21,8 @@ MASKS = frozenset(
         "segmentationmasks", "segmentationmaps", "binarymasks", "trimaps", "seg", "segs",
     }
 )  # fmt: skip
+GROUPS = ("patient", "subject", "case", "slide", "lesion", "video", "clip")
+_KINDS_OF_SPLIT = LABELLED | UNLABELLED | {"public", "private"}
 _NNUNET = {"r": "train", "s": "test"}  # imagesTr, imagesTs
 _FILLERS = IMAGES | {"set", "dir", "folder", "files", "split"}
 
@@ -47,10 +49,25 @@ def core(name: str) -> str:
     return "".join(word for word in words(name) if word not in SPLITS and word not in _FILLERS)
 
 
-def splits_among(names: Iterable[str]) -> dict[str, str]:
+def composed(name: str) -> str:
+    """Return a name with é as one character. macOS may store it as two."""
+    return unicodedata.normalize("NFC", name)
+
+
+def spelling(name: str) -> str:
+    """Return what the usual spellings of a folder's name share.
+
+    >>> spelling("No_Tumor "), spelling("007")
+    ('no tumor', '7')
+    """
+    return re.sub(r"^0+(?=\d+$)", "", " ".join(composed(name).casefold().replace("_", " ").split()))
+
+
+def splits_among(names: Iterable[str], any_words: bool = False) -> dict[str, str]:
     """Return the split of each of some sibling names that has one.
 
-    A name with other words counts only if a sibling has the same words and another split.
+    A name with other words counts only if a sibling has the same words and another split, or with
+    ``any_words``.
 
     >>> splits_among(["seg_train", "seg_test", "bullet_train", "Val2017"])
     {'seg_train': 'train', 'seg_test': 'test', 'Val2017': 'val'}
@@ -63,7 +80,7 @@ def splits_among(names: Iterable[str]) -> dict[str, str]:
     return {
         name: evaluation if split == "eval" else split
         for name, split in named.items()
-        if not (rest := core(name)) or rest in LABELLED | UNLABELLED or len(kinds[rest]) > 1
+        if any_words or not (rest := core(name)) or rest in _KINDS_OF_SPLIT or len(kinds[rest]) > 1
     }
 
 
