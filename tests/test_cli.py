@@ -175,7 +175,7 @@ def test_bad_input_is_one_line_and_writes_nothing(case, stopgrad, run, tmp_path,
 def test_a_faulty_program_is_not_called_bad_input(stopgrad, monkeypatch):
     """A bug must show its traceback: only what the caller can mend is one line."""
 
-    def broken(*_: object) -> None:
+    def broken(*_: object, **__: object) -> None:
         raise RuntimeError("a bug")
 
     monkeypatch.setattr("stopgrad.jobs.probe", broken)

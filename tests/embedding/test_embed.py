@@ -121,6 +121,16 @@ def test_vectors_that_were_made_in_another_way_are_not_used(other, embed, check,
     assert embed(**options) == 20
 
 
+def test_a_job_that_says_it_stops_does_so_although_its_shell_ignores_the_signal(embed):
+    before = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            embed(before=stop_at_the_second_batch)
+    finally:
+        signal.signal(signal.SIGINT, before)
+    assert embed() == 14
+
+
 def test_a_signal_loses_no_batch_and_a_cut_piece_is_made_again(embed, check, tmp_path):
     for out, left in (("v.npz", 14), ("cut.npz", 20)):
         with pytest.raises(KeyboardInterrupt):

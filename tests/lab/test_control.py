@@ -5,6 +5,7 @@ import pytest
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger.control import untrained
 from stopgrad.training.pretrain import run
+from stopgrad.training.probes import ACCURACIES, BALANCED
 
 
 @pytest.mark.usefixtures("quick_probes")
@@ -17,5 +18,5 @@ def test_it_is_what_a_run_says_of_its_own_start(tmp_path):
     said = run(resolve(changes), tmp_path / "run", show_progress=False)["untrained"]
     found = untrained(3, limit=128).numbers
     assert found == {name: said[name] for name in found}
-    assert len(found) == 6
+    assert found.keys() == {*ACCURACIES, *BALANCED}  # so few digits are uneven
     assert untrained(4, limit=128).numbers != found

@@ -198,7 +198,7 @@ def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_
     peaks = [json.loads(path.read_text())["peak_gib"] for path in stores[1].folder.glob("*.json")]
     assert all(0.05 < peak < 16 for peak in peaks)
     row = read_row(trained, stores[1])
-    assert row.control[1].result.numbers.keys() == set(probes.ACCURACIES)
+    assert row.control[1].result.numbers.keys() == {*probes.ACCURACIES, *probes.BALANCED}
     assert row.to_dict()["untrained"]["knn"]["mean"] == row.control[1].result.numbers["knn"]
     assert row.verdict.outcome == HOLDS
     first = row.records["free"][1].result

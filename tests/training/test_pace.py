@@ -27,5 +27,5 @@ def test_files_cost_time_once_or_in_every_step(memory, expected, two_folders, mo
 
 def test_a_short_time_loads_only_the_files_that_it_can_use(tiny):
     plan = Plan(tiny(), 100_000, 1000, 10**6, Pace(0.064, 0, load=0.02), 0, labelled=False)
-    # of 285 s, the held-out files take 20 and the report 8; an image takes 20 ms and three times 1 ms
-    assert plan.fitted(300) == {"epochs": 3, "data": {"limit": 257_000 // 23 // 64 * 64}}
+    # of 285 s, the held-out files take 20 and the report 3; an image takes 20 ms and three times 1 ms
+    assert plan.fitted(300) == {"epochs": 3, "data": {"limit": 262_000 // 23 // 64 * 64}}

@@ -252,6 +252,7 @@ def in_colour(tiny, two_folders, monkeypatch):
     monkeypatch.setattr(validation, "colour_share", lambda *_: next(shares))
     monkeypatch.setattr(validation, "FEWEST_FOR_COLOURS", 2)
     monkeypatch.setattr("stopgrad.diagnostics.doctor.RULES", RULES[-2:])  # so few images have a low rank
+    monkeypatch.setattr("stopgrad.diagnostics.doctor.OF_FEW_IMAGES", ())
     data = {"name": str(two_folders(16)), "limit": None}
     return partial(tiny, method="byol", data=data, views="mild", view_size=16, batch_size=4)
 

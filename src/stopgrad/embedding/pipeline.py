@@ -89,6 +89,7 @@ def _compute(rounds: Rounds, left: int, saved: Saved, keys: Ints, fabric: Fabric
             if fabric.is_global_zero:
                 note(f"stopped after {len(keys) - left:,} of {len(keys):,} images; {AGAIN}")
             signal.raise_signal(stops[0])
+            raise KeyboardInterrupt  # the signal had no effect, as SIGINT in a script's background job
     return unreadable
 
 

@@ -18,8 +18,8 @@ from stopgrad.networks.patches import PATCHES
 from stopgrad.progress import clock
 from stopgrad.training.teacher import LOOKED_AT
 
-REST = 8.0
-"""Time per encoder that does not depend on the number of images: linear probes, files, the report."""
+REST, PROBES = 3.0, 5.0
+"""Times per encoder that do not depend on the number of images: files and report, and linear probes."""
 PAIR = 1.5e-8
 """Time to compare two vectors in the search for neighbours."""
 SHOWN = 5000
@@ -207,7 +207,13 @@ class Plan:
         measured = min(self.settings.evaluation.images, self.tested) * (
             passes * self.pace.image + self.pace.read
         )
-        return self.encoders * REST + self.comparison + measured + held_out + calibrated * self.pace.image
+        return (
+            self.encoders * (REST + self.labelled * PROBES)
+            + self.comparison
+            + measured
+            + held_out
+            + calibrated * self.pace.image
+        )
 
     @property
     def comparing(self) -> float:
