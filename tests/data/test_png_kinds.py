@@ -37,5 +37,5 @@ def test_its_pixels(kind, depth, interlaced, tmp_path):
     if kind in (GREY_ALPHA, RGBA):
         values = np.dstack([values, np.full((11, 13), white)])
     (tmp_path / "a.png").write_bytes(png(values, kind, depth, interlaced, palette))
-    found = read_image(tmp_path / "a.png", 3).transpose(1, 2, 0).astype(float)
+    found = read_image(str(tmp_path / "a.png"), 3).transpose(1, 2, 0).astype(float)
     assert np.abs(found - expected).max() <= (depth == 16)
