@@ -46,6 +46,7 @@ from stopgrad.networks.encoders import (
     build_encoder,
     timm_call,
 )
+from stopgrad.networks.export_examples import BAND_BY_BAND, example_for
 from stopgrad.resize import PLAIN, Resize, resize_square
 from stopgrad.stored.exports import DESCRIPTION, WEIGHTS, export_files, read_description
 from stopgrad.stored.formats import EXPORT, KEY
@@ -73,77 +74,6 @@ FILES: dict[Format, tuple[str, str]] = {
 ``safetensors`` and ``timm`` write the same files, but ``timm`` guarantees that timm can load them.
 """
 
-_OPEN = """\
-from PIL import Image, ImageOps
-
-picture = ImageOps.exif_transpose(Image.open("photo.jpg")).convert("{mode}")
-"""
-_PIXELS = """\
-pixels = np.array(picture).reshape(1, picture.height, picture.width, -1).transpose(0, 3, 1, 2)
-"""
-EXAMPLES: dict[Format, str] = {
-    "safetensors": """\
-import stopgrad as sg
-import torch
-
-encoder = sg.load_encoder(".")
-with torch.no_grad():
-    vectors = encoder(encoder.transform("photo.jpg")[None])
-""",
-    "timm": f"""\
-import timm
-import torch
-{_OPEN}
-model = timm.create_model("local-dir:.", pretrained=True).eval()
-transform = timm.data.create_transform(**timm.data.resolve_model_data_config(model))
-with torch.no_grad():
-    vectors = model(transform(picture)[None])
-""",
-    "torch": f"""\
-import numpy as np
-import torch
-{_OPEN}{_PIXELS}
-model = torch.export.load("model.pt2").module()
-with torch.no_grad():
-    vectors = model(torch.from_numpy(pixels))
-""",
-    "onnx": f"""\
-import numpy as np
-import onnxruntime
-{_OPEN}{_PIXELS}
-session = onnxruntime.InferenceSession("model.onnx")
-(vectors,) = session.run(None, dict(images=pixels))
-""",
-}
-"""Code that turns ``photo.jpg`` into a vector (1, D), to run in the export's folder.
-
-The description file of each export includes its example.
-"""
-
-_VALUES = """\
-import tifffile
-
-with tifffile.TiffFile("image.tif") as file:
-    values, last = file.asarray().astype("float32"), file.series[0].axes[-1]
-values = np.array(values if last == "X" else np.moveaxis(values, -1, 0), ndmin=3)  # bands, height, width
-"""
-_BAND_BY_BAND = """\
-config = timm.data.resolve_model_data_config(model)
-resize = timm.data.create_transform(**config, normalize=False)
-mean, std = (torch.tensor(config[key])[:, None, None] for key in ("mean", "std"))
-def transform(pixels):
-    return (torch.cat([resize(Image.fromarray(band)) for band in pixels]) / 255 - mean) / std
-"""
-_TIMM_FOR_BANDS = f"""\
-import numpy as np
-import timm
-import torch
-from PIL import Image
-{_VALUES}{{steps}}
-model = timm.create_model("local-dir:.", pretrained=True).eval()
-{_BAND_BY_BAND}with torch.no_grad():
-    vectors = model(transform(pixels)[None])
-"""
 
 _READERS: dict[Format, str] = {
     "torch": """
@@ -157,7 +87,7 @@ def encode(images):
 import timm, torch
 from PIL import Image
 model = timm.create_model("local-dir:.", pretrained=True).eval()
-{_BAND_BY_BAND}
+{BAND_BY_BAND}
 def encode(images):
     with torch.no_grad():
         return model(torch.stack([transform(x) for x in images])).numpy()
@@ -347,7 +277,7 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         others = ", ".join(name for name in FORMATS if name != "timm")
         raise UsageError(f"export format 'timm': timm cannot build {what}; choose one of {others}")
     raw = RawInput.of(encoder.transform.reading)
-    example = _example("timm" if call and format == "safetensors" else format, raw)
+    example = example_for("timm" if call and format == "safetensors" else format, raw)
     about = {
         "example": example.format(mode=mode).splitlines(),
         "encoder": settings.model_dump(exclude={"weights"}),
@@ -383,15 +313,6 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         "pretrained_cfg": {**shown, "num_classes": classes, **_layers(encoder.body)},
         "stopgrad": about,
     }
-
-
-def _example(format: Format, raw: RawInput | None) -> str:
-    if raw is None:
-        return EXAMPLES[format]
-    if format == "timm":
-        return _TIMM_FOR_BANDS.format(steps=raw.code())
-    example = EXAMPLES[format].replace(_OPEN + _PIXELS, _VALUES + "pixels = values[None]\n")
-    return example.replace("photo.jpg", "image.tif")
 
 
 def _timm(encoder: Encoder) -> tuple[str, dict[str, Any]] | None:
