@@ -46,7 +46,7 @@ settings: $(READY)
 # site/: the documentation, for reading without a net; warnings are errors
 docs: $(READY)
 	$(BIN)/pip install --quiet --constraint constraints.txt --editable '.[docs]'
-	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --quiet
+	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
 
 # properties on new draws; `--hypothesis-seed` repeats a run
 test-search: $(READY)
