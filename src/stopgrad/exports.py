@@ -277,7 +277,9 @@ def _describe(encoder: PretrainedEncoder, format: Format, info: Mapping[str, Any
         others = ", ".join(name for name in FORMATS if name != "timm")
         raise UsageError(f"export format 'timm': timm cannot build {what}; choose one of {others}")
     raw = RawInput.of(encoder.transform.reading)
-    example = example_for("timm" if call and format == "safetensors" else format, raw)
+    example = example_for(
+        "timm" if call and format == "safetensors" else format, None if raw is None else raw.code()
+    )
     about = {
         "example": example.format(mode=mode).splitlines(),
         "encoder": settings.model_dump(exclude={"weights"}),

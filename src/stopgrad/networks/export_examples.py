@@ -1,7 +1,5 @@
 """The short programs in the description of an export, which show how to use it without this package."""
 
-from stopgrad.data.raw_input import RawInput
-
 _OPEN = """\
 from PIL import Image, ImageOps
 
@@ -74,11 +72,11 @@ model = timm.create_model("local-dir:.", pretrained=True).eval()
 """
 
 
-def example_for(format: str, raw: RawInput | None) -> str:
-    """Return the program for a format, and for the values of a file if the model takes these."""
-    if raw is None:
+def example_for(format: str, steps: str | None) -> str:
+    """Return the program for a format. ``steps`` is `RawInput.code`, if the model takes a file's values."""
+    if steps is None:
         return EXAMPLES[format]
     if format == "timm":
-        return _TIMM_FOR_BANDS.format(steps=raw.code())
+        return _TIMM_FOR_BANDS.format(steps=steps)
     example = EXAMPLES[format].replace(_OPEN + _PIXELS, _VALUES + "pixels = values[None]\n")
     return example.replace("photo.jpg", "image.tif")
