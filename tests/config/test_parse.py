@@ -51,6 +51,7 @@ def test_files_are_read_as_they_are_saved_and_meant(encoding, tmp_path, monkeypa
 
 @pytest.mark.parametrize("argument", ["data", "weights", "out", "config"])
 @pytest.mark.parametrize("job", ["pretrain", "adapt"])
-def test_a_name_that_is_too_long_is_a_usage_error(job, argument):
+def test_a_name_that_is_too_long_is_a_usage_error(job, argument, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     with pytest.raises(UsageError, match=r"x{80}"):
         getattr(sg, job)(**{argument: "x" * 300}, quiet=True)
