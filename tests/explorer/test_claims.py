@@ -47,6 +47,8 @@ def test_every_claim_is_listed(ledger):
     assert [claim["id"] for claim in listed] == list(EXPERIMENTS)
     verdicts = {claim["id"]: (claim["verdict"], claim["tone"]) for claim in listed}
     assert verdicts["tian2021-fig3"] == ("holds", "good")
+    scales = {claim["id"]: [one["where"] for one in claim["verdicts"]] for claim in listed}
+    assert (scales["tian2021-fig3"], scales["tian2021-tbl1"]) == (["computed"], ["on digits"])
     assert verdicts["tian2021-tbl1"] == ("not finished", "none")
 
 

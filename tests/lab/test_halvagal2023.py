@@ -125,9 +125,9 @@ def trained(**effects):
         ({}, HOLDS),
         ({"IsoLoss": 0.90, "IsoLoss_EMA": 0.90}, FAILS),
         ({"IsoLoss": 0.88}, FAILS),
-        ({"IsoLoss_EMA": 0.35}, CONDITIONAL),
-        ({"IsoLoss_EMA": 0.85}, CONDITIONAL),
-        ({"DirectPred_EMA": 0.93}, CONDITIONAL),
+        ({"IsoLoss_EMA": 0.35}, FAILS),
+        ({"IsoLoss_EMA": 0.85}, FAILS),
+        ({"DirectPred_EMA": 0.93}, FAILS),
         ({"IsoLoss": 0.45}, FAILS),
     ],
 )
@@ -138,7 +138,7 @@ def test_the_trained_claim_can_come_out_each_way(effects, outcome):
 def test_a_collapse_of_isoloss_without_ema_is_no_success_whatever_the_probe():
     numbers = trained()
     numbers["IsoLoss, no EMA"][3]["z.healthy"] = 0.0
-    assert TRAINED.rule.judge(numbers).outcome == CONDITIONAL
+    assert TRAINED.rule.judge(numbers).outcome == FAILS
 
 
 def test_the_settings_of_every_arm_exist_and_differ_by_gradient_and_target_alone():

@@ -9,7 +9,16 @@ import torch
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger.control import STILL, untrained
-from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, All, Greater, HoldsIf, Indistinguishable
+from stopgrad.lab.ledger.rules import (
+    CONDITIONAL,
+    FAILS,
+    HOLDS,
+    After,
+    All,
+    Greater,
+    HoldsIf,
+    Indistinguishable,
+)
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.raft2021 import fig3, lpi
@@ -33,6 +42,8 @@ def test_all_ids_are_there():
 
 def parts(rule):
     """The comparisons that a claim rests on; of a condition, those under it."""
+    if isinstance(rule, After):
+        return parts(rule.check)
     if isinstance(rule, HoldsIf):
         return parts(rule.conditional)
     return [part for r in rule.rules for part in parts(r)] if isinstance(rule, All) else [rule]
@@ -115,15 +126,15 @@ def test_no_effect_at_all_does_not_support_a_claim(name):
         ("fig5", Greater(START.name, "RAFT, linear, beta 0.1", "h.uniformity")),
     ],
 )
-def test_without_a_part_the_claim_holds_under_the_named_condition(name, part):
+def test_a_condition_excuses_another_beta_but_no_part_of_a_claim(name, part):
     numbers = papers(BY_ID[name])
     if name == "tbl1":  # still worse than with a predictor, but no worse than untrained
-        probes = {seed: row | {"linear_probe": 0.43} for seed, row in numbers["RAFT, none"].items()}
+        probes = {seed: row | {"linear_probe": 0.45} for seed, row in numbers["RAFT, none"].items()}
         numbers |= {"RAFT, none": probes}
     else:
         numbers = against(part, numbers)
     assert part in general(BY_ID[name].rule)
-    assert BY_ID[name].rule.judge(numbers).outcome == CONDITIONAL
+    assert BY_ID[name].rule.judge(numbers).outcome == (CONDITIONAL if name == "fig5" else FAILS)
 
 
 def same_for_all(experiment, **of_arm):
@@ -137,7 +148,7 @@ def same_for_all(experiment, **of_arm):
     ("numbers", "outcome"),
     [
         ({"deterioration": 0.3, "recovery": 1.5, "gain": 1.2}, HOLDS),
-        ({"deterioration": -0.1, "recovery": 1.5, "gain": 1.6}, CONDITIONAL),
+        ({"deterioration": -0.1, "recovery": 1.5, "gain": 1.6}, FAILS),
         ({"deterioration": 0.3, "recovery": 0.1, "gain": -0.2}, FAILS),
     ],
 )

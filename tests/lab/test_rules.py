@@ -8,7 +8,9 @@ from stopgrad.lab.ledger.rules import (
     CONDITIONAL,
     FAILS,
     HOLDS,
+    UNDECIDED,
     UNREACHABLE,
+    After,
     All,
     Always,
     Collapses,
@@ -43,10 +45,11 @@ def test_greater_needs_an_interval_above_zero():
     assert up.outcome == HOLDS
     assert up.statistics["n"] == 3
     assert up.statistics["mean"] == pytest.approx(0.29 / 3)
-    assert outcome(rule, numbers(a=[0.4, 0.45, 0.66], b=[0.5, 0.6, 0.7])) == FAILS
-    assert outcome(rule, numbers(a=[0.5, 0.6, 0.7], b=[0.6, 0.5, 0.69])) == FAILS
+    assert outcome(rule, numbers(a=[0.4, 0.45, 0.66], b=[0.5, 0.6, 0.7])) == UNDECIDED
+    assert outcome(rule, numbers(a=[0.5, 0.6, 0.7], b=[0.6, 0.5, 0.69])) == UNDECIDED
+    assert outcome(rule, numbers(a=[0.4, 0.49, 0.62], b=[0.5, 0.6, 0.7])) == FAILS
     # three gains are not enough if they differ much: one in eight sets of seeds has them by chance
-    assert outcome(rule, numbers(a=[0.5, 0.6, 0.7], b=[0.4, 0.45, 0.66])) == FAILS
+    assert outcome(rule, numbers(a=[0.5, 0.6, 0.7], b=[0.4, 0.45, 0.66])) == UNDECIDED
     # no difference is not a greater one
     assert outcome(rule, numbers(a=0.5, b=0.5)) == FAILS
 
@@ -83,8 +86,8 @@ def test_indistinguishable_is_an_interval_within_the_margin(gap):
 def test_indistinguishable_is_not_the_failure_to_tell_apart():
     rule = Indistinguishable("a", "b", "m", margin=0.05)
     wide = numbers(a=[0.1, 0.9, 0.2, 0.8], b=[0.9, 0.1, 0.8, 0.2])
-    assert outcome(rule, wide) == FAILS
-    assert outcome(Greater("a", "b", "m"), wide) == FAILS
+    assert outcome(rule, wide) == UNDECIDED
+    assert outcome(Greater("a", "b", "m"), wide) == UNDECIDED
     assert outcome(rule, numbers(a=0.50, b=0.51)) == HOLDS
     with pytest.raises(ValueError, match="margin"):
         Indistinguishable("a", "b", "m", margin=0)
@@ -94,7 +97,7 @@ def test_within_takes_the_whole_interval():
     assert outcome(Within("a", "m", 0.4, 0.6), numbers(a=0.5)) == HOLDS
     assert outcome(Within("a", "m", 0.4, 0.6), numbers(a=0.7)) == FAILS
     # the mean is inside, its interval is not
-    assert outcome(Within("a", "m", 0.4, 0.6), numbers(a=[0.2, 0.8, 0.5])) == FAILS
+    assert outcome(Within("a", "m", 0.4, 0.6), numbers(a=[0.2, 0.8, 0.5])) == UNDECIDED
     assert outcome(Within("a", "m", low=0.5), {"a": {None: {"m": 0.5}}}) == HOLDS
     assert outcome(Within("a", "m", high=0.5), {"a": {None: {"m": 0.5000001}}}) == FAILS
 
@@ -121,7 +124,7 @@ def test_pooled_is_the_mean_over_the_trials_of_all_its_arms():
 )
 def test_shares_count_seeds(rule, measure):
     assert outcome(rule, numbers(measure, a=[1.0, 1.0, 1.0, 0.0, 0.0])) == HOLDS
-    assert outcome(rule, numbers(measure, a=[1.0, 1.0, 0.0, 0.0, 0.0])) == FAILS
+    assert outcome(rule, numbers(measure, a=[1.0, 1.0, 0.0, 0.0, 0.0])) == UNDECIDED
     assert rule.judge(numbers(measure, a=[1.0, 0.0])).statistics == {"n": 2, "yes": 1}
 
 
@@ -133,6 +136,7 @@ def test_a_diverged_run_neither_collapsed_nor_survived():
 
 GOOD, BAD = Always("a", "m", high=1), Always("a", "m", high=0)
 GIVEN = numbers(a=[0.5, 0.6])
+OPEN = Within("a", "m", low=0.55)
 CONDITION = HoldsIf("it rains", BAD, GOOD)
 
 
@@ -142,6 +146,8 @@ CONDITION = HoldsIf("it rains", BAD, GOOD)
         ((GOOD,), HOLDS),
         ((GOOD, GOOD), HOLDS),
         ((GOOD, BAD), FAILS),
+        ((OPEN, BAD), FAILS),
+        ((CONDITION, OPEN), UNDECIDED),
         ((GOOD, CONDITION), CONDITIONAL),
         ((CONDITION, BAD), FAILS),
         ((GOOD, Unreachable("no data")), UNREACHABLE),
@@ -168,6 +174,9 @@ def test_all_of_nothing_is_refused():
         (GOOD, BAD, HOLDS),
         (BAD, GOOD, CONDITIONAL),
         (BAD, BAD, FAILS),
+        (BAD, OPEN, UNDECIDED),
+        (OPEN, BAD, UNDECIDED),
+        (OPEN, GOOD, CONDITIONAL),
         (Unreachable("no data"), BAD, UNREACHABLE),
         (Unreachable("no data"), GOOD, CONDITIONAL),
     ],
@@ -184,7 +193,7 @@ def test_under_a_condition(general, conditional, expected):
 )
 def test_one_seed_decides_nothing_but_one_exact_trial_does(rule):
     one = numbers(a=[0.5], b=[0.45])
-    assert outcome(rule, one) == UNREACHABLE
+    assert outcome(rule, one) == UNDECIDED
     exact = numbers(seeds=False, a=[0.5], b=[0.45])
     assert outcome(rule, exact) == HOLDS
 
@@ -228,12 +237,12 @@ def test_rules_say_what_they_ask_for():
         (Indistinguishable("a", "b", "m", margin=0.2), -0.1, -0.2, -0.3),
         (Within("a", "m", 0.2, 0.4), 0.3, 0.2, 0.1),
         (Within("a", "m", 0.2, 0.4), 0.3, 0.4, 0.5),
-        (Collapses("a"), [1, 1, 1], [1, 0, 1], [0, 0, 0]),
+        (Collapses("a", 0.8), [1, 1, 1], [1, 0, 1], [0, 0, 0]),
     ],
 )
 def test_a_check_is_uncertain_if_its_seeds_lie_on_both_sides_of_the_limit(rule, passes, borders, misses):
     found = [rule.judge(numbers(rule.reads()[0][1], a=a, b=[0] * 5)) for a in (passes, borders, misses)]
-    assert [(v.outcome, v.uncertain) for v in found] == [(HOLDS, False), (FAILS, True), (FAILS, False)]
+    assert [(v.outcome, v.uncertain) for v in found] == [(HOLDS, False), (UNDECIDED, True), (FAILS, False)]
     assert ["More seeds" in v.explained for v in found] == [False, True, False]
 
 
@@ -243,3 +252,29 @@ def test_a_verdict_is_uncertain_if_it_would_change_when_the_uncertain_checks_pas
     rule, arms = HoldsIf("x", All(a, b), HoldsIf("y", c, All(d, e))), dict(zip("abcde", means, strict=True))
     now, at_best = (rule.judge(numbers(**{arm: m or border for arm, m in arms.items()})) for border in (0, 1))
     assert now.uncertain == (now.outcome != at_best.outcome)
+
+
+@pytest.mark.parametrize(("mean", "decided"), [(0.01, HOLDS), (-0.01, FAILS)])
+def test_more_seeds_decide_either_way(mean, decided):
+    few = [mean - 0.02, mean, mean + 0.02]
+    assert [outcome(Within("a", "m", low=0), numbers(a=few * n)) for n in (1, 10)] == [UNDECIDED, decided]
+
+
+@pytest.mark.parametrize(
+    ("value", "steps", "expected", "needs"),
+    [(1, 99, HOLDS, ""), (-1, 99, UNDECIDED, "longer runs"), (-1, 100, FAILS, "")],
+)
+def test_short_runs_can_confirm_a_slow_effect_but_not_refute_it(value, steps, expected, needs):
+    given = {"a": {None: {"m": value, "steps": steps}}, "control": {None: {"m": 0, "steps": 1}}}
+    found = All(After(100, Greater("a", "control", "m"))).judge(given)
+    assert (found.outcome, found.needs) == (expected, needs)
+
+
+@pytest.mark.parametrize(
+    ("a", "diverged", "seeds", "expected"),
+    [(0.9, "b", 1, HOLDS), (0.1, "b", 1, UNDECIDED), (0.9, "b", 5, UNDECIDED), (0.9, "a", 1, FAILS)],
+)
+def test_divergence_counts_only_against_the_arm_that_should_be_more_accurate(a, diverged, seeds, expected):
+    given = numbers("knn", a=a, b=0.5)
+    given[diverged] |= {seed + 1: {"diverged": 1.0} for seed in range(seeds)}
+    assert outcome(Greater("a", "b", "knn"), given) == expected

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import torch
 
-from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNREACHABLE, All, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED, UNREACHABLE, All, Greater, HoldsIf
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021 import fig2
 from stopgrad.lab.papers.tian2021.fig5 import figure5
@@ -95,7 +95,9 @@ def test_the_papers_own_numbers_support_its_claim_and_their_mirror_images_do_not
     supported = CONDITIONAL if name == "tian2021-tbl9" else HOLDS
     assert experiment.rule.judge(papers(experiment)).outcome == supported
     assert experiment.rule.judge(papers(experiment, sign=-1)).outcome == FAILS
-    assert experiment.rule.judge(papers(experiment, sign=0)).outcome == FAILS
+    # noise alone rules out a crash, but not a small gain
+    flat = FAILS if name in ("tian2021-tbl3", "tian2021-tbl3-mlp", "tian2021-tbl5") else UNDECIDED
+    assert experiment.rule.judge(papers(experiment, sign=0)).outcome == flat
 
 
 def only(experiment, chosen):
@@ -109,8 +111,6 @@ def only(experiment, chosen):
     [
         ("tian2021-tbl1", lambda arm: "no EMA" not in arm),
         ("tian2021-tbl2", lambda arm: "no EMA" not in arm),
-        ("tian2021-tbl3", lambda arm: arm.startswith("no EMA")),
-        ("tian2021-tbl3-mlp", lambda arm: arm.startswith("no EMA")),
         ("tian2021-tbl7", lambda arm: "freq 1" in arm),
         ("tian2021-partitions", lambda arm: arm in ("directpred", "partitions")),
     ],
@@ -119,10 +119,10 @@ def test_half_the_effect_holds_under_the_named_condition(name, chosen):
     assert TRAINED[name].rule.judge(only(TRAINED[name], chosen)).outcome == CONDITIONAL
 
 
-def test_directpred_without_an_order_of_eps_holds_under_the_named_condition():
+def test_directpred_without_an_order_of_eps_refutes_the_claim():
     numbers = papers(TRAINED["tian2021-tbl6"])
     numbers |= {arm: numbers["eps 0.1, rho 0.3"] for arm in numbers if arm != "learned"}
-    assert TRAINED["tian2021-tbl6"].rule.judge(numbers).outcome == CONDITIONAL
+    assert TRAINED["tian2021-tbl6"].rule.judge(numbers).outcome == FAILS
 
 
 @pytest.mark.parametrize("name", TRAINED)
@@ -137,29 +137,31 @@ def test_shared_arms_are_one_trial():
 
 
 @pytest.mark.parametrize("name", ["tian2021-tbl3", "tian2021-tbl3-mlp", "tian2021-tbl5"])
-def test_a_smaller_effect_than_a_crash_holds_under_the_named_condition(name):
+def test_a_smaller_effect_than_a_crash_refutes_the_claim(name):
     experiment = TRAINED[name]
     flat, full = papers(experiment, sign=0), papers(experiment)
     numbers = {
         arm: {seed: {PROBE: 0.8 * flat[arm][seed][PROBE] + 0.2 * v[PROBE]} for seed, v in of_seed.items()}
         for arm, of_seed in full.items()
     }
-    assert experiment.rule.judge(numbers).outcome == CONDITIONAL
+    assert experiment.rule.judge(numbers).outcome == FAILS
 
 
-def test_freq_5_no_better_than_freq_1_holds_under_the_named_condition():
+def test_freq_5_no_better_than_freq_1_refutes_the_claim():
     numbers = papers(TRAINED["tian2021-tbl8"])
     numbers["freq 5, 300 epochs"] = numbers["freq 1, 300 epochs"]
-    assert TRAINED["tian2021-tbl8"].rule.judge(numbers).outcome == CONDITIONAL
+    assert TRAINED["tian2021-tbl8"].rule.judge(numbers).outcome == FAILS
 
 
-def test_parity_with_two_layers_is_not_asked_of_digits():
+def test_directpred_may_beat_two_layers_but_not_fall_behind():
     numbers = papers(TRAINED["tian2021-tbl9"])
     numbers["two layers"] = {s: {PROBE: v[PROBE] - 0.015} for s, v in numbers["two layers"].items()}
     verdict = TRAINED["tian2021-tbl9"].rule.judge(numbers)
     assert verdict.outcome == CONDITIONAL
     parts_of_claim = verdict.statistics["general"]["statistics"]["parts"]
-    assert [part["outcome"] for part in parts_of_claim] == [HOLDS, HOLDS, FAILS, UNREACHABLE]
+    assert [part["outcome"] for part in parts_of_claim] == [HOLDS, HOLDS, HOLDS, UNREACHABLE]
+    numbers["two layers"] = {s: {PROBE: v[PROBE] + 0.02} for s, v in numbers["directpred"].items()}
+    assert TRAINED["tian2021-tbl9"].rule.judge(numbers).outcome == FAILS
 
 
 @pytest.mark.parametrize(
@@ -167,7 +169,7 @@ def test_parity_with_two_layers_is_not_asked_of_digits():
     [
         (0.3, 0.3, HOLDS),
         (0.3, 0.0, CONDITIONAL),
-        (0.05, 0.05, CONDITIONAL),
+        (0.05, 0.05, FAILS),
         (0.0, 0.3, FAILS),
         (-0.1, 0, FAILS),
     ],
@@ -192,7 +194,7 @@ def test_figure_2_asks_for_the_effect_with_the_scaled_decay_at_least(weak, stron
             seed: {
                 "asymmetry_left": 1 - 0.8 * effect,
                 "negative_left": 1 - 0.8 * effect + 0.01 * seed,
-                "alignment_gain": 0.6 * effect,
+                "leading_alignment": 0.95 * effect,
             }
             for seed in FIGURE_2.seeds
         }
@@ -227,6 +229,8 @@ def test_figure_2_measures_every_epoch():
     assert 0 < abs(numbers["asymmetry_left"] - 1) < 0.1  # two steps
     assert numbers["alignment_gain"] == numbers["alignment_end"] - numbers["alignment_start"]
     assert series["alignment"][::2] == [numbers["alignment_start"], numbers["alignment_end"]]
+    s, cosine = series["s"][-1], series["cosine"][-1]
+    assert fig2.leading_alignment(found) == pytest.approx(np.dot(s, cosine) / sum(s))
     assert [len(series[name]) for name in ("p", "s", "cosine", "asymmetry", "negative")] == [3] * 5
     kept = fig2.figure2(weight_decay=3e-3, seed=1, symmetric=True, changes=tiny | {"epochs": 1}).numbers
     assert kept["asymmetry_start"] == kept["asymmetry_end"] == 0

@@ -159,6 +159,15 @@ ALL_LOST, ALL_FINE = vectors(LOST), vectors(FINE)
         ("bn", {"l2, BN, MSE": {"z.std": 0.0, **ALL_LOST}}),
         ("infonce", {"without r_e": {"z.effective_rank": 60}}),
         ("infonce", {"without r_e": {"z.m_o": 0.9}}),
+        ("fig3", {"inverse predictor": {PROBE: 0.68}}),
+        ("tbl3", {"without r_e": {PROBE: 0.36}}),
+        ("tbl4", in_both_readings("o_e", {PROBE: 0.7})),
+        ("fig5a", {"SimSiam": {"eta_z": -0.2}}),
+        ("fig5c", {"all": {"peak": 1.0}}),
+        ("fig6", {"SimSiam": {"fall": 0.0}}),
+        ("fig8", {"temperature 5": {PROBE: 0.8}}),
+        ("tbl5", {"one FC, tanh": {PROBE: 0.4}}),
+        ("infonce", {"without r_e": {PROBE: 0.75}}),
     ],
 )
 def test_numbers_against_the_claim_refute_it(name, rows):
@@ -170,24 +179,15 @@ def test_numbers_against_the_claim_refute_it(name, rows):
     [
         ("tbl1", {"mean of 10 views": ALL_FINE}),
         ("tbl2", {"symmetric predictor": vectors(FINE, nodes=("z",))}),
-        ("fig3", {"inverse predictor": {PROBE: 0.68}}),
         ("fig4", {"o": shares(0.0)}),
-        ("tbl3", {"without r_e": {PROBE: 0.36}}),
         ("tbl4", {"r_e": ALL_LOST}),
-        ("tbl4", in_both_readings("o_e", {PROBE: 0.7})),
-        ("fig5a", {"SimSiam": {"eta_z": -0.2}}),
         ("fig5b", {"l2-normalised": {"gain": 0.0}}),
-        ("fig5c", {"all": {"peak": 1.0}}),
-        ("fig6", {"SimSiam": {"fall": 0.0}}),
-        ("fig8", {"temperature 5": {PROBE: 0.8}}),
         ("tbl5", {"bias": ALL_LOST}),
-        ("tbl5", {"one FC, tanh": {PROBE: 0.4}}),
         ("tbl6", {"MLP": {"cosine": 0.1}}),
         ("bn", {"l2, BN, MSE": ALL_LOST}),
-        ("infonce", {"without r_e": {PROBE: 0.75}}),
     ],
 )
-def test_part_of_the_claim_holds_under_the_named_condition(name, rows):
+def test_the_whole_claim_holds_under_the_named_condition(name, rows):
     assert judge(name, rows=rows) == CONDITIONAL
 
 

@@ -161,10 +161,11 @@ def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) ->
         lines.append(
             (
                 row.experiment.id,
+                row.where,
                 *((row.verdict.outcome, row.verdict.explained) if row.verdict else ("-", missing)),
             )
         )
-    console().print(table(("experiment", "verdict", "why"), lines))
+    console().print(table(("experiment", "scale", "verdict", "why"), lines))
     for name, error in failed.items():
         console().print(f"failed  {name}: {error}", markup=False, highlight=False, soft_wrap=True)
     _summary(counts, f"{counts['ran']} run now")

@@ -39,6 +39,14 @@ class Claims:
                 "tone": html.TONES.get(tables.outcome(row), "none"),
                 "why": tables.why(row),
                 "seeds": tables.seeds(row),
+                "verdicts": [
+                    {
+                        "where": one.where,
+                        "verdict": tables.outcome(one),
+                        "tone": html.TONES.get(tables.outcome(one), "none"),
+                    }
+                    for one in (row, *(there for there in row.elsewhere.values() if there.verdict))
+                ],
             }
             for row in self.rows.values()
         ]

@@ -60,7 +60,7 @@ def verdict(row: Row) -> str:
     """Return the claim and its verdict."""
     if row.verdict is None:
         raise SystemExit(f"{row.experiment.id}: {len(row.missing)} trials are missing")
-    return f"{row.experiment.claim}\nVerdict: {row.verdict.outcome} ({row.verdict.why})\n"
+    return f"{row.experiment.claim}\nVerdict, {row.where}: {row.verdict.outcome} ({row.verdict.why})\n"
 
 
 def gain(row: Row, arm: str, other: str | None = None) -> str:

@@ -7,7 +7,7 @@ import pytest
 
 from stopgrad.lab.ledger import prediction
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import Always, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import After, Always, Greater, HoldsIf
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result, Trial
 from stopgrad.lab.ledger.source import source_of
@@ -29,8 +29,8 @@ def test_the_page_has_each_verdict_and_number(store, fill):
     page = markdown.render(read(store, trained(), exact()))
     assert cells(page, "[zhang2022-made](#zhang2022-made)")[1:3] == ["Two arms", "holds"]
     assert cells(page, "[tian2021-made](#tian2021-made)")[2] == "holds under a condition"
-    assert cells(page, "Tian et al. 2021 (DirectPred)")[1:] == ["0", "1", "0", "0", "1"]
-    assert cells(page, "all")[1:] == ["1", "1", "0", "0", "2"]
+    assert cells(page, "Tian et al. 2021 (DirectPred)")[1:] == ["0", "1", "0", "0", "0", "1"]
+    assert cells(page, "all")[1:] == ["1", "1", "0", "0", "0", "2"]
     head = ["arm", "linear probe", "paper: linear probe", "std of z", "z collapsed", "paper: z collapsed"]
     assert cells(page, "arm | linear probe")[:6] == head
     assert cells(page, "learned") == [
@@ -78,7 +78,7 @@ def test_what_was_tried_is_shown_only_while_a_claim_does_not_hold(store, fill, b
 
 def test_every_claim_that_does_not_hold_on_the_committed_page_says_what_was_tried():
     sections = (ROOT / command.PAGE).read_text(encoding="utf-8").split("\n### ")
-    failed = [section for section in sections if "\nVerdict: **does not hold here**" in section]
+    failed = [section for section in sections if "\nVerdict, on digits: **does not hold here**" in section]
     assert failed
     assert [section.split()[0] for section in failed if "\nWhat was tried on digits: " not in section] == []
 
@@ -144,9 +144,9 @@ def test_missing_trials_are_told_and_what_is_there_is_shown(store, fill):
         "4.5 min",
         "–",
     ]
-    assert "Verdict: **not finished**: 3 of 4 trials are there" in page
+    assert "Verdict, on digits: **not finished**: 3 of 4 trials are there" in page
     assert cells(page, "plain")[1] == "30.0 %"
-    assert cells(page, "all")[1:] == ["0", "0", "0", "0", "1", "1"]
+    assert cells(page, "all")[1:] == ["0", "0", "0", "0", "0", "1", "1"]
     assert "3 of 4 trials are there" in html.render(rows)
 
 
@@ -156,7 +156,7 @@ def test_a_run_that_diverged_is_counted(store, fill):
     page = markdown.render(read(store, trained()))
     assert cells(page, "plain")[1] == "30.0 % (n = 1)"
     assert cells(page, "plain")[-1] == "1 of 1 (n = 1)"
-    assert "the run diverged, it has no linear_probe" in page
+    assert "(one seed shows no interval; give two or more): **undecided**" in page
 
 
 def test_two_builds_give_equal_bytes(store, fill):
@@ -243,7 +243,27 @@ def test_the_list_of_claims_says_where_more_seeds_are_needed(store, fill):
     fill(there, numbers=NUMBERS | {("plain", 2): NUMBERS["plain", 2] | {"linear_probe": 0.95}})
     on_digits, on_photographs = read(store, trained(), there)
     table = tables.claims([on_digits, replace(on_digits, photographs=on_photographs)])
-    assert [line[table.head.index("needs more seeds")] for line in table.rows] == ["–", "on photographs"]
+    assert [line[table.head.index("needs")] for line in table.rows] == ["–", "more seeds on photographs"]
+
+
+def test_each_verdict_stands_beside_its_scale(store, fill):
+    slow = replace(
+        trained(), rule=After(10**6, Greater("plain", "learned", "linear_probe")), scale="features"
+    )
+    fill(trained(), numbers={key: own | {"steps": 10} for key, own in NUMBERS.items()})
+    here, there = read(store, trained(), slow)
+    row = replace(here, features=there)
+    page = markdown.render([row])
+    assert cells(page, "id")[2:6] == ["computed or on digits", "on photographs", "on features", "needs"]
+    assert tables.claims([row]).rows[0][2:6] == (
+        "holds",
+        "not run yet",
+        "undecided",
+        "longer runs on features",
+    )
+    assert cells(page, "all, on features")[1:] == ["0", "0", "0", "0", "1", "1"]
+    assert "On features: **undecided**" in page
+    assert 'On features: <span class="badge none">undecided</span>' in html.experiment(row)
 
 
 def test_the_prediction_for_photographs_has_columns_of_its_own(store, fill):

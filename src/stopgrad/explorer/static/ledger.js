@@ -4,6 +4,9 @@ import { ask, copier, make, plotly } from "./page.js";
 
 const FILTERS = ["paper", "verdict"];
 
+// What a filter can match. A claim has a verdict for each scale.
+const values = (claim, key) => (key === "verdict" ? claim.verdicts : [claim]).map((one) => one[key]);
+
 export class Ledger {
   constructor(root) {
     this.root = root;
@@ -31,7 +34,7 @@ export class Ledger {
   }
 
   filter(key, given) {
-    const words = ["", ...new Set(this.claims.map((claim) => claim[key]))];
+    const words = ["", ...new Set(this.claims.flatMap((claim) => values(claim, key)))];
     const select = make("select", {}, ...words.map((value) => make("option", { value, textContent: value || "all" })));
     select.value = words.includes(given) ? given : "";
     select.addEventListener("change", () => this.list());
@@ -42,13 +45,14 @@ export class Ledger {
     const chosen = this.selects.filter((one) => one.select.value);
     const query = new URLSearchParams(chosen.map((one) => [one.key, one.select.value])).toString();
     history.replaceState(null, "", `/ledger${query ? `?${query}` : ""}`);
-    const shown = this.claims.filter((claim) => chosen.every((one) => claim[one.key] === one.select.value));
+    const shown = this.claims.filter((claim) => chosen.every((one) => values(claim, one.key).includes(one.select.value)));
     this.count.textContent = `${shown.length} of ${this.claims.length} claims`;
     this.rows.replaceChildren(...shown.map((claim) => make("tr", {},
       make("td", {}, make("a", { href: `/ledger/${claim.id}`, textContent: claim.id })),
       make("td", { textContent: claim.title }),
-      make("td", {}, make("span", { className: `badge ${claim.tone}`, textContent: claim.verdict })),
-      make("td", { textContent: claim.why }),
+      make("td", {}, ...claim.verdicts.map((one) => make("div", {},
+        make("span", { className: `badge ${one.tone}`, textContent: one.verdict }), ` ${one.where}`))),
+      make("td", { textContent: `${claim.verdicts[0].where}: ${claim.why}` }),
       make("td", { className: "number", textContent: claim.seeds }))));
   }
 

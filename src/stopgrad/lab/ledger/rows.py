@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
-from stopgrad.lab.ledger.rules import DecisionRule, Numbers, Verdict
+from stopgrad.lab.ledger.rules import STEPS, DecisionRule, Numbers, Verdict
 from stopgrad.lab.ledger.schema import Experiment, Trial
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record, TrialStore
@@ -30,6 +30,7 @@ class Row:
             are at least two.
         photographs: the row of the same experiment on photographs, if any of its trials are there. Only pages
             fill it in.
+        features: the same for the scale ``features``.
     """
 
     experiment: Experiment
@@ -40,6 +41,18 @@ class Row:
     predicted: dict[str, dict[int, Record]] = field(default_factory=dict)
     so_far: Verdict | None = None
     photographs: "Row | None" = None
+    features: "Row | None" = None
+
+    @property
+    def where(self) -> str:
+        """The scale of the verdict in words, such as "on digits"; "computed" if it uses no images."""
+        return f"on {self.experiment.scale}" if self.experiment.trains else "computed"
+
+    @property
+    def elsewhere(self) -> "dict[str, Row]":
+        """Name of a scale -> the row of the same experiment there."""
+        found = {"photographs": self.photographs, "features": self.features}
+        return {name: row for name, row in found.items() if row is not None}
 
     @property
     def numbers(self) -> Numbers:
@@ -111,6 +124,7 @@ def read_row(
 
     trials = experiment.trials(seeds, quick)
     records = {arm: _finished(of_seed, store, experiment.measures(arm)) for arm, of_seed in trials.items()}
+    records = {arm: {s: _derived(r, experiment) for s, r in own.items()} for arm, own in records.items()}
     missing = frozenset(
         trial.identity
         for arm, of_seed in trials.items()
@@ -121,9 +135,36 @@ def read_row(
     beside = prediction.trials(experiment, seeds, quick)
     predicted = {arm: _finished(of_seed, store) for arm, of_seed in beside.items()}
     whole = Row(experiment, None, missing, records, untrained, predicted)
+    numbers = {
+        arm: {s: _length(r) | r.result.numbers for s, r in own.items()} for arm, own in records.items()
+    }
     if missing:
-        return replace(whole, so_far=_so_far(experiment.rule, whole.numbers))
-    return replace(whole, verdict=experiment.rule.judge(whole.numbers))
+        return replace(whole, so_far=_so_far(experiment.rule, numbers))
+    return replace(whole, verdict=experiment.rule.judge(numbers))
+
+
+def _derived(record: Record, experiment: Experiment) -> Record:
+    """Return a record with the measures of `Experiment.derived`."""
+    result = record.result
+    more = {
+        name: compute(result) for name, compute in experiment.derived.items() if name not in result.numbers
+    }
+    return replace(record, result=replace(result, numbers=result.numbers | more))
+
+
+def _length(record: Record) -> dict[str, float]:
+    """Return `STEPS` of a trial: as recorded, or else the most that its settings allow. Empty if unknown."""
+    from stopgrad.config.resolve import resolve
+    from stopgrad.data.sources.digits import PARTS
+
+    if steps := record.result.series.get("step"):
+        return {STEPS: steps[-1]}
+    changes = record.spec.get("arguments", {}).get("changes", {})
+    if "name" not in changes.get("data", {}):  # the function completes the settings in its own way
+        return {}
+    settings = resolve(changes)
+    images = settings.data.limit or (PARTS["train"][1] if settings.data.name == "digits" else None)
+    return {} if images is None else {STEPS: settings.epochs * (images // settings.batch_size)}
 
 
 def _finished(

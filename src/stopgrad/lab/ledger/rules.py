@@ -1,28 +1,35 @@
 """Rules that decide claims. They are written into an experiment before it is run.
 
-A rule reads the numbers of an experiment's arms and gives one of four outcomes. Every rule can decide
+A rule reads the numbers of an experiment's arms and gives one of five outcomes. Every rule can decide
 against its claim. Trials of several seeds are compared seed by seed. A mean is judged by its confidence
-interval (:mod:`stopgrad.lab.ledger.statistics`).
+interval (:mod:`stopgrad.lab.ledger.statistics`): a check holds if all of the interval passes, and fails if
+none of it does. Otherwise it is undecided.
 
 Legend: arm -> seed -> measure -> value; the seed is None for a trial without randomness.
 """
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from statistics import fmean
 from typing import Any, ClassVar, Literal
 
-from stopgrad.lab.ledger.statistics import Estimate, estimate
+from stopgrad.lab.ledger.statistics import Estimate, estimate, largest_share
 
-Outcome = Literal["holds", "holds under a condition", "does not hold here", "not reachable here"]
+Outcome = Literal["holds", "holds under a condition", "does not hold here", "not reachable here", "undecided"]
 Numbers = Mapping[str, Mapping[int | None, Mapping[str, float]]]
 
 HOLDS: Outcome = "holds"
 CONDITIONAL: Outcome = "holds under a condition"
 FAILS: Outcome = "does not hold here"
 UNREACHABLE: Outcome = "not reachable here"
-WORST_FIRST = (FAILS, UNREACHABLE, CONDITIONAL, HOLDS)
+UNDECIDED: Outcome = "undecided"
+WORST_FIRST = (FAILS, UNREACHABLE, UNDECIDED, CONDITIONAL, HOLDS)
+
+STEPS = "steps"
+"""The measure that gives the length of a training, see `After`."""
+NARROWED = "a condition left out a part of the claim, and all parts must now hold"
+"""`Experiment.corrected` of claims that had such a condition, see `HoldsIf`."""
 
 
 @dataclass(frozen=True)
@@ -30,22 +37,28 @@ class Verdict:
     """The decision on a claim.
 
     Attributes:
-        outcome: one of the four outcomes.
+        outcome: one of the five outcomes.
         why: the reason, with the numbers that decided.
         statistics: these numbers by name. Those of a combined rule's parts are under ``parts``.
-        uncertain: whether more seeds could well give a better outcome. This is so if a check failed although
-            a part of its interval, or some of its seeds, would pass.
+        uncertain: whether more seeds could well give a better outcome.
+        too_short: whether a better outcome needs longer runs, see `After`.
     """
 
     outcome: Outcome
     why: str
     statistics: dict[str, Any] = field(default_factory=dict)
     uncertain: bool = False
+    too_short: bool = False
+
+    @property
+    def needs(self) -> str:
+        """What could change the verdict, in words; empty if it is settled."""
+        return " or ".join(["more seeds"] * self.uncertain + ["longer runs"] * self.too_short)
 
     @property
     def explained(self) -> str:
-        """The reason, and a warning if the verdict is uncertain."""
-        return self.why + (". More seeds could change this verdict" if self.uncertain else "")
+        """The reason, and what could change the verdict."""
+        return self.why + (f". {self.needs.capitalize()} could change this verdict" if self.needs else "")
 
 
 class Undecided(Exception):
@@ -53,7 +66,7 @@ class Undecided(Exception):
 
     def __init__(self, outcome: Outcome, why: str):
         super().__init__(why)
-        self.verdict = Verdict(outcome, why)
+        self.verdict = Verdict(outcome, why, uncertain=outcome == UNDECIDED)
 
 
 class DecisionRule(ABC):
@@ -114,7 +127,9 @@ class _Compared(DecisionRule):
 class Greater(_Compared):
     """The measure of arm ``a`` exceeds that of arm ``b`` by more than ``by``, on average over the seeds.
 
-    It holds if the whole interval of the mean difference lies above ``by``.
+    It holds if the whole interval of the mean difference lies above ``by``. If the measure is an accuracy, a
+    run of ``b`` that diverged is no evidence against the rule: the other seeds can then confirm it, but
+    cannot refute it.
     """
 
     by: float = 0.0
@@ -123,13 +138,27 @@ class Greater(_Compared):
         return f"{self._subject}: the interval of the mean must be > {self.by:g}"
 
     def _decide(self, numbers: Numbers) -> Verdict:
+        lost = self._lost(numbers)
+        if lost:
+            numbers = {arm: {s: v for s, v in numbers[arm].items() if s not in lost} for arm in self.arms()}
+            if not numbers[self.b]:
+                return Verdict(UNDECIDED, f'all runs of "{self.b}" diverged, they have no {self.measure}')
         gap = _difference(numbers, self.a, self.b, self.measure)
         what = _said(self._subject, gap, f"> {self.by:g}")
         if gap.high < min(self.by, 0):
             what += " (the effect goes the other way round)"
-        return Verdict(
-            HOLDS if gap.low > self.by else FAILS, what, asdict(gap), gap.low <= self.by < gap.high
-        )
+        if lost:
+            what += f' ("{self.b}" diverged on {len(lost)} more)'
+        return _checked(gap.low > self.by, gap.high > self.by or bool(lost), what, asdict(gap))
+
+    def _lost(self, numbers: Numbers) -> set[int | None]:
+        """Return the seeds on which only ``b`` has no accuracy, because it diverged."""
+        if not self.measure.startswith(("linear_probe", "knn")):
+            return set()
+        diverged = {
+            s for s, v in numbers.get(self.b, {}).items() if v.get("diverged") and self.measure not in v
+        }
+        return diverged & _values(numbers, self.a, self.measure).keys()
 
 
 @dataclass(frozen=True)
@@ -154,7 +183,7 @@ class Indistinguishable(_Compared):
         within = -self.margin < gap.low and gap.high < self.margin
         what = _said(self._subject, gap, f"within ±{self.margin:g}")
         overlaps = -self.margin < gap.high and gap.low < self.margin
-        return Verdict(HOLDS if within else FAILS, what, asdict(gap), overlaps and not within)
+        return _checked(within, overlaps, what, asdict(gap))
 
 
 @dataclass(frozen=True)
@@ -190,7 +219,7 @@ class Within(_Bounded):
         inside = self.low <= found.low and found.high <= self.high
         what = _said(self._subject, found, _range(self.low, self.high))
         overlaps = self.low <= found.high and found.low <= self.high
-        return Verdict(HOLDS if inside else FAILS, what, asdict(found), overlaps and not inside)
+        return _checked(inside, overlaps, what, asdict(found))
 
 
 @dataclass(frozen=True)
@@ -244,6 +273,8 @@ class _Ends(DecisionRule):
     ``node`` is the output that is judged: "z" is the projection and "p" the prediction. For "z_train" and
     "p_train" batch normalisation is in training mode. Accuracy plays no role (`stopgrad.diagnostics.judge`).
     A diverged run counts neither as collapsed nor as healthy.
+
+    The rule fails if the interval of the share lies below ``fraction``. So one seed can refute "all seeds".
     """
 
     arm: str
@@ -266,7 +297,8 @@ class _Ends(DecisionRule):
         found = f"{self.VERB} on {yes} of {len(values)} seeds"
         what = f'{self.node} of "{self.arm}" {found}, {self.fraction:.0%} are needed'
         holds = yes >= self.fraction * len(values) - 1e-9
-        return Verdict(HOLDS if holds else FAILS, what, {"n": len(values), "yes": yes}, yes > 0 and not holds)
+        possible = largest_share(yes, len(values)) >= self.fraction
+        return _checked(holds, possible, what, {"n": len(values), "yes": yes})
 
 
 class Collapses(_Ends):
@@ -279,6 +311,33 @@ class Survives(_Ends):
     """At least a share ``fraction`` of an arm's seeds ends without collapse, and without divergence."""
 
     EVENT, VERB = "healthy", "stays healthy"
+
+
+@dataclass(frozen=True)
+class After(DecisionRule):
+    """A check of an effect that takes ``steps`` training steps, by the paper or by its theory.
+
+    Shorter runs can confirm the effect, but cannot refute it. The length is the largest `STEPS` of the trials
+    that the check reads, because controls and diverged runs are shorter.
+    """
+
+    steps: int
+    check: DecisionRule
+
+    def __str__(self) -> str:
+        return f"{self.check} (it can fail only after {self.steps:,} steps)"
+
+    def reads(self) -> tuple[tuple[str, str], ...]:
+        """See `DecisionRule.reads`."""
+        return self.check.reads()
+
+    def _decide(self, numbers: Numbers) -> Verdict:
+        verdict = self.check.judge(numbers)
+        done = max(values.get(STEPS, self.steps) for arm in self.arms() for values in numbers[arm].values())
+        if verdict.outcome != FAILS or done >= self.steps:
+            return verdict
+        why = f"{verdict.why}, but the runs have {done:,.0f} of the {self.steps:,} steps that this can take"
+        return replace(verdict, outcome=UNDECIDED, why=why, too_short=True)
 
 
 @dataclass(frozen=True)
@@ -311,13 +370,19 @@ class All(DecisionRule):
         elif outcome == HOLDS:
             why = f"all {len(verdicts)} checks pass"
         else:
-            verb = {FAILS: "failed", UNREACHABLE: "could not be made", CONDITIONAL: "needed a condition"}
+            verb = {
+                FAILS: "failed",
+                UNREACHABLE: "could not be made",
+                UNDECIDED: "gave no decision",
+                CONDITIONAL: "needed a condition",
+            }
             why = f"{len(deciding)} of {len(verdicts)} checks {verb[outcome]}: {'; '.join(deciding)}"
         parts = [
             {"rule": str(rule), **asdict(verdict)} for rule, verdict in zip(self.rules, verdicts, strict=True)
         ]
         uncertain = all(verdict.uncertain for verdict in verdicts if verdict.outcome == outcome)
-        return Verdict(outcome, why, {"parts": parts}, uncertain)
+        too_short = any(verdict.too_short for verdict in verdicts if verdict.outcome == outcome)
+        return Verdict(outcome, why, {"parts": parts}, uncertain, too_short)
 
 
 @dataclass(frozen=True)
@@ -326,6 +391,9 @@ class HoldsIf(DecisionRule):
 
     ``general`` decides whether the claim holds. If it does not, ``conditional`` decides whether it holds
     under the condition. Condition and rules are fixed before the run.
+
+    A condition narrows the setting, corrects a formula, or says how a quantity is measured. It never drops or
+    weakens what the claim asserts: ``conditional`` must test all of that.
     """
 
     condition: str
@@ -350,9 +418,13 @@ class HoldsIf(DecisionRule):
             return Verdict(HOLDS, general.why, statistics)
         if conditional.outcome in (HOLDS, CONDITIONAL):
             why = f"{self.condition}. With this, {conditional.why}"
-            return Verdict(CONDITIONAL, why, statistics, general.uncertain)
+            return Verdict(CONDITIONAL, why, statistics, general.uncertain, general.too_short)
         why = f"{general.why}. Under the condition '{self.condition}': {conditional.outcome}"
-        return Verdict(general.outcome, why, statistics, general.uncertain or conditional.uncertain)
+        outcome = general.outcome
+        if conditional.outcome == UNDECIDED and outcome != UNDECIDED:
+            outcome, why = UNDECIDED, f"{why} ({conditional.why})"
+        uncertain = general.uncertain or conditional.uncertain
+        return Verdict(outcome, why, statistics, uncertain, general.too_short or conditional.too_short)
 
 
 @dataclass(frozen=True)
@@ -366,6 +438,12 @@ class Unreachable(DecisionRule):
 
     def _decide(self, numbers: Numbers) -> Verdict:
         return Verdict(UNREACHABLE, self.why)
+
+
+def _checked(passes: bool, could_pass: bool, why: str, statistics: dict[str, Any]) -> Verdict:
+    """Return the verdict of one check. It fails only if the numbers rule out that it passes."""
+    outcome = HOLDS if passes else UNDECIDED if could_pass else FAILS
+    return Verdict(outcome, why, statistics, outcome == UNDECIDED)
 
 
 def _values(numbers: Numbers, arm: str, measure: str) -> dict[int | None, float]:
@@ -386,7 +464,7 @@ def _values(numbers: Numbers, arm: str, measure: str) -> dict[int | None, float]
 def _enough(seeds: Mapping[int | None, float]) -> None:
     """Raise `Undecided` for a single seed: it gives no interval. A trial without randomness needs none."""
     if len(seeds) == 1 and None not in seeds:
-        raise Undecided(UNREACHABLE, "one seed shows no interval; give two or more")
+        raise Undecided(UNDECIDED, "one seed shows no interval; give two or more")
 
 
 def _difference(numbers: Numbers, a: str, b: str, measure: str) -> Estimate:

@@ -192,13 +192,15 @@ class Experiment:
         rule_at: name of a scale -> the rule there, if it cannot be ``rule``.
         corrected: what was wrong with arms or rule when results were first seen, and is right now; empty if
             they are as before the first run.
-        tried: if the claim does not hold on digits: what was tried, what came out, and what was not tried.
-            It is written after the run, and decides nothing.
+        tried: if the claim fails or is undecided on digits: what was tried, what came out, and what was not
+            tried. It is written after the run, and decides nothing.
         compared: how our runs on photographs differ from those on digits, and why. It is written after the
             run too.
         arms_at: name of a scale -> further arms there.
         scale: name of the scale, see `at`.
         images: see `Trial`.
+        derived: measure -> the function that computes it from a finished trial, so that stored trials have it
+            too.
 
     Raises:
         ValueError: if the parts do not fit together.
@@ -225,6 +227,7 @@ class Experiment:
     arms_at: Mapping[str, tuple[Arm, ...]] = field(default_factory=dict)
     scale: str = "digits"
     images: str | None = None
+    derived: Mapping[str, Callable[[Result], float]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         names = [arm.name for arm in self.arms]
@@ -309,8 +312,8 @@ class Experiment:
         return {arm.name: {seed: make(arm, seed, quick) for seed in chosen} for arm in self.arms}
 
     def measures(self, arm: str) -> set[str]:
-        """Return the measures that the rule reads of an arm."""
-        return {measure for name, measure in self.rule.reads() if name == arm}
+        """Return the stored measures that the rule reads of an arm."""
+        return {measure for name, measure in self.rule.reads() if name == arm} - self.derived.keys()
 
     def chosen_seeds(self, seeds: int | None = None, quick: bool = False) -> tuple[int | None, ...]:
         """Return the seeds of the trials, see `trials`; (None,) if there are none."""

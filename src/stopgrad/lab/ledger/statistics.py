@@ -88,3 +88,14 @@ def interval_of_mean(values: Sequence[float]) -> tuple[float, float]:
         rng=GENERATOR,
     ).confidence_interval  # fmt: skip
     return float(interval.low), float(interval.high)
+
+
+def largest_share(yes: int, n: int) -> float:
+    """Return the upper end of the Clopper-Pearson interval of a share, for ``yes`` events in ``n`` trials.
+
+    >>> round(largest_share(0, 3), 3)
+    0.708
+    """
+    from scipy.stats import beta
+
+    return 1.0 if yes == n else float(beta.ppf((1 + CONFIDENCE) / 2, yes + 1, n - yes))

@@ -5,14 +5,20 @@ from functools import cache
 from html import escape
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNREACHABLE
+from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED, UNREACHABLE
 from stopgrad.lab.page import arms, tables
 from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
 from stopgrad.report import sections
 from stopgrad.report.page import frame, panel, section
 from stopgrad.theory.figures.sketch import Figure, Sketch
 
-SHORT: dict[str, str] = {HOLDS: "holds", CONDITIONAL: "condition", FAILS: "fails", UNREACHABLE: "not"}
+SHORT: dict[str, str] = {
+    HOLDS: "holds",
+    CONDITIONAL: "condition",
+    FAILS: "fails",
+    UNREACHABLE: "not",
+    UNDECIDED: "undecided",
+}
 """Verdict -> CSS class of its elements; experiments that have not been run have "open"."""
 TONES: dict[str, str] = {HOLDS: "good", CONDITIONAL: "open", FAILS: "bad"}
 WIDE, NARROW = 230, 460
@@ -97,24 +103,23 @@ def experiment(row: Row) -> str:
     """Return the section of one experiment: verdict, claim, picture, numbers and rule."""
     own = row.experiment
     numbers = tables.arms(row)
-    there = row.photographs
     body = (
-        _verdict(row)
-        + ("" if there is None else _verdict(there, "On photographs: "))
+        _verdict(row, f"{row.where.capitalize()}: ")
+        + "".join(_verdict(there, f"On {scale}: ") for scale, there in row.elsewhere.items())
         + f"<p><b>Claim.</b> {escape(own.claim)} "
         f'<span class="note">{escape(own.section)}</span></p>'
         + "".join(f"<p><b>{name}.</b> {escape(text)}</p>" for name, text in tables.notes(row).items())
         + _drawing(row)
-        + ("" if there is None else f"<h3>On photographs</h3>{_drawing(there)}")
+        + "".join(f"<h3>On {scale}</h3>{_drawing(there)}" for scale, there in row.elsewhere.items())
         + (table(numbers) if len(numbers.head) > 1 else "")
         + _judged(row, escape(tables.origin(row)))
-        + ("" if there is None else _judged(there, "The rule on photographs"))
+        + "".join(_judged(there, f"The rule on {scale}") for scale, there in row.elsewhere.items())
     )
     name = f"{own.id}: {own.title}"
     return _of(section(own.id, name, body), f"is-{_class(row)} of-{own.paper}")
 
 
-def _verdict(row: Row, name: str = "") -> str:
+def _verdict(row: Row, name: str) -> str:
     return f"<p>{name}{_badge(tables.outcome(row))} {escape(tables.why(row))}</p>"
 
 
@@ -132,19 +137,20 @@ def _judged(row: Row, name: str) -> str:
 
 def _claims(rows: Sequence[Row]) -> str:
     claims = tables.claims(rows)
+    needs = claims.head.index("needs")  # the verdicts stand before it, and the times after it
     lines = [
         (
             f'<a href="#{escape(row[0])}">{escape(row[0])}</a>',
             escape(row[1]),
-            _badge(row[2]),
-            row[3] if row[3] == tables.NONE else _badge(row[3]),
-            escape(row[4]),
-            *row[5:],
+            *(cell if cell == tables.NONE else _badge(cell) for cell in row[2:needs]),
+            *map(escape, row[needs:]),
         )
         for row in claims.rows
     ]
     classes = [f"is-{_class(row)}" for row in rows]  # a filter hides the line together with its section
-    return sections.table(list(map(escape, claims.head)), lines, numbers=(5, 6), classes=classes)
+    return sections.table(
+        list(map(escape, claims.head)), lines, numbers=range(needs + 1, len(claims.head)), classes=classes
+    )
 
 
 def _parts(parts: Sequence[tables.Part]) -> str:
@@ -175,7 +181,10 @@ def _choices(papers: Iterable[str]) -> str:
     names = {"of-" + paper: tables.NAMES[paper] for paper in papers}
     return "".join(
         f"<fieldset><legend>{escape(legend)}</legend>{_radios(group, {'': 'all'} | options)}</fieldset>"
-        for group, legend, options in (("verdict", "Verdict", verdicts), ("paper", "Paper", names))
+        for group, legend, options in (
+            ("verdict", f"Verdict, {tables.FIRST}", verdicts),
+            ("paper", "Paper", names),
+        )
     )
 
 

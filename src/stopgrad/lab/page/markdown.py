@@ -47,7 +47,7 @@ def paper(page: str, rows: Sequence[Row]) -> str:
     words, heading, _ = page.partition(CLAIMS)
     if not heading:
         raise UsageError(f"no heading '{CLAIMS.strip()}', under which the paper's claims are written")
-    head = ("claim", "", "verdict", "on photographs")
+    head = ("claim", "", tables.FIRST, *(f"on {scale}" for scale in tables.scales(rows)))
     claims = tables.Table(head, tuple(line[: len(head)] for line in tables.claims(rows).rows))
     said = f"Written by `{tables.COMMAND}`; the numbers are in [the ledger]({LEDGER})."
     return f"{words}{heading}\n{said}\n\n{table(claims, link=LEDGER)}\n"
@@ -76,16 +76,16 @@ def _experiment(row: Row) -> Iterator[str]:
     yield f"### {plain(row.experiment.id)}"
     yield f"**{plain(row.experiment.title)}** ({plain(row.experiment.section)})"
     yield f"Claim: {plain(row.experiment.claim)}"
-    yield _verdict("Verdict", row)
-    if row.photographs is not None:
-        yield _verdict("On photographs", row.photographs)
+    yield _verdict(f"Verdict, {row.where}", row)
+    for scale, there in row.elsewhere.items():
+        yield _verdict(f"On {scale}", there)
     for heading, text in tables.notes(row).items():
         yield f"{heading}: {plain(text)}"
     if len((arms := tables.arms(row)).head) > 1:
         yield table(arms)
     yield _judged(tables.origin(row), row)
-    if row.photographs is not None:
-        yield _judged("Rule on photographs", row.photographs)
+    for scale, there in row.elsewhere.items():
+        yield _judged(f"Rule on {scale}", there)
 
 
 def _verdict(name: str, row: Row) -> str:

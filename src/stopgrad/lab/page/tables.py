@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import FAILS, All, DecisionRule, HoldsIf, Outcome, Verdict
+from stopgrad.lab.ledger.rules import FAILS, UNDECIDED, All, DecisionRule, HoldsIf, Outcome, Verdict
 from stopgrad.lab.ledger.schema import canonical
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import MeanAndStd, summarise
@@ -17,8 +17,10 @@ COMMAND = "python -m stopgrad.lab.page --write"
 ABOUT = """\
 Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
 the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong. Networks
-are trained on digits; runs on photographs have a column of their own. The papers' numbers stand beside ours,
-but they are from other data. Accuracies are from linear probes on test images. ± is the standard deviation
+are trained on digits; other scales have a column of their own. None is the papers' setting. A claim is
+undecided if an interval lies on both sides of its limit, or if the runs are too short for the effect. This
+verdict was added after the results on digits and photographs were known. The papers' numbers stand beside
+ours. Accuracies are from linear probes on test images. ± is the standard deviation
 over seeds. Intervals are 95 % confidence intervals, of paired differences where two arms are compared. They
 come from the bootstrap, or from Student's t for fewer than 5 seeds. A low accuracy never counts as
 collapse. Times are for one core. Click on a claim to see the numbers that decided."""
@@ -33,6 +35,8 @@ NAMES = {
 OUTCOMES: tuple[str, ...] = get_args(Outcome)
 NOT_RUN = "not finished"
 NOT_BEGUN = "not run yet"
+FIRST = "computed or on digits"
+"""Heading of the verdicts that every claim has, see `Row.where`."""
 NONE = "–"
 CONTROL = "untrained encoder (control)"
 COMMIT = 12
@@ -77,7 +81,7 @@ def records(rows: Iterable[Row]) -> list[Record]:
     """Return the finished trials of the rows, each once, in the order of the rows."""
     found: dict[str, Record] = {}
     for row in rows:
-        for one in (row, row.photographs):
+        for one in (row, *row.elsewhere.values()):
             for record in [] if one is None else [*one.finished, *one.control.values()]:
                 found.setdefault(canonical(record.spec), record)
     return list(found.values())
@@ -97,7 +101,7 @@ def facts(rows: Sequence[Row]) -> tuple[tuple[str, str], ...]:
         ("commit", _counted(record.commit and _short(record.commit) for record in found)),
         ("environment", _counted(_environment(record) for record in found)),
         ("hardware", _counted(record.hardware or "not recorded" for record in found)),
-        *_photographs(rows),
+        *(fact for scale in scales(rows) for fact in _at_scale(rows, scale)),
     )
 
 
@@ -105,20 +109,22 @@ def _hours(found: Iterable[Record]) -> str:
     return f"{sum(record.seconds for record in found) / 3600:.3g} hours of a core"
 
 
-def _photographs(rows: Sequence[Row]) -> Iterator[tuple[str, str]]:
-    """Yield facts about the claims that were tested on photographs too, if there are any."""
-    both = [(row, row.photographs) for row in rows if row.photographs is not None]
+def _at_scale(rows: Sequence[Row], scale: str) -> Iterator[tuple[str, str]]:
+    """Yield facts about the claims that were tested at another scale too, if there are any."""
+    both = [(row, row.elsewhere[scale]) for row in rows if scale in row.elsewhere]
     if not both:
         return
-    yield "photographs", str(both[0][1].experiment.images)
-    yield "time on photographs", _hours(records(there for _, there in both))
-    decided = [(here, there) for here, there in both if here.verdict and there.verdict]
+    yield scale, str(both[0][1].experiment.images)
+    yield f"time on {scale}", _hours(records(there for _, there in both))
+    decided = [
+        (here, there) for here, there in both if not {outcome(here), outcome(there)} & {NOT_RUN, UNDECIDED}
+    ]
     if not decided:
         return
     apart = [here.experiment.id for here, there in decided if outcome(here) != outcome(there)]
     yield (
-        "digits and photographs",
-        f"the same verdict for {len(decided) - len(apart)} of {len(decided)} claims"
+        f"digits and {scale}",
+        f"the same verdict for {len(decided) - len(apart)} of {len(decided)} claims that both decide"
         + (f"; they disagree on {', '.join(apart)}" if apart else ""),
     )
 
@@ -143,17 +149,27 @@ def notes(row: Row) -> dict[str, str]:
     """Return heading -> text of the notes that were added after the runs, if they apply to the verdicts."""
     there = row.photographs
     found = {
-        "What was tried on digits": row.experiment.tried if outcome(row) == FAILS else "",
+        "What was tried on digits": row.experiment.tried if outcome(row) in (FAILS, UNDECIDED) else "",
         "Digits and photographs": row.experiment.compared if there and there.verdict else "",
     }
     return {heading: text for heading, text in found.items() if text}
 
 
-def on_photographs(row: Row) -> str:
-    """Return the outcome on photographs; `NONE` for an experiment that trains nothing."""
-    if row.photographs is not None:
-        return outcome(row.photographs)
+def scales(rows: Sequence[Row]) -> list[str]:
+    """Return the scales that get a column beside digits: photographs, and any other that has trials."""
+    return list(dict.fromkeys(["photographs", *(scale for row in rows for scale in row.elsewhere)]))
+
+
+def outcome_at(row: Row, scale: str) -> str:
+    """Return the outcome at another scale; `NONE` for an experiment that trains nothing."""
+    if scale in row.elsewhere:
+        return outcome(row.elsewhere[scale])
     return NOT_BEGUN if row.experiment.trains else NONE
+
+
+def on_photographs(row: Row) -> str:
+    """Return `outcome_at` for photographs."""
+    return outcome_at(row, "photographs")
 
 
 def seeds(row: Row) -> str:
@@ -163,7 +179,7 @@ def seeds(row: Row) -> str:
 
 
 def counts(rows: Sequence[Row]) -> Table:
-    """Count the claims of each paper by outcome."""
+    """Count the claims of each paper by outcome, and all finished ones at each other scale."""
     shown = [o for o in (*OUTCOMES, NOT_RUN) if o != NOT_RUN or any(outcome(row) == o for row in rows)]
 
     def line(name: str, own: Sequence[Row]) -> tuple[str, ...]:
@@ -171,23 +187,37 @@ def counts(rows: Sequence[Row]) -> Table:
         return (name, *(str(found[o]) for o in shown), str(len(own)))
 
     lines = [line(NAMES[paper], own) for paper, own in by_paper(rows).items()]
-    return Table(("paper", *shown, "all"), (*lines, line("all", rows)))
+    lines.append(line("all", rows))
+    for scale in scales(rows):
+        there = [one for row in rows if (one := row.elsewhere.get(scale)) and one.verdict]
+        if there:
+            lines.append(line(f"all, on {scale}", there))
+    return Table((f"paper, {FIRST}", *shown, "all"), tuple(lines))
 
 
 def claims(rows: Sequence[Row]) -> Table:
     """Return a table with one row per claim. Its first cell is the id, which the pages turn into a link."""
-    head = ("id", "claim", "verdict", "on photographs", "needs more seeds", "time", "time on photographs")
+    others = scales(rows)
+    head = (
+        "id",
+        "claim",
+        FIRST,
+        *(f"on {s}" for s in others),
+        "needs",
+        "time",
+        *(f"time on {s}" for s in others),
+    )
 
     def line(row: Row) -> tuple[str, ...]:
-        both = {"digits": row, "photographs": row.photographs}
-        uncertain = [name for name, one in both.items() if one and one.verdict and one.verdict.uncertain]
+        every = {"digits": row} | {scale: row.elsewhere.get(scale) for scale in others}
+        needs = {name: one.verdict.needs for name, one in every.items() if one and one.verdict}
         return (
             row.experiment.id,
             row.experiment.title,
             outcome(row),
-            on_photographs(row),
-            f"on {' and '.join(uncertain)}" if uncertain else NONE,
-            *(_minutes(one.seconds) if one else NONE for one in both.values()),
+            *(outcome_at(row, scale) for scale in others),
+            "; ".join(f"{what} on {name}" for name, what in needs.items() if what) or NONE,
+            *(_minutes(one.seconds) if one else NONE for one in every.values()),
         )
 
     return Table(head, tuple(map(line, rows)))
@@ -196,27 +226,27 @@ def claims(rows: Sequence[Row]) -> Table:
 def arms(row: Row) -> Table:
     """Return a table of arms (rows) and measures (columns), or transposed if there are many measures.
 
-    It has our numbers on digits and on photographs, the paper's, and the control. The measures are those that
+    It has our numbers at each scale, the paper's, and the control. The measures are those that
     the rule reads and those that the paper gives; for trained arms, also the linear probe, and the spread and
     rank of z. Last come the theory's predictions from the linear counterpart, if there is one: collapse,
     rank, and the epoch when the modes arrive. If a value is missing for some seeds, the table gives the
     number of seeds that have it.
     """
     shown = _shown(row)
-    theirs, there = row.experiment.paper_numbers, row.photographs
-    names = dict.fromkeys(arm.name for one in (row, there) if one for arm in one.experiment.arms)
+    theirs = row.experiment.paper_numbers
+    names = dict.fromkeys(arm.name for one in (row, *row.elsewhere.values()) for arm in one.experiment.arms)
     names |= {CONTROL: None} if row.control else {}
     columns: list[tuple[str, ...]] = [("arm", *names)]
     for name in shown:
         columns.append((measures.label(name), *_cells(row, name, names)))
-        if there is not None:
-            columns.append((f"photographs: {measures.label(name)}", *_cells(there, name, names)))
+        for scale, there in row.elsewhere.items():
+            columns.append((f"{scale}: {measures.label(name)}", *_cells(there, name, names)))
         if any(name in numbers for numbers in theirs.values()):
             said = [_given(name, theirs[arm][name]) if name in theirs.get(arm, {}) else NONE for arm in names]
             columns.append((f"paper: {measures.label(name)}", *said))
     columns += _predicted(row, names, "theory")
-    if there is not None:
-        columns += _predicted(there, names, "theory, photographs")
+    for scale, there in row.elsewhere.items():
+        columns += _predicted(there, names, f"theory, {scale}")
     if len(shown) > MOST_COLUMNS and len(columns[0]) - 1 < len(columns) - 1:
         columns[0] = ("measure", *columns[0][1:])
         return Table(columns[0], tuple(columns[1:]))

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Survives
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Survives
 from stopgrad.lab.ledger.schema import Arm, Trained
 
 PROBE = "linear_probe"
@@ -28,15 +28,11 @@ ISOLOSS = Trained(
     ),
     compared="It holds on both. DirectPred without EMA fails on digits, but not on CIFAR-10. With the "
     "learning rate of CIFAR-10, 0.025 instead of 0.2, it learns on digits too (docs/papers/halvagal2023.md).",
-    rule=HoldsIf(
-        "the target is an EMA",
-        All(
-            Greater("IsoLoss", "DirectPred", PROBE),
-            Greater("IsoLoss, no EMA", "DirectPred, no EMA", PROBE),
-            Greater("IsoLoss, no EMA", "IsoLoss", PROBE, by=-NO_LOSS),
-            Survives("IsoLoss, no EMA"),
-        ),
-        All(Greater("IsoLoss", "DirectPred", PROBE), Survives("IsoLoss")),
+    rule=All(
+        Greater("IsoLoss", "DirectPred", PROBE),
+        Greater("IsoLoss, no EMA", "DirectPred, no EMA", PROBE),
+        Greater("IsoLoss, no EMA", "IsoLoss", PROBE, by=-NO_LOSS),
+        Survives("IsoLoss, no EMA"),
     ),
-    corrected="eps was 0.1, and the paper has none",
+    corrected=f"eps was 0.1, and the paper has none; {NARROWED}",
 )

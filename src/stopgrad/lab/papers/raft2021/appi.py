@@ -76,8 +76,7 @@ APPI = Experiment(
     "eigenvalue. This is what prevents collapse.",
     function=fixed_encoders,
     rule=HoldsIf(
-        "we only ask that the fixed point exists; theta = 0 is one too, and starts with a negative "
-        "predictor end there",
+        "the predictor starts positive; theta = 0 is a fixed point too, and negative starts end there",
         All(*EXIST, Always("all", "left", low=0.1)),
         All(*EXIST, Always("all", "left_positive", low=0.1)),
     ),

@@ -15,6 +15,10 @@ CORRECTED = "uniformity was that of the projections, and the paper's is of the e
 CORRECTED_TWICE = (
     f"{CORRECTED}; it was compared with an untrained encoder whose batch normalisation had no statistics"
 )
+WAITS = "runs that were too short for an effect counted against it"
+CROWDING_STEPS = 7_800
+"""Steps that h can take to crowd together without a predictor, and to spread again with one that starts at
+the identity: 20 epochs of 390 steps in the paper's Fig. 4."""
 ALREADY_UNIFORM = (
     "Two untrained encoders as the control. If their batch normalisation has no statistics, training seems "
     "to improve the uniformity. With statistics, our small encoder is more uniform than after training. An "

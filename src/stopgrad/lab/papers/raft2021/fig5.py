@@ -1,7 +1,9 @@
 """Fig. 5 of Shi et al. 2020: alignment and uniformity over training, by the weight beta."""
 
+import math
+
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Within
+from stopgrad.lab.ledger.rules import NARROWED, After, All, DecisionRule, Greater, HoldsIf, Within
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
@@ -13,6 +15,7 @@ from stopgrad.lab.papers.raft2021.common import (
     START,
     UNIFORMITY,
     UNTRAINED,
+    WAITS,
     draw_references,
 )
 from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
@@ -60,14 +63,24 @@ AGREE = 0.02
 paper."""
 
 
+def _agreeing(beta: float, tau: float = 0.996) -> int:
+    """Return the steps that BYOL' needs for an alignment of `AGREE`, from 1 (docs/papers/raft2021.md)."""
+    return round(math.log((beta / (beta + 2)) ** 2 / AGREE) * (beta + 2) / (4 * (1 - tau)))
+
+
 def _panel_rules(betas: tuple[float, ...], of_linear: tuple[float, ...]) -> tuple[DecisionRule, ...]:
     """Return rules for what the panels show, for values of beta without and with a linear predictor."""
     return (
-        *(Within(f"BYOL', none, beta {beta:g}", ALIGNMENT, high=AGREE) for beta in betas),
+        *(
+            After(_agreeing(beta), Within(f"BYOL', none, beta {beta:g}", ALIGNMENT, high=AGREE))
+            for beta in betas
+        ),
         *(Greater(f"RAFT, none, beta {beta:g}", f"BYOL', none, beta {beta:g}", ALIGNMENT) for beta in betas),
         *(Greater(START.name, f"RAFT, linear, beta {beta:g}", UNIFORMITY) for beta in of_linear),
     )
 
+
+_FURTHER = Greater("RAFT, none, beta 10", "RAFT, none, beta 1", ALIGNMENT)
 
 FIG5 = Trained(
     id="raft2021-fig5",
@@ -84,14 +97,11 @@ FIG5 = Trained(
     },
     picture=draw,
     rule=HoldsIf(
-        "beta = 1, as in Table 1",
-        All(
-            *_panel_rules(WITHOUT, WEAK_TO_STRONG),
-            Greater("RAFT, none, beta 10", "RAFT, none, beta 1", ALIGNMENT),
-        ),
-        All(*_panel_rules((1.0,), (1.0,))),
+        "beta = 1, as in Table 1, except where two values of beta are compared",
+        All(*_panel_rules(WITHOUT, WEAK_TO_STRONG), _FURTHER),
+        All(*_panel_rules((1.0,), (1.0,)), _FURTHER),
     ),
-    corrected=CORRECTED_TWICE,
+    corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}",
     tried=f"{ALREADY_UNIFORM} With BYOL', the views agree only for beta 1. Not tried on digits: a ResNet.",
     compared="On CIFAR-10 the encoder is a ResNet, and RAFT with a linear predictor makes h more uniform for "
     "every beta, as in the paper. On both, BYOL' makes the views agree only for beta 1. With a larger beta "

@@ -1,6 +1,6 @@
 """Table 3 of Shi et al. 2020: the weight beta of the cross-model loss."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.raft2021.common import ADAM, ALIGNMENT, PROBE, TABLE, TAUGHT, paper_row, settings
 
@@ -61,17 +61,14 @@ TBL3 = Trained(
     arms=tuple(WEIGHTED.values()),
     paper_numbers=TABLE3,
     picture=TABLE,
-    rule=HoldsIf(
-        "we only look at the runs without a predictor",
-        All(
-            *RESTRAINED,
-            Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 0.1", PROBE),
-            Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 10", PROBE),
-            Greater("RAFT, linear, beta 1", "RAFT, linear, beta 0.1", PROBE),
-            Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 0.1", ALIGNMENT),
-            Greater("RAFT, MLP, beta 10", "RAFT, MLP, beta 1", ALIGNMENT),
-            Greater("RAFT, linear, beta 1", "RAFT, linear, beta 0.1", ALIGNMENT),
-        ),
-        All(*RESTRAINED),
+    corrected=NARROWED,
+    rule=All(
+        *RESTRAINED,
+        Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 0.1", PROBE),
+        Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 10", PROBE),
+        Greater("RAFT, linear, beta 1", "RAFT, linear, beta 0.1", PROBE),
+        Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 0.1", ALIGNMENT),
+        Greater("RAFT, MLP, beta 10", "RAFT, MLP, beta 1", ALIGNMENT),
+        Greater("RAFT, linear, beta 1", "RAFT, linear, beta 0.1", ALIGNMENT),
     ),
 )

@@ -3,7 +3,7 @@
 from statistics import fmean
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.arms import CRASH, CRASH_ON_PHOTOGRAPHS, PROBE, SAME, column_arm
@@ -56,12 +56,12 @@ CURVES = {
 
 def _rescue(crash: float) -> DecisionRule:
     return HoldsIf(
-        "we only ask that a faster predictor is better, with the theory's weight decay",
+        "the predictor has the theory's weight decay",
         All(
             Greater("alpha_p 5", "alpha_p 1", PROBE, by=crash),
             Greater("alpha_p 5, decay of a group", "alpha_p 1", PROBE, by=crash),
         ),
-        Greater("alpha_p 5", "alpha_p 1", PROBE),
+        Greater("alpha_p 5", "alpha_p 1", PROBE, by=crash),
     )
 
 
@@ -75,13 +75,14 @@ FIG6 = Trained(
     arms=(*CURVES["free"], *CURVES["symmetric, decay of the theory"], *CURVES["symmetric, decay of a group"]),
     # alpha_p 5 decides; 2 and 10 are for the figure, whose values the text does not give
     picture=draw,
+    corrected=NARROWED,
     rule=_rescue(CRASH),
     rule_at={"photographs": _rescue(CRASH_ON_PHOTOGRAPHS)},
     tried="alpha_p of 2, 5 and 10, each with both kinds of weight decay. The symmetric predictor already "
     "works at alpha_p 1, so there is nothing to rescue. No faster predictor is clearly better. Most are "
     "much worse, and some differ widely between seeds. Not tried: a lower learning rate, which would show "
     "whether the predictor's steps are simply too large.",
-    compared="The verdict is the same, but the reason is not. On digits, alpha_p 1 never collapses, and "
+    compared="On digits, alpha_p 1 never collapses, and "
     "alpha_p 5 is much worse. On CIFAR-10, with the authors' constant learning rate, alpha_p 1 collapses on "
     "2 of 3 seeds, and each faster predictor on 1 of 3. Three seeds cannot tell these shares apart "
     "(docs/papers/tian2021.md).",

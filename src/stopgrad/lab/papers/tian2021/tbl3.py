@@ -1,6 +1,6 @@
 """Table 3 of Tian et al. 2021: symmetric predictors with one layer and with two, trained on `digits`."""
 
-from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
@@ -19,19 +19,11 @@ def _crashes(by: float) -> tuple[DecisionRule, ...]:
 
 
 def _one_layer(crash: float) -> DecisionRule:
-    return HoldsIf(
-        "we only ask that the symmetric predictor is worse without an EMA target, not that it crashes",
-        All(*(Greater(f"{column}, symmetric", column, PROBE) for column in FOLLOWING), *_crashes(crash)),
-        All(*_crashes(0.0)),
-    )
+    return All(*(Greater(f"{column}, symmetric", column, PROBE) for column in FOLLOWING), *_crashes(crash))
 
 
 def _two_layers(crash: float) -> DecisionRule:
-    return HoldsIf(
-        "we only ask that tied layers are worse without an EMA target, not that they crash",
-        All(*(Greater(column, f"{column}, symmetric", PROBE) for column in FOLLOWING), *_crashes(crash)),
-        All(*_crashes(0.0)),
-    )
+    return All(*(Greater(column, f"{column}, symmetric", PROBE) for column in FOLLOWING), *_crashes(crash))
 
 
 TBL3 = Trained(
@@ -55,6 +47,7 @@ TBL3 = Trained(
     "digits. With the settings and steps of CIFAR-10, it still collapses in 0 of 3 runs on digits. So the "
     "images or their views may decide. Three seeds are too few for a difference of the means "
     "(docs/papers/tian2021.md).",
+    corrected=NARROWED,
     rule=_one_layer(CRASH),
     rule_at={"photographs": _one_layer(CRASH_ON_PHOTOGRAPHS)},
     tried="A free and a symmetric predictor, each with and without EMA and with and without bias. The "
@@ -81,6 +74,7 @@ TBL3_MLP = Trained(
         "no EMA, bias": {PROBE: 0.6559},
         "no EMA, bias, symmetric": {PROBE: 0.4192},
     },
+    corrected=NARROWED,
     rule=_two_layers(CRASH),
     rule_at={"photographs": _two_layers(CRASH_ON_PHOTOGRAPHS)},
     tried="Free and tied layers, each with and without EMA and with and without bias. With EMA, tied layers "

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
@@ -31,13 +31,9 @@ _RESCUED = {column: f"{column}, symmetric, decay predictor" for column in WITHOU
 
 
 def _rescue(crash: float) -> DecisionRule:
-    return HoldsIf(
-        "we only ask that weight decay on the symmetric predictor helps, not that it fails without",
-        All(
-            *(Greater(f"{column}, decay none", _FAILING[column], PROBE, by=crash) for column in WITHOUT),
-            *(Greater(_RESCUED[column], _FAILING[column], PROBE, by=crash) for column in WITHOUT),
-        ),
-        All(*(Greater(_RESCUED[column], _FAILING[column], PROBE) for column in WITHOUT)),
+    return All(
+        *(Greater(f"{column}, decay none", _FAILING[column], PROBE, by=crash) for column in WITHOUT),
+        *(Greater(_RESCUED[column], _FAILING[column], PROBE, by=crash) for column in WITHOUT),
     )
 
 
@@ -63,10 +59,11 @@ TBL5 = Trained(
         "no EMA, bias, decay predictor": {PROBE: 0.7170},
         "no EMA, bias, symmetric, decay predictor": {PROBE: 0.7301},
     },
-    compared="The verdict is the same, but the reason is not. On digits, the symmetric predictor does not "
+    compared="On digits, the symmetric predictor does not "
     "fail. On CIFAR-10, it collapses in 3 of 6 runs without decay, and in 0 of 6 with decay on the "
     "predictor. That is the paper's direction, but three seeds are too few for a difference of the means "
     "(docs/papers/tian2021.md).",
+    corrected=NARROWED,
     rule=_rescue(CRASH),
     rule_at={"photographs": _rescue(CRASH_ON_PHOTOGRAPHS)},
     tried="No weight decay, and decay on the predictor only (3e-3, to make up for our fewer steps), for a "

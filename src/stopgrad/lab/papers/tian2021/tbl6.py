@@ -1,6 +1,6 @@
 """Table 6 of Tian et al. 2021: DirectPred for several eps and rho, trained on `digits`."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Indistinguishable
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Indistinguishable
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import LEARNED, PROBE
 
@@ -35,17 +35,12 @@ TBL6 = Trained(
         "eps 0.1, rho 0.5": {PROBE: 0.7756},
         "eps 0.5, rho 0.5": {PROBE: 0.7522},
     },
-    rule=HoldsIf(
-        "we only compare with the learned predictor, and not the values of eps and rho with each other",
-        All(
-            Greater("eps 0, rho 0.3", "learned", PROBE),
-            Greater("eps 0.1, rho 0.3", "eps 0, rho 0.3", PROBE),
-            Greater("eps 0.1, rho 0.3", "eps 0.5, rho 0.3", PROBE),
-            Indistinguishable("eps 0.1, rho 0.3", "eps 0.1, rho 0.5", PROBE, margin=0.02),
-        ),
-        All(
-            Greater("eps 0, rho 0.3", "learned", PROBE),
-            Greater("eps 0.1, rho 0.3", "learned", PROBE),
-        ),
+    corrected=NARROWED,
+    rule=All(
+        Greater("eps 0, rho 0.3", "learned", PROBE),
+        Greater("eps 0.1, rho 0.3", "learned", PROBE),
+        Greater("eps 0.1, rho 0.3", "eps 0, rho 0.3", PROBE),
+        Greater("eps 0.1, rho 0.3", "eps 0.5, rho 0.3", PROBE),
+        Indistinguishable("eps 0.1, rho 0.3", "eps 0.1, rho 0.5", PROBE, margin=0.02),
     ),
 )

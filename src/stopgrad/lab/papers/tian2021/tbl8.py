@@ -1,6 +1,6 @@
 """Table 8 of Tian et al. 2021: DirectPred in longer training, on `digits`."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater
 from stopgrad.lab.ledger.schema import MINUTES, Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import PROBE
 
@@ -33,13 +33,10 @@ TBL8 = Trained(
         "freq 1, 300 epochs": {PROBE: 0.7877},
         "freq 5, 300 epochs": {PROBE: 0.7990},
     },
-    rule=HoldsIf(
-        "we only compare with the learned predictor, and not freq 5 with freq 1",
-        All(
-            *(Greater(f"freq {freq}, 300 epochs", "learned, 300 epochs", PROBE) for freq in (1, 5)),
-            Greater("freq 5, 300 epochs", "freq 1, 300 epochs", PROBE),
-        ),
-        All(*(Greater(f"freq {freq}, 300 epochs", "learned, 300 epochs", PROBE) for freq in (1, 5))),
+    corrected=NARROWED,
+    rule=All(
+        *(Greater(f"freq {freq}, 300 epochs", "learned, 300 epochs", PROBE) for freq in (1, 5)),
+        Greater("freq 5, 300 epochs", "freq 1, 300 epochs", PROBE),
     ),
     cost_minutes=(15 + 3 * 15) * MINUTES,
 )

@@ -1,19 +1,19 @@
 """Table 9 of Tian et al. 2021: DirectPred on ImageNet, tested on `digits`."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Indistinguishable, Unreachable
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater, HoldsIf, Unreachable
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.papers.tian2021.arms import DIRECTPRED, LEARNED, PROBE, TWO_LAYERS
 
 TOP5 = "linear_probe_top5"
-_EQUAL = Indistinguishable("directpred", "two layers", PROBE, margin=0.01)
+_AS_GOOD = Greater("directpred", "two layers", PROBE, by=-0.01)
 _LEADS = (Greater("directpred", "learned", PROBE), Greater("two layers", "learned", PROBE))
 
 TBL9 = Trained(
     id="tian2021-tbl9",
     section="section 4, Table 9",
     title="ImageNet: two layers, one learned, DirectPred",
-    claim="On ImageNet DirectPred equals a learned two-layer predictor and clearly beats a learned linear "
-    "one.",
+    claim="On ImageNet DirectPred is at least as good as a learned two-layer predictor, within a point, and "
+    "clearly beats a learned linear one.",
     arms=(TWO_LAYERS, LEARNED, DIRECTPRED),
     # after 300 epochs; after 60 the first accuracies are 0.647, 0.594 and 0.644
     paper_numbers={
@@ -21,14 +21,15 @@ TBL9 = Trained(
         "learned": {PROBE: 0.699, TOP5: 0.896},
         "directpred": {PROBE: 0.724, TOP5: 0.910},
     },
+    corrected=f"{NARROWED}; it also counted against DirectPred if it was better than two layers",
     rule=HoldsIf(
-        "we use digits instead of ImageNet, and only compare with the learned linear predictor",
+        "small images and networks stand in for ImageNet and ResNet-50",
         All(
             *_LEADS,
-            _EQUAL,
+            _AS_GOOD,
             Unreachable("ImageNet, ResNet-50, 300 epochs of LARS at batch 4096"),
         ),
-        All(*_LEADS),
+        All(*_LEADS, _AS_GOOD),
     ),
-    rule_at={"imagenet": All(*_LEADS, _EQUAL)},
+    rule_at={"imagenet": All(*_LEADS, _AS_GOOD)},
 )

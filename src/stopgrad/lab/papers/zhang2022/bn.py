@@ -25,7 +25,7 @@ BN = Trained(
     ),
     picture=partial(arms.draw, names=(PROBE, "z.std", "z.effective_rank")),
     rule=HoldsIf(
-        "we only look at the spread of z; its standardised dimensions can still all be equal",
+        "collapse is measured by the spread of z; its standardised dimensions can still all be equal",
         All(*map(Survives, BEFORE_THE_LOSS), *map(Collapses, ELSEWHERE)),
         All(
             *(Within(name, "z.std", low=0.05) for name in BEFORE_THE_LOSS),

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Indistinguishable, Survives
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Indistinguishable, Survives
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.zhang2022.common import PROBE, SIMSIAM, draw_training
 
@@ -18,16 +18,10 @@ FIG3 = Trained(
         followed=("knn", "z.std"),
         see="In the paper, SimSiam still learns with a learned inverse, but is slightly less accurate.",
     ),
-    rule=HoldsIf(
-        "we only ask that it trains and is at most a little worse, not that it is worse",
-        All(
-            Survives("inverse predictor"),
-            Greater("SimSiam", "inverse predictor", PROBE),
-            Indistinguishable("SimSiam", "inverse predictor", PROBE, margin=0.1),
-        ),
-        All(
-            Survives("inverse predictor"),
-            Indistinguishable("SimSiam", "inverse predictor", PROBE, margin=0.1),
-        ),
+    corrected=NARROWED,
+    rule=All(
+        Survives("inverse predictor"),
+        Greater("SimSiam", "inverse predictor", PROBE),
+        Indistinguishable("SimSiam", "inverse predictor", PROBE, margin=0.1),
     ),
 )

@@ -10,7 +10,7 @@ import torch
 
 from stopgrad.diagnostics import unit
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Within
+from stopgrad.lab.ledger.rules import NARROWED, All, Always, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
@@ -102,11 +102,7 @@ FIG5A = Experiment(
     arms=(Arm("SimSiam", {"final_bn": "plain"}), Arm("no final BN", {"final_bn": "none"})),
     seeds=SEEDS,
     paper_numbers={"SimSiam": {"eta_p": -0.5, "eta_z": 0.2}},
-    rule=HoldsIf(
-        "we only look at SimSiam's share. The two shares are not independent: if one is positive the other "
-        "is negative, but both can be negative",
-        All(Within("SimSiam", "eta_p", high=0.0), Within("SimSiam", "eta_z", low=0.0), *IDENTITIES),
-        All(Within("SimSiam", "eta_p", high=0.0), *IDENTITIES),
-    ),
+    corrected=NARROWED,
+    rule=All(Within("SimSiam", "eta_p", high=0.0), Within("SimSiam", "eta_z", low=0.0), *IDENTITIES),
     cost_minutes=10 * SHORT,
 )

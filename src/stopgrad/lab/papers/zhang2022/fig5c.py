@@ -11,7 +11,7 @@ from torch import Tensor
 
 from stopgrad.diagnostics import decorrelation_pull, extra_cosines
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, Always, HoldsIf, Within
+from stopgrad.lab.ledger.rules import NARROWED, All, Always, Within
 from stopgrad.lab.ledger.schema import SEEDS, Experiment, Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ROUNDING, SHORT
@@ -104,19 +104,14 @@ FIG5C = Experiment(
     picture=draw,
     quick={"changes": {"epochs": 3}},
     seeds=SEEDS,
-    rule=HoldsIf(
-        "we only look at the range, not at the peak; a high temperature shortens r_e, but keeps its "
-        "direction",
-        All(
-            Within("all", "lowest", low=0.5),
-            Within("all", "peak", low=0.1, high=0.2),
-            Always("all", "o_e", high=ROUNDING),
-        ),
-        All(
-            Within("all", "lowest", low=0.5),
-            Within("all", "length", high=0.1),
-            Always("all", "o_e", high=ROUNDING),
-        ),
+    tried="Temperatures up to 10. The cosine is above 0.5 in the claimed range, and o_e is orthogonal. "
+    "Only the peak is missing: a high temperature shortens r_e, but keeps its direction. "
+    "Not tried: other images.",
+    corrected=NARROWED,
+    rule=All(
+        Within("all", "lowest", low=0.5),
+        Within("all", "peak", low=0.1, high=0.2),
+        Always("all", "o_e", high=ROUNDING),
     ),
     cost_minutes=5 * SHORT,
 )

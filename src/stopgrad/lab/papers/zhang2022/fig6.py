@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Within
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import SHORT, SIMSIAM
@@ -31,10 +31,7 @@ FIG6 = Experiment(
         Arm("InfoNCE without r_e", {"method": "infonce-oe"}),
     ),
     seeds=SEEDS,
-    rule=HoldsIf(
-        "we only compare InfoNCE with and without r_e, and do not look at the change over the epochs",
-        All(Within("SimSiam", "fall", low=0.1), Within("InfoNCE", "fall", low=0.1), HIGHER),
-        HIGHER,
-    ),
+    corrected=NARROWED,
+    rule=All(Within("SimSiam", "fall", low=0.1), Within("InfoNCE", "fall", low=0.1), HIGHER),
     cost_minutes=15 * SHORT,
 )

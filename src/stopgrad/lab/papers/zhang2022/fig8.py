@@ -1,7 +1,7 @@
 """Fig. 8 of Zhang et al. 2022: accuracy and covariance by InfoNCE's temperature."""
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import PROBE, SHORT
@@ -48,13 +48,10 @@ FIG8 = Experiment(
     base={"method": "infonce", "probe": True},
     arms=tuple(Arm(f"temperature {t:g}", {"temperature": t}) for t in TEMPERATURES),
     seeds=SEEDS,
-    rule=HoldsIf(
-        "we only look at the covariance, not at the accuracy",
-        All(
-            *MORE_CORRELATED,
-            *(Greater("temperature 0.2", f"temperature {t:g}", PROBE) for t in TEMPERATURES[3:]),
-        ),
-        All(*MORE_CORRELATED),
+    corrected=NARROWED,
+    rule=All(
+        *MORE_CORRELATED,
+        *(Greater("temperature 0.2", f"temperature {t:g}", PROBE) for t in TEMPERATURES[3:]),
     ),
     cost_minutes=25 * 1.5 * SHORT,
 )

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Survives, Within
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Survives, Within
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import PROBE
@@ -21,9 +21,6 @@ INFONCE = Trained(
     "(lower effective rank), and the accuracy is lower.",
     arms=(Arm("InfoNCE", {"method": "infonce"}), Arm("without r_e", {"method": "infonce-oe"})),
     picture=partial(arms.draw, names=(PROBE, "z.m_o", "z.effective_rank")),
-    rule=HoldsIf(
-        "we only look at centre and rank, not at the accuracy",
-        All(*CENTRE_AND_RANK, Greater("InfoNCE", "without r_e", PROBE)),
-        All(*CENTRE_AND_RANK),
-    ),
+    corrected=NARROWED,
+    rule=All(*CENTRE_AND_RANK, Greater("InfoNCE", "without r_e", PROBE)),
 )

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from stopgrad.lab.ledger.rules import All, Collapses, Greater, HoldsIf, Survives
+from stopgrad.lab.ledger.rules import NARROWED, All, Collapses, Greater, Survives
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import PROBE, SQRT_WIDTH, reported
@@ -24,14 +24,11 @@ TBL3 = Trained(
         "without o_e": reported(0.01, True, std=0.0, m_o=1.0, m_r=0.0),
     },
     picture=partial(arms.draw, names=(PROBE, "z.m_o", "z.std")),
-    rule=HoldsIf(
-        "we only look at collapse, not at the accuracy",
-        All(
-            Survives("all"),
-            Survives("without r_e"),
-            Collapses("without o_e"),
-            Greater("without r_e", "all", PROBE),
-        ),
-        All(Survives("all"), Survives("without r_e"), Collapses("without o_e")),
+    corrected=NARROWED,
+    rule=All(
+        Survives("all"),
+        Survives("without r_e"),
+        Collapses("without o_e"),
+        Greater("without r_e", "all", PROBE),
     ),
 )

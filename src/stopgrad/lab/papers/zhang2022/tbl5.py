@@ -1,10 +1,28 @@
 """Table 5 of Zhang et al. 2022: simpler predictors."""
 
-from stopgrad.lab.ledger.rules import All, Greater, HoldsIf, Indistinguishable, Survives
+from stopgrad.lab.ledger.rules import (
+    NARROWED,
+    All,
+    DecisionRule,
+    Greater,
+    HoldsIf,
+    Indistinguishable,
+    Survives,
+)
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.zhang2022.common import NO_BN, PROBE, reported
 
 SIMPLER = ("two FC", "one FC, tanh")
+
+
+def _claim(bias: str) -> DecisionRule:
+    """Return the rule for the whole claim, with this arm for the predictor that is only a bias."""
+    return All(
+        *map(Survives, (*SIMPLER, bias)),
+        *(Indistinguishable("MLP", simpler, PROBE, margin=0.05) for simpler in SIMPLER),
+        *(Greater(better, bias, PROBE) for better in ("MLP", *SIMPLER)),
+    )
+
 
 TBL5 = Trained(
     id="zhang2022-tbl5",
@@ -31,14 +49,12 @@ TBL5 = Trained(
     },
     compared="Both agree. Two linear layers reach the MLP, and a bias prevents collapse. One layer with tanh "
     "loses most of its rank and is worse than the bias, unlike in the paper (docs/papers/zhang2022.md).",
+    corrected=NARROWED,
     rule=HoldsIf(
-        "the linear predictors need not reach the MLP within 5 points, and z ends without batch "
-        "normalisation where the predictor is a bias",
-        All(
-            *map(Survives, (*SIMPLER, "bias")),
-            *(Indistinguishable("MLP", simpler, PROBE, margin=0.05) for simpler in SIMPLER),
-            *(Greater(better, "bias", PROBE) for better in ("MLP", *SIMPLER)),
-        ),
-        All(*map(Survives, (*SIMPLER, "bias, no final BN"))),
+        "z ends without batch normalisation where the predictor is a bias",
+        _claim("bias"),
+        _claim("bias, no final BN"),
     ),
+    tried="Two readings of tanh. Two linear layers reach the MLP, and a bias prevents collapse. "
+    "One layer with tanh is 19 points worse than the MLP, and worse than the bias. Not tried: longer runs.",
 )
