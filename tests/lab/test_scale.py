@@ -235,7 +235,7 @@ def folders(place, classes=2, images=8):
 
 WRITERS = {
     "cifar10": cifar10, "cifar100": cifar100, "stl10": stl10, "tiny-imagenet": tiny_imagenet,
-    "imagenet": folders, "photographs": folders,
+    "imagenet": folders, "photographs": folders, "features": folders,
 }  # fmt: skip
 
 

@@ -28,7 +28,9 @@ def reproduce(
     seeds: Annotated[
         int | None,
         typer.Option(
-            min=1, help="Number of seeds for each training. Default: 5, 3 on photographs, 2 with --quick."
+            min=1,
+            help="Number of seeds for each training. Default: 5, 3 on photographs, 5 or 10 on features, "
+            "2 with --quick.",
         ),
     ] = None,
     jobs: Annotated[
@@ -45,7 +47,8 @@ def reproduce(
         str | None,
         typer.Option(
             help="Train on other images than digits. photographs: any folder of them, about 10 minutes on "
-            "one core for each run. cifar10, cifar100, stl10, tiny-imagenet or imagenet: as long as in the "
+            "one core for each run. features: a small network on stored features of such a folder, about "
+            "10 seconds. cifar10, cifar100, stl10, tiny-imagenet or imagenet: as long as in the "
             "papers, which needs a GPU."
         ),
     ] = None,

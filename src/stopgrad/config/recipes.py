@@ -203,6 +203,15 @@ WMSE: dict[str, Any] = {
     "methods": {"wmse": {"distance": {"slice": 128}}},
 }
 
+
+def _narrow(recipe: dict[str, Any], out: int) -> dict[str, Any]:
+    """Return a recipe with hidden layers of 64 units in projector and predictor, for very small encoders."""
+    projector = {**recipe["projector"], "hidden": (64,) * len(recipe["projector"]["hidden"]), "out": out}
+    kinds = recipe["predictor"]
+    predictor = {kind: {**own, "hidden": 64} if "hidden" in own else own for kind, own in kinds.items()}
+    return {**recipe, "projector": projector, "predictor": predictor}
+
+
 RECIPES: dict[str, dict[str, Any]] = {
     "digits": DIGITS,
     "digits-smoke": DIGITS_SMOKE,
@@ -220,6 +229,10 @@ RECIPES: dict[str, dict[str, Any]] = {
     "barlow-twins": BARLOW,
     "vicreg": VICREG,
     "wmse": WMSE,
+    "directpred-narrow": _narrow(DIRECTPRED, 32),
+    "isoloss-narrow": _narrow(ISOLOSS, 32),
+    "raft-narrow": _narrow(RAFT, 32),
+    "zhang2022-narrow": _narrow(ZHANG, 64),  # the width for which the limit of a collapsed rank was chosen
 }
 
 OF_DATA: dict[str, str] = {

@@ -35,6 +35,8 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     """
     from stopgrad.config.parse import merge
     from stopgrad.config.resolve import resolve
+    from stopgrad.lab.ledger.features.encoder import on_features
+    from stopgrad.lab.ledger.features.training import FeatureTraining
     from stopgrad.parts.precision import threads_of_an_operation
     from stopgrad.training.distributed import launch
     from stopgrad.training.pretrain import complete
@@ -44,7 +46,10 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     own = (
         {"data": {"limit": limit}} if settings is None else {"method": "byol", "recipe": "cifar", **settings}
     )
-    run = complete(resolve(merge(merge(DIGITS, own), {"seed": seed})))
+    run = resolve(merge(merge(DIGITS, own), {"seed": seed}))
+    if on_features(run):
+        return Result(FeatureTraining(run).probes())
+    run = complete(run)
     session = Session.open(run, launch(run))
     with threads_of_an_operation(run.threads):
         probes = probe_features(session.untrained(), session.embedder, session.dataset, run.evaluation)

@@ -6,7 +6,7 @@ trains networks (`Experiment.at`). The new base is the recipe of the experiment'
 on top.
 
 At most scales a run is as long as in the paper, which takes a GPU. At ``photographs`` it takes one core
-about ten minutes. Every scale uses a GPU if there is one.
+about ten minutes, and at ``features`` ten seconds. All but ``features`` use a GPU if there is one.
 """
 
 import hashlib
@@ -48,6 +48,7 @@ class Scale:
         short: whether runs are shorter than the paper's. Arms then keep what is adapted to the short runs on
             digits, and their epochs are in proportion.
         seeds: number of seeds of a training. None: as many as on digits.
+        without: the claims that cannot be run at this scale.
     """
 
     name: str
@@ -59,6 +60,7 @@ class Scale:
     images: str | None = None
     short: bool = False
     seeds: int | None = None
+    without: tuple[str, ...] = ()
 
     def base(self, paper: str) -> dict[str, Any]:
         """Settings that all arms of a paper's experiments share."""
@@ -90,12 +92,17 @@ class Scale:
         assert self.dir is not None
         if classes is None:
             raise UsageError(f"--data-dir {self.dir}: needs a subfolder of images for each class")
-        paths = list(index_folder(self.dir, every=True).store.paths)
-        digest = hashlib.sha256()
-        for path in paths:
-            digest.update(f"{path}\0{os.path.getsize(self.dir / path)}\0".encode(errors="surrogateescape"))
-        images = f"{len(paths)} images, {len(classes)} classes, {digest.hexdigest()[:DIGEST]}"
-        return replace(self, data=FOLDER, images=images)
+        count, digest = listing(self.dir)
+        return replace(self, data=FOLDER, images=f"{count} images, {len(classes)} classes, {digest}")
+
+
+def listing(folder: Path) -> tuple[int, str]:
+    """Return the number of images in a folder, and a hash of their names and sizes."""
+    paths = list(index_folder(folder, every=True).store.paths)
+    digest = hashlib.sha256()
+    for path in paths:
+        digest.update(f"{path}\0{os.path.getsize(folder / path)}\0".encode(errors="surrogateescape"))
+    return len(paths), digest.hexdigest()[:DIGEST]
 
 
 def _classes(place: Path | None) -> int:
@@ -172,10 +179,37 @@ for _base in PHOTOGRAPHS.values():
         "evaluation": {"every": 1, "labelled": 10_000, "raw": False},
     } | _base  # fmt: skip
 
+# Long runs on one core: `stopgrad.lab.ledger.features`. An epoch has 128 steps. The encoder was chosen among
+# three by what BYOL with a linear predictor learns, on training images and with a seed that no claim uses:
+# 48.2 % after 8,192 steps, untrained 32.5 %. Optimisers and targets are the papers'. The learning rates for
+# their batches of 256 and 512 are divided as the batches are.
+FEATURES = _bases(
+    "simclr-32",
+    32,
+    halvagal2023={"optimizer": {"lr": 0.1 / 8}, "schedule": {"warmup_epochs": 1}},
+    raft2021={"epochs": 64},  # the paper's effects take up to 7,800 steps
+    zhang2022={"optimizer": {"lr": 0.5 / 4}, "schedule": {"warmup_epochs": 1}},
+)
+for _base in FEATURES.values():
+    _base["recipe"] += "-narrow"
+    _base |= {
+        "data": {"image_size": 32, "limit": 8192}, "encoder": {"name": "features/patches*12/64-96-24"},
+        "batch_size": 64, "epochs": 48, "device": "cpu", "precision": "fp32", "threads": 1,
+        "compile": "default", "evaluation": {"every": 8, "images": 256, "labelled": 4096, "raw": False},
+    } | _base  # fmt: skip
+NEED_IMAGES = (
+    "tian2021-fig2",
+    "tian2021-phase-encoder-alpha",
+    "tian2021-phase-encoder-beta",
+    "raft2021-fig3",
+)
+"""Claims whose functions read images themselves."""
+
 SCALES: dict[str, Scale] = {
     scale.name: scale
     for scale in (
         Scale("photographs", FOLDER, PHOTOGRAPHS, 10, short=True, seeds=3),
+        Scale("features", FOLDER, FEATURES, 10, short=True, without=NEED_IMAGES),
         Scale("cifar10", "cifar10", CIFAR, 10, CIFAR10),
         Scale("cifar100", "cifar100", CIFAR, 100, CIFAR100),
         Scale("stl10", "stl10", STL, 10, STL10),

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Literal
 
-from stopgrad.lab.ledger.rules import DecisionRule
+from stopgrad.lab.ledger.rules import DecisionRule, Unreachable
 
 if TYPE_CHECKING:
     from stopgrad.lab.ledger.scale import Scale
@@ -199,6 +199,7 @@ class Experiment:
         arms_at: name of a scale -> further arms there.
         scale: name of the scale, see `at`.
         images: see `Trial`.
+        seeds_at: name of a scale -> the number of seeds there, if it is not the scale's.
         derived: measure -> the function that computes it from a finished trial, so that stored trials have it
             too.
 
@@ -228,6 +229,7 @@ class Experiment:
     scale: str = "digits"
     images: str | None = None
     derived: Mapping[str, Callable[[Result], float]] = field(default_factory=dict)
+    seeds_at: Mapping[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         names = [arm.name for arm in self.arms]
@@ -272,6 +274,8 @@ class Experiment:
         if not self.trains:
             return self
         rule, base = self.rule_at.get(scale.name, self.rule), scale.base(self.paper)
+        if self.id in scale.without:
+            rule = Unreachable(f"it needs more than the scale {scale.name} has; use --scale photographs")
         arms = (*self.arms, *self.arms_at.get(scale.name, ()))
         if scale.short:
             arms = tuple(arm for arm in arms if arm.name in rule.arms())
@@ -281,7 +285,7 @@ class Experiment:
             rule=rule,
             arms=tuple(Arm(arm.name, self._changes_at(arm, base, scale.short)) for arm in arms),
             base=base if self.function is None else {**self.base, "changes": {}},
-            seeds=self.seeds[: scale.seeds],
+            seeds=tuple(range(1, self.seeds_at.get(scale.name, 0) + 1)) or self.seeds[: scale.seeds],
             paper_numbers={arm: own for arm, own in self.paper_numbers.items() if arm in names},
             rule_at={},
             arms_at={},

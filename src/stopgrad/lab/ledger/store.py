@@ -138,8 +138,20 @@ class TrialStore:
         """The users' own images (`Trial.images`) that most of the trials were trained on, if any.
 
         If several have equally many trials, it is the ones that were used last.
+        Trials on features do not count.
         """
-        newest = sorted((same[-1] for same in self._records.values()), key=lambda r: r.finished, reverse=True)
+        return self._most_used(features=False)
+
+    @property
+    def images_of_features(self) -> str | None:
+        """The same as `images`, of the trials on features."""
+        return self._most_used(features=True)
+
+    def _most_used(self, features: bool) -> str | None:
+        from stopgrad.lab.ledger.features.encoder import PREFIX  # imports torch
+
+        own = (same[-1] for spec, same in self._records.items() if (f'"name":"{PREFIX}' in spec) == features)
+        newest = sorted(own, key=lambda r: r.finished, reverse=True)
         found = Counter(record.spec["images"] for record in newest if "images" in record.spec)
         return max(found, key=found.__getitem__, default=None)
 

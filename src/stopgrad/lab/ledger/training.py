@@ -11,7 +11,7 @@ Legend: N images, D width.
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 from torch import Tensor
 
@@ -21,6 +21,9 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.linear import linear_probe
 from stopgrad.evaluation.measures import materialise
+from stopgrad.lab.ledger.features.encoder import on_features
+from stopgrad.lab.ledger.features.training import FeatureTraining
+from stopgrad.lab.ledger.vectors import Vectors
 from stopgrad.method import Learner, Nodes
 from stopgrad.parts.precision import threads_of_an_operation
 from stopgrad.training.distributed import launch
@@ -36,15 +39,6 @@ measured from the first step on."""
 Loss = Callable[[Nodes], Tensor]
 
 
-class Vectors(NamedTuple):
-    """Projections and predictions of two views, (N, D) each."""
-
-    z1: Tensor
-    z2: Tensor
-    p1: Tensor
-    p2: Tensor
-
-
 @dataclass
 class Training:
     """A network in training, whose loss may change between epochs."""
@@ -55,7 +49,7 @@ class Training:
     @classmethod
     def of(
         cls, method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None
-    ) -> "Training":
+    ) -> "Training | FeatureTraining":
         """Prepare the training of a method of the catalogue.
 
         ``final_bn`` is the final batch normalisation of the projector, "plain" or "none". ``changes`` are
@@ -65,14 +59,25 @@ class Training:
             "method": method, "recipe": "digits-smoke", "data": {"name": "digits"}, "seed": seed,
             "device": "cpu", "precision": "fp32", "threads": 1, "projector": {"final_bn": final_bn},
         }  # fmt: skip
-        return cls.start(resolve(merge(base, changes or {})))
+        settings = resolve(merge(base, changes or {}))
+        return FeatureTraining(settings) if on_features(settings) else cls.start(settings)
 
     @classmethod
     def start(cls, settings: RunSettings) -> "Training":
-        """Prepare a training with these settings."""
+        """Prepare a training on images with these settings."""
         settings = complete(settings)
         session = Session.open(settings, launch(settings))
         return cls(session, build_trainer(session, None, None))
+
+    @property
+    def settings(self) -> RunSettings:
+        """The settings of the run."""
+        return self.session.settings
+
+    @property
+    def learner(self) -> Learner:
+        """The networks."""
+        return self.session.learner
 
     def train(self, epochs: int, loss: Loss | None = None) -> Iterator[Nodes]:
         """Train for some more epochs of those in the settings, and yield the nodes of every step.

@@ -31,11 +31,17 @@ def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
 def train(arguments: Mapping[str, Any]) -> Result:
     """Run a training trial."""
     from stopgrad.config.resolve import resolve
+    from stopgrad.lab.ledger.features.encoder import on_features
+    from stopgrad.lab.ledger.features.training import FeatureTraining
     from stopgrad.run import Run
     from stopgrad.training.pretrain import run
 
+    settings = resolve(arguments)
+    if on_features(settings):
+        summary, epochs = FeatureTraining(settings).run()
+        return Result(numbers_of(summary), series_of(epochs))
     with temporary_run() as folder:
-        summary = run(resolve(arguments), folder, show_progress=False)
+        summary = run(settings, folder, show_progress=False)
         return Result(numbers_of(summary), series_of(Run(folder).epochs))
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from stopgrad.errors import UsageError
 from stopgrad.files import write_text
 from stopgrad.lab.ledger.rows import Row, read_row
-from stopgrad.lab.ledger.scale import SCALES, Scale
+from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import html, markdown, tables
@@ -80,6 +80,7 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
         raise UsageError(f"--store: no folder '{folder}'; `stopgrad reproduce all` makes it")
     store = TrialStore(folder)
     rows = [_row(experiment, store) for experiment in EXPERIMENTS.values()]
+    rows = [replace(row, features=_at(row, store, "features", store.images_of_features)) for row in rows]
     if photographs is not None:
         store = TrialStore(photographs)
         if store.images is None:
@@ -88,10 +89,7 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
                 f"--scale photographs --data-dir FOLDER --store {quote(str(photographs))}` makes them"
             )
         rows = [replace(row, experiment=replace(row.experiment, compared="")) for row in rows]
-    if store.images is None:
-        return rows
-    scale = replace(SCALES["photographs"], images=store.images)
-    return [_beside_photographs(row, store, scale) if row.experiment.trains else row for row in rows]
+    return [replace(row, photographs=_at(row, store, "photographs", store.images)) for row in rows]
 
 
 def pages(rows: Sequence[Row]) -> dict[Path, str]:
@@ -124,10 +122,12 @@ def _row(experiment: Experiment, store: TrialStore) -> Row:
     return row
 
 
-def _beside_photographs(row: Row, store: TrialStore, scale: Scale) -> Row:
-    """Return the row with that of the same experiment on photographs, if any of its trials are there."""
-    there = _row(row.experiment.at(scale), store)
-    return replace(row, photographs=there) if there.finished else row
+def _at(row: Row, store: TrialStore, scale: str, images: str | None) -> Row | None:
+    """Return the row of the same experiment at a scale, if any of its trials are there."""
+    if images is None or not row.experiment.trains:
+        return None
+    there = _row(row.experiment.at(replace(SCALES[scale], images=images)), store)
+    return there if there.finished else None
 
 
 def _check(rows: Sequence[Row], store: Path) -> int:

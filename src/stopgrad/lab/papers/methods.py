@@ -11,7 +11,7 @@ COLLAPSE = (
     *(Collapses(method) for method in COLLAPSING),
     *(Greater("untrained", method, PROBE) for method in COLLAPSING),
 )
-OTHER_IMAGES = ("photographs", "cifar10", "cifar100", "stl10", "tiny-imagenet", "imagenet")
+OTHER_IMAGES = ("photographs", "features", "cifar10", "cifar100", "stl10", "tiny-imagenet", "imagenet")
 """The rule's accuracies are for digits. At these scales a method only has to beat the untrained encoder."""
 
 METHODS = Trained(

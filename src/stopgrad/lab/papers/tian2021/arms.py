@@ -38,6 +38,10 @@ points."""
 CRASH_ON_PHOTOGRAPHS = 0.07
 """The same for short runs on photographs: half of what an encoder gains there. In a first run DirectPred had
 47.8 % after 3 epochs, the untrained encoder 33.1 %."""
+CRASH_AT = {"photographs": CRASH_ON_PHOTOGRAPHS, "features": 0.07}
+"""The limit by scale. On features, first runs of 4,096 and 8,192 steps gained 12.4 and 15.7 points."""
+MORE_SEEDS = {"features": 10}
+"""For claims about crashes, which happen on some seeds and not on others."""
 
 
 def column_arm(column: str, symmetric: bool, method: str = "byol-lp", **changes: Any) -> Arm:

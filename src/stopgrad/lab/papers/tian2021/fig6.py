@@ -6,7 +6,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import traces
-from stopgrad.lab.papers.tian2021.arms import CRASH, CRASH_ON_PHOTOGRAPHS, PROBE, SAME, column_arm
+from stopgrad.lab.papers.tian2021.arms import CRASH, CRASH_AT, MORE_SEEDS, PROBE, SAME, column_arm
 from stopgrad.theory.figures import style
 
 
@@ -77,7 +77,8 @@ FIG6 = Trained(
     picture=draw,
     corrected=NARROWED,
     rule=_rescue(CRASH),
-    rule_at={"photographs": _rescue(CRASH_ON_PHOTOGRAPHS)},
+    rule_at={scale: _rescue(crash) for scale, crash in CRASH_AT.items()},
+    seeds_at=MORE_SEEDS,
     tried="alpha_p of 2, 5 and 10, each with both kinds of weight decay. The symmetric predictor already "
     "works at alpha_p 1, so there is nothing to rescue. No faster predictor is clearly better. Most are "
     "much worse, and some differ widely between seeds. Not tried: a lower learning rate, which would show "

@@ -151,7 +151,9 @@ class EncoderRow:
             "device": "cpu",
             **CONSTANT,
         }
-        session = Training.of("byol-lp", "none", seed, merge(changes, own)).session
+        training = Training.of("byol-lp", "none", seed, merge(changes, own))
+        assert isinstance(training, Training)
+        session = training.session
         settings, normalise = session.settings, session.embedder.normalise
         batches = Batches(session.dataset.train, session.views, settings.batch_size, seed=settings.seed)
         endless = (batch.views for epoch in itertools.count() for batch in batches.epoch(epoch))

@@ -4,9 +4,10 @@ from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
-    CRASH_ON_PHOTOGRAPHS,
+    CRASH_AT,
     FOLLOWING,
     FORMS,
+    MORE_SEEDS,
     PROBE,
     WITHOUT,
     column_arm,
@@ -49,7 +50,8 @@ TBL3 = Trained(
     "(docs/papers/tian2021.md).",
     corrected=NARROWED,
     rule=_one_layer(CRASH),
-    rule_at={"photographs": _one_layer(CRASH_ON_PHOTOGRAPHS)},
+    rule_at={scale: _one_layer(crash) for scale, crash in CRASH_AT.items()},
+    seeds_at=MORE_SEEDS,
     tried="A free and a symmetric predictor, each with and without EMA and with and without bias. The "
     "symmetric one is better in all four cases, and it does not crash. It does not crash without weight "
     "decay either (tian2021-tbl5). The linear theory, with the statistics of digits, predicts no collapse "
@@ -76,7 +78,8 @@ TBL3_MLP = Trained(
     },
     corrected=NARROWED,
     rule=_two_layers(CRASH),
-    rule_at={"photographs": _two_layers(CRASH_ON_PHOTOGRAPHS)},
+    rule_at={scale: _two_layers(crash) for scale, crash in CRASH_AT.items()},
+    seeds_at=MORE_SEEDS,
     tried="Free and tied layers, each with and without EMA and with and without bias. With EMA, tied layers "
     "are better. Without EMA, the linear theory predicts their collapse, but the real networks learn about "
     "as well as with free layers. Not tried: the authors' constant learning rate and loss, and longer runs.",

@@ -6,7 +6,8 @@ from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
-    CRASH_ON_PHOTOGRAPHS,
+    CRASH_AT,
+    MORE_SEEDS,
     PAPER_DECAY,
     PROBE,
     SCALED_DECAY,
@@ -65,7 +66,8 @@ TBL5 = Trained(
     "(docs/papers/tian2021.md).",
     corrected=NARROWED,
     rule=_rescue(CRASH),
-    rule_at={"photographs": _rescue(CRASH_ON_PHOTOGRAPHS)},
+    rule_at={scale: _rescue(crash) for scale, crash in CRASH_AT.items()},
+    seeds_at=MORE_SEEDS,
     tried="No weight decay, and decay on the predictor only (3e-3, to make up for our fewer steps), for a "
     "free and a symmetric predictor, with and without bias. The symmetric predictor does not fail without "
     "decay, so there is nothing to rescue. Decay on the predictor lowers the accuracy in all four cases. "

@@ -28,7 +28,7 @@ def correlation(
 
     own = {} if temperature is None else {"distance": {"kind": "infonce", "temperature": temperature}}
     training = Training.of(method, "plain", seed, {**(changes or {}), **own})
-    epochs, measure = training.session.settings.epochs, Decorrelation(normalise="batch")
+    epochs, measure = training.settings.epochs, Decorrelation(normalise="batch")
 
     def now() -> float:
         v = training.vectors()

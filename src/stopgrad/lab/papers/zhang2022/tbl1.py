@@ -28,8 +28,11 @@ TBL1 = Trained(
         MEAN_25: reported(0.01, True, std=0.0),
     },
     rule=HoldsIf(_CONDITION, All(Survives(AVERAGE), Collapses(MEAN_10), Collapses(MEAN_25)), _WITHOUT_BN),
-    # 25 views take twice the time of 10, and more than a run on photographs may have
-    rule_at={"photographs": HoldsIf(_CONDITION, All(Survives(AVERAGE), Collapses(MEAN_10)), _WITHOUT_BN)},
+    # 25 views take twice the time of 10, and more than a run on photographs may have. Features have 12
+    rule_at=dict.fromkeys(
+        ("photographs", "features"),
+        HoldsIf(_CONDITION, All(Survives(AVERAGE), Collapses(MEAN_10)), _WITHOUT_BN),
+    ),
     cost_minutes=5 * (2 + 2 * 1.6 + 3) * MINUTES,
     corrected="the moving average of an image started from the network in training, so it had no effect "
     "in the first epoch. It now starts from the initial network. The checks are the same",

@@ -17,6 +17,7 @@ from stopgrad.lab.page import arms
 from stopgrad.lab.papers.zhang2022.common import SHORT
 
 if TYPE_CHECKING:
+    from stopgrad.lab.ledger.features.training import FeatureTraining
     from stopgrad.lab.ledger.training import Training
 
 
@@ -47,9 +48,9 @@ def change_to_center(
     from stopgrad.lab.ledger.training import Training
 
     training = Training.of(method, final_bn, seed, changes)
-    start = _last_bias(training.session.learner.predictor).clone()
+    start = _last_bias(training.learner.predictor).clone()
     training.finish()
-    v, bias = training.vectors(), _last_bias(training.session.learner.predictor)
+    v, bias = training.vectors(), _last_bias(training.learner.predictor)
     center = decompose(unit(torch.cat([v.z1, v.z2]))).center
     return Result(
         {
@@ -60,10 +61,10 @@ def change_to_center(
     )
 
 
-def _measure(training: "Training") -> dict[str, float]:
+def _measure(training: "Training | FeatureTraining") -> dict[str, float]:
     v = training.vectors()
     center = decompose(unit(torch.cat([v.z1, v.z2]))).center
-    bias = _last_bias(training.session.learner.predictor)
+    bias = _last_bias(training.learner.predictor)
     return {"cosine": float(torch.cosine_similarity(bias, center, dim=0)), "m_o": float(center.norm())}
 
 
