@@ -303,7 +303,10 @@ def test_probe(stopgrad, run):
     assert result.json.keys() >= {"run", "data", "step", "knn", "linear_probe", "linear_probe_20"}
     for name in ("knn", "linear_probe", "linear_probe_raw", "linear_probe_20"):
         assert result.json[name] == summary[name]
-    assert f"{100 * summary['knn']:.1f} %" in stopgrad("probe", run).out
+    printed = stopgrad("probe", run).out
+    assert f"{100 * summary['knn']:.1f} %  kNN\n" in printed
+    assert f"{100 * summary['linear_probe_20']:.1f} %  linear probe, 20 labels a class\n" in printed
+    assert printed.count(" %  ") == sum(isinstance(value, float) for value in result.json.values())
 
 
 @pytest.mark.parametrize("suffix", ["npz", "parquet"])

@@ -239,6 +239,9 @@ def test_the_page_says_what_the_document_says(vectors, rng, command):
     for text in ("dimensional-collapse", "x.npy", "2000 x 128 float32", "effective_rank", "uniformity",
                  "< 3.1", "fixes", "DirectPred"):  # fmt: skip
         assert text in page
+    assert "number of directions in use" in page
+    assert "alpha_req" not in page
+    assert command(vectors("y", isotropic(rng))).out.startswith("verdict     no fault found (")
 
 
 def test_fail_on_collapse_decides_the_exit_status(vectors, rng, command):

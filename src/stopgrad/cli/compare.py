@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
-from stopgrad.cli.output import Json, at_work, console, show, table
+from stopgrad.cli.output import Json, at_work, console, in_words, show, table
 from stopgrad.cli.runs import Data, DataDir, Device
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 
@@ -44,10 +44,10 @@ def compare(
 
 def _cells(row: dict[str, Any]) -> tuple[str, ...]:
     if row["score"] is None:
-        return row["path"], "-", "-", row["verdict"] or "-", "one view"
+        return row["path"], "-", "-", in_words(row["verdict"]), "one view"
     low, high = row["interval"]
     return (
-        row["path"], f"{row['score']:.2f}", f"{low:.2f}..{high:.2f}", row["verdict"] or "-",
+        row["path"], f"{row['score']:.2f}", f"{low:.2f}..{high:.2f}", in_words(row["verdict"]),
         "best" if row["tied"] else "",
     )  # fmt: skip
 

@@ -6,15 +6,18 @@ from typing import Annotated, Any
 
 import typer
 
-from stopgrad.cli.output import Json, console, show, table
+from stopgrad.cli.output import Json, console, in_words, show, table
 from stopgrad.cli.runs import Data, DataDir, Device
 
 app = typer.Typer()
 
-SHOWN = (
-    *("std", "effective_rank", "rankme", "participation_ratio", "alpha_req", "m_o", "m_r", "uniformity"),
-    *("alignment", "off_diagonal_covariance", "norm", "raw_std", "finite", "zero_rows"),
-)
+SHOWN = {
+    "std": "1: spread evenly, 0: all alike",
+    "effective_rank": "number of directions in use",
+    "uniformity": "0: all alike; lower is more even",
+    "alignment": "distance of two views, 0 to 4",
+}
+"""The measures that are printed, and how to read them."""
 NODES = ("p", "z_eval", "p_eval")
 
 
@@ -67,7 +70,7 @@ def _print(found: dict[str, Any]) -> None:
     page = console()
     if "files" in found:
         rows: list[tuple[str, ...]] = [
-            (d["source"]["path"], d["verdict"], f"{d['confidence']:.2f}") for d in found["files"]
+            (d["source"]["path"], in_words(d["verdict"]), f"{d['confidence']:.2f}") for d in found["files"]
         ]
         page.print(table(("file", "verdict", "confidence"), rows))
         for skipped in found["source"]["skipped"]:
@@ -77,13 +80,16 @@ def _print(found: dict[str, Any]) -> None:
         found = next(d for d in found["files"] if d["source"]["path"] == found["source"]["worst"])
         page.print()
     since = "" if found["first_bad_step"] is None else f", since step {found['first_bad_step']}"
-    _line(page, f"verdict     {found['verdict']} (confidence {found['confidence']:.2f}{since})")
+    _line(page, f"verdict     {in_words(found['verdict'])} (confidence {found['confidence']:.2f}{since})")
     for line in _source_lines(found["source"]):
         _line(page, line)
     if found["cause"]:
         _line(page, f"cause       {found['cause']}")
     page.print()
     page.print(_measures(found["measures"]))
+    if any(node in found["measures"] for node in NODES):
+        _line(page, "z: the projector's output. p: the predictor's. _eval: in evaluation mode.")
+    _line(page, "--json gives all measures.")
     page.print()
     for item in found["evidence"]:
         sign = "<" if item["below"] else ">="
@@ -139,11 +145,11 @@ def _measures(measures: dict[str, Any]) -> Any:
     nodes = [name for name in NODES if name in measures]
     columns = [measures, *(measures[name] for name in nodes)]
     rows = [
-        (name, *(_amount(column.get(name)) for column in columns))
-        for name in SHOWN
+        (name, *(_amount(column.get(name)) for column in columns), meaning)
+        for name, meaning in SHOWN.items()
         if any(name in column for column in columns)
     ]
-    return table(("measure", "z" if nodes else "value", *nodes), rows)
+    return table(("measure", "z" if nodes else "value", *nodes, "meaning"), rows)
 
 
 def _amount(value: float | None) -> str:

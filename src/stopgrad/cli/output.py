@@ -31,6 +31,13 @@ def percent(value: float | None) -> str:
     return "-" if value is None else f"{100 * value:5.1f} %"
 
 
+def in_words(verdict: str | None) -> str:
+    """Return the doctor's verdict as the report words it, or a dash for None."""
+    from stopgrad.report.answer import NO_FAULT
+
+    return NO_FAULT if verdict == "healthy" else verdict or "-"
+
+
 @contextmanager
 def at_work(quiet: bool = False) -> Iterator[Any]:
     """Import `stopgrad.jobs`, which takes seconds, and show its progress on stderr."""

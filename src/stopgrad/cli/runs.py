@@ -161,16 +161,21 @@ def probe(
     with at_work() as jobs:
         from stopgrad.data.sources.describe import describe
         from stopgrad.data.sources.parts import Skipped
+        from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions
 
         result = jobs.probe(run, _with_sets(data, sets), data_dir, device, labels=labels)
-    lines = [f"{name:<22}{percent(value)}" for name, value in result.items() if isinstance(value, float)]
+    lines = [
+        f"{percent(result[key])}  {name}" for key, name in ACCURACIES.items() if result.get(key) is not None
+    ]
     show(
         result,
         as_json,
         [
             *describe(result["read"], [Skipped(**file) for file in result["skipped"]]),
+            "Accuracy on the test images:",
             *lines,
+            "kNN asks an image's nearest neighbours. A linear probe is a linear classifier on the vectors.",
             *cautions(result),
         ],
     )

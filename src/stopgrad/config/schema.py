@@ -79,8 +79,8 @@ class RunSettings(StoredSettings):
 
     method: str = USUAL_METHOD
     """Name of the training method; `stopgrad methods` lists them. The method sets the defaults of target,
-    predictor, gradient, pairing and distance. For your own images the default is isoloss. From
-    published weights it is distil, and from a run isoloss."""
+    predictor, gradient, pairing and distance. For your own images the default is isoloss, and for a named
+    data set directpred. From published weights it is distil, and from a run isoloss."""
     target: Target | None = None
     """What computes the vectors that the encoder learns to predict: the encoder itself, a slowly changing
     copy of it, or another network, the teacher."""

@@ -34,7 +34,10 @@ export class Runs {
     }));
     this.measure = make("select", {}, ...Object.entries(measures).map(([value, textContent]) => make("option", { value, textContent })));
     this.measure.value = query.get("measure") in measures ? query.get("measure") : Object.keys(measures)[0];
-    heading.append(this.table(runs));
+    heading.append(this.table(runs), make("p", {
+      className: "note",
+      textContent: "A run's start is its untrained encoder, or its pretrained network, measured on the same images.",
+    }));
     this.picture = new Picture();
     this.root.append(make("section", {}, make("h2", { textContent: "Compared" }),
       make("label", { className: "choice narrow" }, "measure", this.measure), this.picture.element));
@@ -43,7 +46,7 @@ export class Runs {
   }
 
   table(runs) {
-    const head = ["", "run", "verdict", "accuracy (kNN)", "before training", "epoch", "method", "data"];
+    const head = ["", "run", "verdict", "accuracy (kNN)", "kNN of its start", "epoch", "method", "data"];
     const percent = (value) => (value == null ? "–" : `${(100 * value).toFixed(1)} %`);
     const lines = runs.map((run, i) => {
       const link = make("a", { href: `/runs/${encodeURIComponent(run.name)}`, textContent: run.name });

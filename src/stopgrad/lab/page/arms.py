@@ -12,6 +12,7 @@ from typing import Any
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import measures
+from stopgrad.report.accuracies import ACCURACIES
 from stopgrad.theory.figures import style
 
 MOST_PANELS = 3
@@ -91,7 +92,7 @@ def _panel(figure: style.Sketch, row: Row, name: str, col: int) -> None:
         col=col,
     )
     title = measures.label(name)
-    accuracy = name in measures.ACCURACIES
+    accuracy = name in ACCURACIES
     style.axes(figure, f"{escape(title)}, accuracy" if accuracy else escape(title), "", col=col)
     figure.update_xaxes(nticks=7, tickformat=".0%" if accuracy else None, row=1, col=col)
 

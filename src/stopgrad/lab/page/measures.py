@@ -2,16 +2,8 @@
 
 from stopgrad.lab.ledger.rules import DecisionRule
 from stopgrad.lab.ledger.statistics import MeanAndStd
+from stopgrad.report.accuracies import ACCURACIES
 
-ACCURACIES = {
-    "linear_probe": "linear probe",
-    "linear_probe_raw": "linear probe, raw features",
-    "linear_probe_20": "linear probe, 20 labels a class",
-    "linear_probe_20_raw": "linear probe, raw features, 20 labels a class",
-    "linear_probe_top5": "linear probe, top 5",
-    "knn": "kNN",
-}
-"""Shares of test images, shown in per cent."""
 EVENTS = ("collapsed", "healthy")
 """Measures of a node that are 0 or 1 in a trial. The pages count the trials with 1, as for ``diverged``."""
 OF_NODE = {
