@@ -119,9 +119,14 @@ def test_the_reference_lists_every_command():
 
 def test_the_summary_of_the_ledger_has_its_counts():
     summary, ledger = ((DOCS / "results" / name).read_text() for name in ("README.md", "ledger.md"))
-    rows = re.findall(r"^\| \[(.+)\]\(\S+\)( \|.*)$", summary, re.MULTILINE)
+    head, *counts = (
+        line.split(" | ")
+        for line in re.findall(r"^\| ((?:paper,|all\b).*) \|$", ledger.split("\n## ")[0], re.MULTILINE)
+    )
+    rows = [line.split(" | ") for line in re.findall(r"^\| (.*\d) \|$", summary, re.MULTILINE)]
     assert len(rows) == 4
-    assert all(f"| {paper}{counts}" in ledger for paper, counts in rows)
+    for verdict, _, *by_scale in rows:
+        assert by_scale == [line[head.index(verdict)] for line in counts]
 
 
 @pytest.mark.parametrize("name", ["README.md", "benchmarks/README.md"])

@@ -1,4 +1,4 @@
-"""A day of training in small: 20,000 steps of the small encoder. Does memory grow, does it slow down?
+"""A run of many short steps: 20,000 steps of the small encoder. Does memory grow, does it slow down?
 
     python -m benchmarks.training.endurance               # about 10 minutes on 2 cores
     python -m benchmarks.training.endurance --write       # and benchmarks/results/endurance.md, .json
@@ -130,7 +130,7 @@ def measure(steps: int) -> dict[str, Any]:
 
 def page(found: dict[str, Any], command: str) -> str:
     lines = [
-        "# A day of training in small", "",
+        "# A run of many short steps", "",
         f"Written by `{command}`, whose docstring says how it is measured. {machine()}.", "",
         "| | measured |", "|---|---|",
         f"| steps | {found['steps']:,} |",
