@@ -333,8 +333,7 @@ def test_directpreds_eigenvalues_start_where_those_of_the_run_would():
     settings = run("directpred")
     found = start(settings)
     facts, images = exact._images(settings.data, settings.view_size)
-    learner = build.build_learner(settings, facts)
-    z = exact._nodes(learner, settings, facts, images)[2].flatten(0, 1)
+    z = exact._nodes(*exact._untrained(settings, facts, images))[2].flatten(0, 1)
     s = torch.linalg.eigvalsh(z.T @ z / len(z))
     centred = torch.linalg.eigvalsh(z.T.cov(correction=0))
     f = found.data.l_s * found.s0

@@ -43,7 +43,7 @@ Shapes: N images, n1 inputs of the layer, d outputs, n modes, n <= min(n1, d, `M
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
@@ -134,9 +134,19 @@ def predicted(settings: Mapping[str, Any], method: Mapping[str, Any], seed: int)
     """
     run, theory = validate({**settings, "seed": seed}), Method.model_validate(method)
     facts, images = _images(run.data, run.view_size)
-    rates = rates_of(run, facts.images)
+    return forecast(run, theory, *_untrained(run, facts, images), facts.images)
+
+
+def forecast(
+    run: RunSettings, theory: Method, learner: SiameseLearner, views: Sequence[Tensor], images: int
+) -> Result:
+    """Return what `predicted` does, for an untrained learner that will train on ``images`` images.
+
+    ``views`` are two views of a sample, as the encoder takes them. The learner is not changed.
+    """
+    rates = rates_of(run, images)
     try:
-        start = start_of(run, theory, facts, images)
+        start = _initial(run, theory, learner, views)
     except UsageError as error:  # more than `TOLERANCE` would be dropped
         return unreached(str(error))
     found = predict(
@@ -199,12 +209,27 @@ def start_of(run: RunSettings, theory: Method, facts: "DataFacts", images: Array
     Raises:
         UsageError: if the moments are off their joint eigenbasis by more than `TOLERANCE`.
     """
+    return _initial(run, theory, *_untrained(run, facts, images))
+
+
+def _untrained(
+    run: RunSettings, facts: "DataFacts", images: ArrayPart
+) -> tuple[SiameseLearner, list[Tensor]]:
+    """Return the learner of a run before its first step, and normalised views of the images."""
     from stopgrad.training.build import build_learner
 
     learner = build_learner(run, facts)
     assert isinstance(learner, SiameseLearner)
+    shift, scale = (torch.tensor(values)[:, None, None] for values in (facts.mean, facts.std))
+    views = run.make_views()(images.images, torch.arange(len(images)), seed=run.seed, epoch=0)
+    return learner, [(view - shift) / scale for view in views]
+
+
+def _initial(
+    run: RunSettings, theory: Method, learner: SiameseLearner, views: Sequence[Tensor]
+) -> InitialNetwork:
     assert run.distance is not None
-    h, before, z, p = _nodes(learner, run, facts, images)
+    h, before, z, p = _nodes(learner, views)
     moments = ViewMoments.empty(h.shape[-1], centred=True)
     moments.update(*h)
     W = _last_linear(learner).weight.detach().double().numpy()
@@ -266,20 +291,16 @@ def _slopes(learner: SiameseLearner, theory: Method, v: np.ndarray, z: Tensor, p
     return ((z * p).sum(dim=0) / z.square().sum(dim=0)).numpy()
 
 
-def _nodes(
-    learner: SiameseLearner, run: RunSettings, facts: "DataFacts", images: ArrayPart
-) -> tuple[Tensor, Tensor, Tensor, Tensor]:
+def _nodes(learner: SiameseLearner, views: Sequence[Tensor]) -> tuple[Tensor, Tensor, Tensor, Tensor]:
     """Return input h and output of the last linear layer, z and p.
 
     All are for both views, in float64. (2, N, ...) each
     """
     seen: list[tuple[Tensor, Tensor]] = []
     handle = _last_linear(learner).register_forward_hook(lambda _, given, made: seen.append((given[0], made)))
-    shift, scale = (torch.tensor(values)[:, None, None] for values in (facts.mean, facts.std))
-    views = run.make_views()(images.images, torch.arange(len(images)), seed=run.seed, epoch=0)
     try:
         with torch.no_grad(), mode(learner, training=True):
-            made = [learner.embed((view - shift) / scale)[1:] for view in views]
+            made = [learner.embed(view)[1:] for view in views]
     finally:
         handle.remove()
     h, before = (torch.stack(rows).double() for rows in zip(*seen, strict=True))

@@ -1,5 +1,7 @@
 """DirectPred: the predictor is set from the spectrum of E[z z^T], and is not learned."""
 
+from functools import cached_property
+
 import numpy as np
 import torch
 
@@ -69,8 +71,9 @@ class DirectPredEquations(ModeEquations):
             "without limit, so the theory cannot say where it ends"
         )
 
+    @cached_property
     def settled(self) -> State:
-        """Integrate until every mode is at rest or has died, and return the last state. (..., n)"""
+        """The state in which every mode is at rest or has died, by integration. (..., n)"""
         _, path = self.course(lambda now: bool((np.abs(now.w) < np.exp(-FALLEN) * self.w0).all()), looks=2)
         return State(*(row[-1] for row in path))
 
@@ -78,9 +81,9 @@ class DirectPredEquations(ModeEquations):
         """Return which modes survive, from the theorem if it applies, otherwise from integration. (..., n)"""
         if self.certain():
             return np.zeros(self.shape, dtype=bool)
-        return np.asarray((np.abs(self.settled().w) > np.exp(-FALLEN) * self.w0) & ~self.swings)
+        return np.asarray((np.abs(self.settled.w) > np.exp(-FALLEN) * self.w0) & ~self.swings)
 
     def ends(self, alive: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
         """Return p and s at the end of the integration. (n,) each"""
-        end = self.settled()
+        end = self.settled
         return end.p, np.where(alive, end.w**2, 0.0)

@@ -1,0 +1,47 @@
+"""Runs the missing trials, and prints how often the theory's forecast of a collapse was right."""
+
+import argparse
+import sys
+import time
+from collections.abc import Sequence
+from itertools import product
+from pathlib import Path
+
+import torch
+
+from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.forecasts.counting import STORE, tally_of
+from stopgrad.lab.ledger.forecasts.design import CHANGES, DRAWS, trial_of
+from stopgrad.lab.ledger.scale import named
+from stopgrad.lab.ledger.store import THREADS, TrialStore
+from stopgrad.lab.ledger.trials import run_trial
+from stopgrad.shell import escape_unprintable
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command and return its exit status."""
+    parser = argparse.ArgumentParser(prog="stopgrad.lab.ledger.forecasts", description=__doc__)
+    parser.add_argument("--data-dir", type=Path, required=True, help="a subfolder of images for each class")
+    parser.add_argument("--store", type=Path, default=STORE, help="folder of finished trials")
+    given = parser.parse_args(arguments)
+    try:
+        images, store = named("features", given.data_dir).found().images, TrialStore(given.store)
+        if store.images not in (None, images):
+            raise UsageError(f"--store: '{given.store}' has trials on other images; name another folder")
+        for model, family in product(CHANGES, DRAWS):
+            trial, start = trial_of(model, family, images, given.data_dir), time.perf_counter()
+            stored = store.get(trial)
+            result = stored.result if stored else run_trial(trial)
+            if stored is None:
+                store.put(trial, result, time.perf_counter() - start)
+            print(f"{model} model, {family} methods: {tally_of(result)}", flush=True)
+    except UsageError as error:
+        print(error, file=sys.stderr)
+        return 2
+    return 0
+
+
+if __name__ == "__main__":
+    escape_unprintable()
+    torch.set_num_threads(THREADS)
+    sys.exit(main())
