@@ -10,8 +10,7 @@ from pathlib import Path
 import torch
 
 from stopgrad.errors import UsageError
-from stopgrad.lab.ledger.forecasts.counting import STORE, tally_of
-from stopgrad.lab.ledger.forecasts.design import CHANGES, DRAWS, trial_of
+from stopgrad.lab.ledger.forecasts.design import CHANGES, DRAWS, STORE, tally_of, trial_of
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.store import THREADS, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
@@ -26,7 +25,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     given = parser.parse_args(arguments)
     try:
         images, store = named("features", given.data_dir).found().images, TrialStore(given.store)
-        if store.images not in (None, images):
+        if store.images_of_features not in (None, images):
             raise UsageError(f"--store: '{given.store}' has trials on other images; name another folder")
         for model, family in product(CHANGES, DRAWS):
             trial, start = trial_of(model, family, images, given.data_dir), time.perf_counter()
@@ -34,7 +33,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             result = stored.result if stored else run_trial(trial)
             if stored is None:
                 store.put(trial, result, time.perf_counter() - start)
-            print(f"{model} model, {family} methods: {tally_of(result)}", flush=True)
+            print(f"{model} model, {family} methods: forecast {tally_of(result)}", flush=True)
     except UsageError as error:
         print(error, file=sys.stderr)
         return 2

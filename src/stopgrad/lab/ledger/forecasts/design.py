@@ -32,6 +32,7 @@ from torch import Tensor, nn
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics import effective_rank, embedding_std, judge
+from stopgrad.diagnostics.theory_record import Tally
 from stopgrad.diagnostics.verdict import RANK_COLLAPSED
 from stopgrad.lab.ledger.features.training import FeatureTraining
 from stopgrad.lab.ledger.forecasts.stacked import train_together
@@ -41,10 +42,14 @@ from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.postmortem.counterpart import Counterpart, counterpart
 
+STORE = Path("results/forecasts")
 WIDTH = 32
 """Number of features, and width of z."""
 DRAWS = {"naive": 20, "linear": 72, "spectral": 36}
 """Family of methods -> number of settings."""
+FEWER = 12
+"""Number of "spectral" settings after the first model, the first ones drawn. It was lowered to save time,
+when other trials were known, but before any of these ran."""
 VANISHED = 1e-3
 """With the Euclidean distance, z has collapsed if its variance ends below this share of the initial one."""
 
@@ -107,7 +112,8 @@ def trial_of(model: str, family: str, images: str | None, folder: Path | None = 
     settings = merge(BASE, {"data": {"dir": None if folder is None else str(folder)}})
     for change in list(CHANGES.values())[: list(CHANGES).index(model) + 1]:
         settings = merge(settings, change)
-    draws = [drawn(family, seed) for seed in range(1, DRAWS[family] + 1)]
+    count = FEWER if family == "spectral" and model != "linear" else DRAWS[family]
+    draws = [drawn(family, seed) for seed in range(1, count + 1)]
     return Trial("exact", {"settings": settings, "draws": draws}, compared, images)
 
 
@@ -145,6 +151,12 @@ def compared(settings: Mapping[str, Any], draws: Sequence[Mapping[str, Any]]) ->
             for name in names
         },
     )
+
+
+def tally_of(result: Result) -> Tally:
+    """Count the runs in a result of `compared`. Each has a setting of its own."""
+    runs = zip(result.series["theory.collapsed"], result.series["z.collapsed"], strict=True)
+    return Tally.of([None if None in run else (bool(run[0]), bool(run[1]))] for run in runs)
 
 
 def collapsed(z: Mapping[str, float], normalises: bool) -> bool:
