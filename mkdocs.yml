@@ -84,6 +84,7 @@ nav:
       - measurements/defaults.md
       - measurements/pretrained.md
       - measurements/diagnosis.md
+      - measurements/forecasts.md
       - measurements/folders.md
       - measurements/speed.md
   - Research:

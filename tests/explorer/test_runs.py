@@ -73,7 +73,9 @@ def test_a_report_is_that_of_the_page_with_places_for_what_comes_late(folder, tm
 
 
 def test_a_live_run_has_its_predictors_eigenvalues_with_theory_ahead_of_them(folder, tmp_path):
-    settings = resolve({"method": "byol-lp", "epochs": 20})
+    settings = resolve(
+        {"method": "byol-lp", "epochs": 20, "target": {"kind": "same", "stop_gradient": False}}
+    )
     (folder / "config.yaml").write_text(settings.to_yaml())
     pairs = {
         "p": [0.9, 0.5], "s": [2.0, 0.5], "shared": [0.8, 0.6], "pace": [1.2, 0.9], "alignment": 0.95,

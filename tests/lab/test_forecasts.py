@@ -1,12 +1,20 @@
 """The experiment that compares forecasts of a collapse with trainings on features."""
 
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
 import pytest
 import torch
 
 from stopgrad.config.parse import merge
+from stopgrad.diagnostics.theory_record import Tally, shipped
 from stopgrad.lab.ledger.features.cache import Features, Labelled
+from stopgrad.lab.ledger.forecasts import __main__ as command
 from stopgrad.lab.ledger.forecasts import design
 from stopgrad.lab.ledger.forecasts.stacked import train_together
+from stopgrad.lab.page import __main__ as page
+from stopgrad.lab.page.theory_vs_runs import record
 
 
 @pytest.fixture(autouse=True)
@@ -51,3 +59,34 @@ def test_what_counts_as_a_collapse(changed, normalises, expected):
         design.collapsed({"std": 0.06, "effective_rank": 3.2, "variance": 2e-3} | changed, normalises)
         is expected
     )
+
+
+def test_the_command_stores_forecasts_and_outcomes_once(tmp_path, monkeypatch, capsys):
+    """Without a predictor, a linear layer shrinks by a factor below 0.9 in each of 64 steps."""
+    draw = {"target": "same", "predictor": "identity", "optimizer": {"lr": 0.5, "weight_decay": 0.2}}
+    healthy = {"target": "same", "optimizer": {"lr": 0.5, "weight_decay": 0.0}}
+    monkeypatch.setattr(design, "drawn", lambda _, seed: draw if seed == 1 else healthy)
+    monkeypatch.setattr(design, "BASE", merge(design.BASE, {"epochs": 1, "data": {"limit": 2048}}))
+    monkeypatch.setitem(design.DRAWS, "naive", 2)
+    monkeypatch.setattr(command, "product", lambda *_: [("linear", "naive")])
+    scale = SimpleNamespace(images="some")
+    monkeypatch.setattr("stopgrad.lab.ledger.scale.Scale.found", lambda _: scale)
+    arguments = ["--data-dir", str(tmp_path), "--store", str(tmp_path / "store")]
+    for _ in range(2):
+        assert command.main(arguments) == 0
+        assert "1 of 1 collapses in 2 runs, with 0 false alarms" in capsys.readouterr().out
+        monkeypatch.setattr(command, "run_trial", None)
+    scale.images = "others"
+    assert command.main(arguments) == 2
+    assert "other images" in capsys.readouterr().err
+
+
+def test_the_shipped_record_is_what_the_stored_trials_on_features_give(monkeypatch):
+    """The test of the committed pages compares this whole file, with digits and photographs."""
+    monkeypatch.chdir(Path(__file__).parents[2])
+    monkeypatch.setattr(page.markdown, "render", lambda _: "")
+    monkeypatch.setattr(page.tables, "by_paper", lambda _: {})
+    counted = json.loads(page.pages([])[record.SHIPPED])
+    for family in design.DRAWS:
+        for model in design.CHANGES:
+            assert Tally(**counted[family][model]) == shipped()[family].tallies[model]

@@ -1,5 +1,7 @@
 """Measured and predicted courses: a linear run of the trainer's own parts against theory, and the reasons."""
 
+from functools import partial
+
 import numpy as np
 import pytest
 import torch
@@ -8,7 +10,8 @@ from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.evaluation.modes import measure_modes
 from stopgrad.files import to_json
-from stopgrad.postmortem.eigenvalues import ALIGNED, eigenvalues
+from stopgrad.postmortem.eigenvalues import ALIGNED
+from stopgrad.postmortem.eigenvalues import eigenvalues as reported
 from stopgrad.run import Run
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.modes import Modes
@@ -17,6 +20,7 @@ from stopgrad.theory.sgd import learner_of, optimizer_of
 L_D, NOISE = np.array([1.0, 0.6, 0.3]), np.array([0.5, 0.3, 0.4])
 W, W_P, ETA, BETA = np.array([0.6, 0.5, 0.4]), np.array([0.3, 0.25, 0.1]), 0.02, 0.5
 EPOCHS = 12
+eigenvalues = partial(reported, always=True)
 
 PLAIN = {
     "method": "byol-lp",
@@ -162,6 +166,20 @@ def test_directpreds_eigenvalues_are_the_rules_of_the_predicted_correlation(tmp_
     of_s = rule.eigenvalues(torch.from_numpy(s)).numpy()
     np.testing.assert_allclose(p / p[:, :1], of_s / of_s[:, :1], rtol=1e-9)
     assert found.predicted.epochs[[0, -1]].tolist() == [1, 6]  # to the end, which has not come
+
+
+@pytest.mark.parametrize(
+    ("changes", "drawn"),
+    [
+        ({}, False),
+        ({"method": "directpred"}, False),
+        ({"target": {"kind": "same", "stop_gradient": False}}, True),
+    ],
+)
+def test_a_report_has_a_prediction_only_where_the_theory_beats_no(changes, drawn, tmp_path):
+    found = reported(run_of([row(0), row(1)], tmp_path, merge(PLAIN, changes)))
+    assert (found.predicted is not None) == drawn
+    assert ("not proved reliable" in found.says) != drawn
 
 
 def test_it_starts_where_the_modes_exist(tmp_path):

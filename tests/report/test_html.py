@@ -22,7 +22,7 @@ from stopgrad.report.html import render
 from stopgrad.report.sections import png_data_uri
 from stopgrad.run import Run
 
-SECTIONS = ["header", "key-figures", "evidence", "charts", "neighbours", "map", "settings"]
+SECTIONS = ["header", "key-figures", "evidence", "charts", "forecast", "neighbours", "map", "settings"]
 VOID = {"meta", "img", "br", "link", "input", "hr"}
 
 

@@ -92,6 +92,18 @@ def test_predict(call):
     assert "--l-d" in err
 
 
+def test_predict_states_the_record_of_the_method(call):
+    given = ("predict", "--l-d", "1", "--l-s", "1.5", "--lr", 0.01, "--method")
+    out = " ".join(call(*given, "byol-lp", "--distance", "euclidean")[1].split())
+    for words in ("first row only", "one linear layer 72 35 of 37 1 69 35 yes", "no forecast is made"):
+        assert words in out
+    normalised = call.json(*given, "byol-lp")
+    assert "collapses" not in normalised
+    assert normalised["record"]["models"]["normalised"]["better"] is False
+    assert call.json(*given, "simclr")["record"] is None
+    assert "only with other methods" in call(*given, "supervised")[1]
+
+
 def test_figure(call, tmp_path):
     names = {row["name"] for row in call.json("figure")["figures"]}
     assert {"tian2021-fig3", "halvagal2023-fig4", "basin-map", "phase-diagram"} <= names

@@ -23,6 +23,7 @@ def methods(
     The explanation has the method's equation, and what theory predicts for it.
     """
     from stopgrad.catalog import CATALOG, lookup
+    from stopgrad.diagnostics.theory_record import record_of
 
     chosen = CATALOG.values() if name is None else [lookup(name)]
     rows: list[dict[str, Any]] = [
@@ -48,7 +49,10 @@ def methods(
     else:
         row = rows[0]
         source = f"{row['paper']}, {row['section']}".rstrip(", ")
-        show(row, False, [row["title"], f"Source: {source}", "", row["equation"], "", *row["notes"]])
+        lines = [row["title"], f"Source: {source}", "", row["equation"], "", *row["notes"]]
+        if record := record_of(row["parts"]):
+            lines += ["", record.of_deep_networks()]
+        show(row, False, lines)
 
 
 @app.command()

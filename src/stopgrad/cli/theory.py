@@ -206,16 +206,22 @@ def predict(
     steps: Annotated[int | None, typer.Option(help="Number of training steps, >= 1.")] = None,
     as_json: Json = False,
 ) -> None:
-    """Predict whether a method collapses on given data.
+    """Predict whether one linear layer collapses with a method, on given data.
 
-    If it does, also prints why, and which setting prevents it.
+    If it does, also prints why, and which setting prevents it. A table says how often the theory was right
+    for such methods, from one linear layer to deep networks.
     """
+    from stopgrad.catalog import lookup
+    from stopgrad.diagnostics.theory_record import record_of
     from stopgrad.theory.predict import DataStatistics, run
 
     statistics = DataStatistics(_numbers("--l-d", l_d), _numbers("--l-s", l_s))
     result = run(method, statistics, lr=lr, alpha_p=alpha_p, eta=eta, ema=ema, distance=distance, steps=steps)
+    parts = lookup(method).method.model_dump(mode="json")
+    record = record_of(parts if distance is None else parts | {"distance": {"kind": distance}})
+    result["record"] = record and record.to_dict()
     if not result["closed_form"]:
-        show(result, as_json, [f"no prediction: {result['reason']}"])
+        show(result, as_json, [f"no prediction: {result['reason']}", "", *_record(result)])
         return
     lines = [f"collapses  {'yes, by ' + str(result['cause']) if result['collapses'] else 'no'}"]
     lines += [f"remedy     {name} = {value}" for name, value in result["remedy"].items()]
@@ -224,7 +230,21 @@ def predict(
         f"{'survives' if mode['survives'] else 'dies'}, p {mode['p']:.4g}, s {mode['s']:.4g}"
         for mode in result["modes"]
     ]
-    show(result, as_json, [*lines, *result["notes"]])
+    show(result, as_json, [*lines, *result["notes"], "", *_record(result)])
+
+
+def _record(result: dict[str, Any]) -> list[str]:
+    """Return the lines on how often the theory was right for the method of a prediction."""
+    from stopgrad.diagnostics.theory_record import HEAD, LEGEND, on_photographs, shipped
+
+    if result["record"] is None:
+        return [f"The theory was tested only with other methods. {on_photographs()}"]
+    record = shipped()[result["record"]["family"]]
+    rows = [HEAD, *record.rows()]
+    first, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
+    table = ["  ".join([name.ljust(first), *map(str.rjust, cells, widths)]) for name, *cells in rows]
+    scope = "This forecast is for the first row only. " if result["closed_form"] else ""
+    return [f"{scope}The theory's record for such methods:", *table, LEGEND, record.of_deep_networks()]
 
 
 def _numbers(flag: str, text: str) -> list[float]:

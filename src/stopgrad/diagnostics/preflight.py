@@ -17,6 +17,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from stopgrad.diagnostics.attached import AROUND, ViewTensors, loss_of
 from stopgrad.diagnostics.published import adds_decay, rates
 from stopgrad.diagnostics.spread import view_noise
+from stopgrad.diagnostics.theory_record import on_photographs
 from stopgrad.ranks import world_size
 
 # Largest number whose square is finite in half precision
@@ -165,7 +166,10 @@ def _decay(
     if decay <= bound:
         return []
     says = f"weight decay {decay:g} is above {bound:.3g} = 1 / (4 (1 + sigma^2)), sigma^2 = {sigma2:.3g}"
-    fix = "lower it: all modes of the linear model collapse above this"
+    fix = (
+        "lower it: all modes of the linear model collapse above this. That is no forecast for other "
+        f"networks. {on_photographs()}"
+    )
     return [Finding("weight-decay", "fault", says, fix)]
 
 

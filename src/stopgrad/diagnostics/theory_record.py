@@ -134,10 +134,13 @@ class TheoryRecord:
 
     def of_deep_networks(self) -> str:
         """Return the forecast for a deep network, or that there is none, and the numbers behind this."""
-        found = f"For deep networks {FAMILIES[self.family]}, trained by SGD on {self.deep}, the theory forecast {self.tallies[self.deep]}."
+        tally = self.tallies[self.deep]
+        what = f"the theory forecast {tally}" if tally.collapses else f"none of {tally.runs} runs collapsed"
+        found = f"For deep networks {FAMILIES[self.family]}, trained by SGD on {self.deep}, {what}."
         if not self.forecasts(self.deep):
-            return f'{found} That does not beat always answering "no", so no forecast is made for them.'
-        return f'{found} That beats always answering "no"{": expect a collapse" if self.family == "naive" else ""}.'
+            return f'{found} The theory did not beat always answering "no", so no forecast is made for them.'
+        expected = ": expect a collapse" if self.family == "naive" else ""
+        return f'{found} That beats always answering "no"{expected}.'
 
     def rows(self) -> list[tuple[str, ...]]:
         """Return the rows of a table under `HEAD`."""
@@ -189,4 +192,5 @@ def family_of(parts: Mapping[str, Any]) -> str | None:
 def on_photographs() -> str:
     """Return the record of all families on photographs, as a sentence."""
     counts = [astuple(record.tallies.get("photographs", Tally())) for record in shipped().values()]
-    return f"For deep networks on photographs, the theory forecast {Tally(*map(sum, zip(*counts, strict=True)))}."
+    total = Tally(*map(sum, zip(*counts, strict=True)))
+    return f"For deep networks on photographs, the theory forecast {total}."

@@ -35,6 +35,7 @@ import numpy as np
 import torch
 
 from stopgrad.config.schema import RunSettings, validate
+from stopgrad.diagnostics.theory_record import record_of
 from stopgrad.errors import UsageError
 from stopgrad.parts.predictors import Linear, Spectral
 from stopgrad.postmortem.counterpart import (
@@ -80,8 +81,11 @@ class Unpredicted(Exception):
     """The theory makes no prediction for the run; the message is the reason."""
 
 
-def eigenvalues(run: Run) -> Eigenvalues | None:
+def eigenvalues(run: Run, always: bool = False) -> Eigenvalues | None:
     """Return the measured and the predicted eigenvalues of a run, which may still be training.
+
+    They are predicted only if the theory beats always answering "no collapse" for deep networks with such a
+    method (:mod:`stopgrad.diagnostics.theory_record`), or with ``always``.
 
     Returns:
         None if no row has pairs: the predictor is not a matrix, or nothing was measured yet. If files are
@@ -94,6 +98,9 @@ def eigenvalues(run: Run) -> Eigenvalues | None:
     try:
         settings = _settings(run)
         relative = _ignores_lengths(settings)
+        record = record_of(run.settings)
+        if not (always or (record and record.forecasts(record.deep))):
+            raise Unpredicted("No prediction: the theory has not proved reliable for such runs, see below.")
         start = _start(rows)
         predicted, replaced = _followed(settings, start, _an_epoch(run))
         says = _assumptions(start, replaced)

@@ -13,6 +13,7 @@ from stopgrad.report.data import what_was_read
 from stopgrad.report.figures import curves, embedding, spectra
 from stopgrad.report.figures.eigenvalues import Eigenvalues, draw_eigenvalues
 from stopgrad.report.figures.style import as_number
+from stopgrad.report.forecast import forecast
 from stopgrad.report.page import (
     MOST_STEPS,
     NOTHING,
@@ -57,6 +58,7 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
     ``eigenvalues`` is made by `eigenvalue_panels`, whose input needs torch, and ``drawn_map`` by
     `embedding_map`, which takes seconds.
     """
+    own: tuple[str, ...]
     if run.adapted:
         own = (
             section("modes", "What the encoder tells apart", adapted.modes(run)),
@@ -66,6 +68,7 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
         own = (
             section("evidence", "Why this verdict", _reasons(run) + sections.final_measures(run)),
             section("charts", "Training", f'<div class="charts">{"".join(_charts(run, eigenvalues))}</div>'),
+            forecast(run),
         )
     return sections.header(run) + sections.skipped(run), (
         section("key-figures", "Accuracy", sections.key_figures(run)),
@@ -165,7 +168,7 @@ def eigenvalue_panels(course: Eigenvalues | None) -> str:
     of_s = (
         "Solid: how strong the projections z of validation images are in the same directions (F = E[z zᵀ], "
         f"batch norm in training mode). {first:.0%} of F lay in these directions at first, {last:.0%} at the "
-        "end. Dashed: as in the chart before."
+        f"end.{'' if course.predicted is None else ' Dashed: as in the chart before.'}"
     )
     return panel(EIGENVALUES, draw_eigenvalues(course, "p"), of_p) + panel(
         "Eigenvalues of F in the same directions", draw_eigenvalues(course, "s"), of_s

@@ -25,7 +25,8 @@ export class Dynamics {
     form.addEventListener("submit", (event) => event.preventDefault());
     this.root.replaceChildren(
       this.tabs(),
-      make("section", {}, make("h1", { textContent: this.view.title }), make("p", { textContent: this.view.about })),
+      make("section", {}, make("h1", { textContent: this.view.title }), make("p", { textContent: this.view.about }),
+        make("p", { className: "note", textContent: this.view.record })),
       make("div", { className: "lab" }, form, make("div", {}, this.regime, this.charts, this.measured)),
     );
     this.keepApart();

@@ -20,6 +20,7 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import html, markdown, tables
+from stopgrad.lab.page.theory_vs_runs import record
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
 from stopgrad.shell import escape_unprintable, quote
@@ -93,12 +94,12 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
 
 
 def pages(rows: Sequence[Row]) -> dict[Path, str]:
-    """Return path -> text of every Markdown page: the ledger, and the papers' pages that exist.
+    """Return path -> text of the ledger, of the papers' pages that exist, and of the theory's record.
 
     Raises:
         UsageError: if a paper's page has no heading for its claims.
     """
-    found = {PAGE: markdown.render(rows)}
+    found = {PAGE: markdown.render(rows), **record.files(rows)}
     for name, own in tables.by_paper(rows).items():
         path = PAPERS / f"{name}.md"
         if path.is_file():

@@ -40,11 +40,13 @@ everything that the theory does not cover, the result is `NoClosedForm`.
 Shapes: n modes, n1 inputs, n2 outputs, N times, G settings compared; arrays (n,) or (G, n). All float64.
 """
 
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
 
 from stopgrad.catalog import lookup
+from stopgrad.diagnostics.theory_record import record_of
 from stopgrad.errors import UsageError, unknown
 from stopgrad.method import Method, Supervised
 from stopgrad.parts.distances import DISTANCES
@@ -117,18 +119,20 @@ def predict(
     lr, alpha_p, eta = _rates(lr, alpha_p, eta)
     if steps is not None:
         reals("steps", steps, (1.0, True))
+    record = record_of(method.model_dump(mode="json"))
     try:
         kind = reached(method)
         data = modes_or_matrices(statistics)
         modes = len(data.l_d if isinstance(data, DataStatistics) else data[0])
         p0, s0 = _start(kind, p0, s0, modes)
         if not isinstance(data, DataStatistics):
-            return of_matrices(kind, *data, lr, eta, float((p0**2).max() + alpha_p * s0.max()))
+            found = of_matrices(kind, *data, lr, eta, float((p0**2).max() + alpha_p * s0.max()))
+            return replace(found, record=record)
         inputs = ModeInputs(kind, data, lr, alpha_p, eta, p0, s0, tau_of(kind))
-        found = of_modes(inputs, steps)
+        found = replace(of_modes(inputs, steps), record=record)
         return with_remedies(found, inputs) if search and found.collapses else found
     except Beyond as reason:
-        return NoClosedForm(str(reason), isinstance(reason, TooFast))
+        return NoClosedForm(str(reason), isinstance(reason, TooFast), record)
 
 
 def course(

@@ -1,9 +1,11 @@
 """Results of a prediction, and exceptions for cases that the theory does not cover."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
+
+from stopgrad.diagnostics.theory_record import TheoryRecord
 
 ASSUMPTIONS = (
     "The theory assumes one linear layer without bias, weights that start along the data's eigenvectors, and "
@@ -56,6 +58,7 @@ class Prediction:
         finished: whether every mode arrives within the steps of the run; None if the number of steps was not
             given or there are no modes.
         notes: assumptions and results behind the prediction, with sources.
+        record: how often the theory was right for such methods, from one linear layer to deep networks.
     """
 
     collapses: bool
@@ -66,10 +69,12 @@ class Prediction:
     rate: float | None
     finished: bool | None
     notes: tuple[str, ...]
+    record: TheoryRecord | None = field(default=None, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the fields for JSON, with ``closed_form``: true."""
+        """Return the fields except ``record`` for JSON, with ``closed_form``: true."""
         rest = {**vars(self), "modes": [mode.to_dict() for mode in self.modes], "notes": list(self.notes)}
+        del rest["record"]
         return {"closed_form": True, **rest}
 
 
@@ -95,10 +100,12 @@ class NoClosedForm:
     Attributes:
         reason: the part or argument that is not covered, and why.
         too_fast: whether the only reason is that the learning rate is too large.
+        record: see `Prediction`; None if no such method was measured.
     """
 
     reason: str
     too_fast: bool = False
+    record: TheoryRecord | None = field(default=None, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Return ``closed_form``: false, and the reason."""
