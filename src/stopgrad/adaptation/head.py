@@ -16,7 +16,7 @@ from stopgrad.adaptation.features import Strength, is_mild
 from stopgrad.adaptation.rule import weight_of
 from stopgrad.config.adapt import Layers
 from stopgrad.networks.adapted import Adapted, Source
-from stopgrad.parts.predictors.fixed_point import PairMoments, Solution
+from stopgrad.parts.predictors.fixed_point import PairMoments, Solution, leading_axes
 
 RANK = 768
 """R: the number of principal components that the solver gets."""
@@ -111,9 +111,7 @@ class Sample:
         used = scale.nonzero()[:, 0] if scale.any() else torch.arange(1)
         rows = self.features.flatten(0, 1).index_select(1, used).sub_(self.centre[used]).mul_(scale[used])
         torch.manual_seed(self.seed)
-        # subspace iteration (Halko et al. 2011); the solver does not need the axes within the subspace
-        mixed = rows @ (rows.T @ torch.randn(len(rows), min(rank, len(used), len(rows) - 1)))
-        axes = torch.linalg.qr(rows.T @ torch.linalg.qr(mixed).Q).Q
+        axes = leading_axes(rows, rank)
         weight = torch.zeros(len(scale), axes.shape[1]).index_copy_(0, used, axes * scale[used, None])
         features = (rows @ axes).unflatten(0, self.features.shape[:2])
         return Reduced(Head(self.centre, weight, torch.zeros(axes.shape[1])), features, self.rows)

@@ -7,11 +7,11 @@ Shapes: N images, C channels, S side, D features.
 
 from typing import NamedTuple
 
-import torch
 from torch import Tensor
-from torch.nn.functional import avg_pool2d, interpolate, normalize
+from torch.nn.functional import normalize
 
 from stopgrad.config.adapt import Layers
+from stopgrad.data.arrangement import ALIGNED, cosines
 from stopgrad.networks.adapted import OUTPUT, Family
 from stopgrad.parts.predictors.fixed_point import POWER, RIDGE
 
@@ -44,8 +44,8 @@ WEIGHTINGS: dict[Layers, tuple[float, float]] = {
     "textures": (RIDGE, POWER),
 }
 """The ridge and the power of the solver."""
-VARIED, ALIGNED, SYMMETRIC = 38.0, 0.1, {"rotation": 0.012, "flip": 0.005}
-"""Thresholds for the variety, the alignment, and the two asymmetries of `Traits`."""
+VARIED, SYMMETRIC = 38.0, {"rotation": 0.012, "flip": 0.005}
+"""Thresholds for the variety and the two asymmetries of `Traits`."""
 
 
 class Traits(NamedTuple):
@@ -89,21 +89,4 @@ def layers_of(family: Family) -> tuple[str, ...]:
 def variety(vectors: Tensor) -> float:
     """Return 1 / the mean squared cosine between centred vectors (N, D): K for K equal directions."""
     unit = normalize(vectors)
-    return 1 / max(float(_cosines(unit - unit.mean(0)).square().mean()), 1 / vectors.shape[1])
-
-
-def alignment(images: Tensor) -> float:
-    """Return the mean correlation between the coarse maps of edges of two images (N, C, S, S)."""
-    grey = interpolate(images.mean(1, keepdim=True), 33, mode="bilinear", antialias=True)
-    edges = avg_pool2d(torch.cat([grey.diff(dim=2)[..., 1:], grey.diff(dim=3)[:, :, 1:]], dim=1).abs(), 4)
-    return agreement((edges - edges.mean((2, 3), keepdim=True)).flatten(1))
-
-
-def agreement(rows: Tensor) -> float:
-    """Return the mean cosine between two different rows of (N, D)."""
-    return float(_cosines(rows).mean())
-
-
-def _cosines(rows: Tensor) -> Tensor:
-    unit = normalize(rows)
-    return (unit @ unit.T)[~torch.eye(len(rows), dtype=torch.bool)]
+    return 1 / max(float(cosines(unit - unit.mean(0)).square().mean()), 1 / vectors.shape[1])

@@ -10,6 +10,7 @@ from torch import Tensor, nn
 from stopgrad.adaptation import rule
 from stopgrad.config.adapt import RESIZE, SourceSettings
 from stopgrad.config.auto import LARGE
+from stopgrad.data.arrangement import agreement, alignment
 from stopgrad.data.sample import Sample
 from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError
@@ -142,8 +143,8 @@ def look(source: Source, part: Part, images: Tensor, passes: Passes) -> rule.Tra
     vectors, maps = features.split(source.widths(), dim=2)
     source.name = name
     variety = 0.0 if source.family == "patches" else rule.variety(vectors[:, 0])
-    flip, rotation = (rule.agreement(maps[:, 0] - maps[:, changed]) for changed in (1, 2))
-    return rule.Traits(variety, rule.alignment(images), flip, rotation)
+    flip, rotation = (agreement(maps[:, 0] - maps[:, changed]) for changed in (1, 2))
+    return rule.Traits(variety, alignment(images), flip, rotation)
 
 
 def _normalise(source: Source, mean: Tensor, std: Tensor) -> None:

@@ -5,7 +5,9 @@ from typing import Any, Literal, cast
 
 from stopgrad.catalog import lookup
 from stopgrad.config.facts import Facts, Machine, Weights
+from stopgrad.config.parse import merge
 from stopgrad.config.recipes import OF_DATA, RECIPES
+from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError, unknown
 from stopgrad.networks.encoders import CONVNET_S, SMALL, SMALL_IMAGE, EncoderSettings, with_stem
@@ -22,6 +24,8 @@ TEACHER_SIZE = 128
 larger than the encoder's, because a teacher sees each image only once."""
 TAUGHT_IMAGES = 30_000
 """From how many images IsoLoss learns only `PATCHES` at first, at least; an image counts once per epoch."""
+SOLVABLE = 512
+"""Number of training images from which their `Arrangement` is judged, and last layers are solved."""
 WITH_OWN_TEACHER = ("byol", "simsiam", "directpred", "isoloss")
 """Methods that get published starting weights as an additional teacher."""
 LARGE = 200
@@ -108,6 +112,8 @@ def photographs(
     own_teacher: bool = False,
     stop_when_flat: bool = False,
     transformer: bool = False,
+    arrangement: Arrangement | None = None,
+    channels: int = 3,
 ) -> dict[str, Any]:
     """Return default settings for users' own images, based on their number, their size, and the work.
 
@@ -122,11 +128,14 @@ def photographs(
         own_teacher: whether these weights are also its teacher.
         stop_when_flat: whether the run may end early. It is then evaluated more often.
         transformer: whether the encoder has self-attention.
+        arrangement, channels: of the images, for IsoLoss on at least `SOLVABLE` of them.
     """
     ample = work >= AMPLE
     side = min(found.height or 224, found.width or 224)
     size = view_size or min(side, 96 if ample else 64)
-    batch = batch_size or min(256 if ample else 128, 2 ** int(math.log2(max(found.images // 2, 2))))
+    batch = batch_size or min(
+        256 if ample else 64 if arrangement else 128, 2 ** int(math.log2(max(found.images // 2, 2)))
+    )
     # pretrained networks spend more work on larger images, and new ones also on more epochs
     shown = 6e5 * work if ample and not started else 3e5
     passes = epochs or round(min(200, max(5, shown / found.images)))
@@ -137,7 +146,9 @@ def photographs(
     taught: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
     optimizer = {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05}
     larger = "resnet18" if size > SMALL_IMAGE else "resnet-m"  # timm cannot build a CIFAR stem
-    encoder = encoder or (larger if ample else "resnet-s")
+    # wide filters take long on many bands
+    smaller = "resnet-p" if arrangement and channels <= 4 and size >= 16 else "resnet-s"
+    encoder = encoder or (larger if ample else smaller)
     if started:
         # a pretrained transformer collapses at the rates that suit convolutional networks
         lr, taught_lr = (1e-5, 1e-5) if transformer else (1e-4, 1e-3)
@@ -155,11 +166,13 @@ def photographs(
         teacher = {"name": PATCHES, "alone": round(alone, 2)}
         # with a teacher, a slow copy as the target makes each step slower and the encoder no better
         methods["isoloss"] = {"views": "mild", "target": {"kind": "same"}, "teacher": teacher}
+        if arrangement is not None:
+            methods["isoloss"] = merge(methods["isoloss"], _solved(arrangement, encoder))
     return {
         "data": {"image_size": min(side, size * 3 // 2) if shrinks else None},
         "views": "simclr-32" if size <= 64 else "simclr-96",
         "view_size": size,
-        "encoder": {"name": encoder, "first_layer": "whitened"},
+        "encoder": {"name": encoder, "first_layer": "patches" if encoder == "resnet-p" else "whitened"},
         "projector": {"hidden": (512,), "out": 128},
         "predictor": {"mlp": {"hidden": 512}},
         # the target network forgets its initial weights within a tenth of the run
@@ -177,6 +190,15 @@ def photographs(
             "raw": False,
         },
         "methods": methods,
+    }
+
+
+def _solved(images: Arrangement, encoder: str) -> dict[str, Any]:
+    """Return the settings that use the closed form. It drops what the views change, so they must fit."""
+    return {
+        "views": "mild-unflipped" if images.handed else "mild" if images.upright else "mild-turned",
+        "teacher": {"patterns": 128, "solved": True, "centre": 1.5 if images.centred else 0.0},
+        "encoder": {"last_layer": "solved" if encoder in SMALL else "trained"},
     }
 
 

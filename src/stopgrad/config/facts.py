@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.sources import Survey
 
 
@@ -53,3 +54,4 @@ class Facts:
     teacher: Weights | None = None
     teacher_width: int | None = None
     transformer: bool | None = None
+    arrangement: Arrangement | None = None

@@ -5,13 +5,17 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, get_args
 
-from stopgrad.config.auto import CONTINUE
+import torch
+
+from stopgrad.config.auto import CONTINUE, PHOTOGRAPHS, SOLVABLE
 from stopgrad.config.facts import Facts, Weights
 from stopgrad.config.flags import Device
 from stopgrad.config.layers import Request, layered, open_teacher, section, settings_from
 from stopgrad.config.machine import inspect_machine, resolve_device
 from stopgrad.config.runs import of_run
-from stopgrad.data.sources import DataSettings, Survey, survey
+from stopgrad.data.arrangement import SIDE, Arrangement
+from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.sources import DataSettings, Survey, load_dataset, survey
 from stopgrad.errors import names_checked
 from stopgrad.networks.descriptions import input_of, network_of
 from stopgrad.networks.encoders import RESNETS, EncoderSettings, build_encoder, with_stem
@@ -19,6 +23,9 @@ from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.structure import is_transformer
 from stopgrad.networks.timm_names import completed
 from stopgrad.networks.weights import stem_in
+
+JUDGED = 768
+"""Number of training images from which their `Arrangement` is judged."""
 
 
 @names_checked()
@@ -38,7 +45,10 @@ def inspect(changes: Mapping[str, Any]) -> Facts:
         resolve_device(checked.device)
         if request.recipe == CONTINUE:
             facts = replace(facts, transformer=is_transformer(checked.encoder.name))
-        facts = replace(facts, images=_survey(checked.data, facts.start, section(changes, "data")))
+        found = _survey(checked.data, facts.start, section(changes, "data"))
+        facts = replace(facts, images=found)
+        if (request.recipe, request.method) == (PHOTOGRAPHS, "isoloss") and found.images >= SOLVABLE:
+            facts = replace(facts, arrangement=_arrangement(checked.data.but(**found.decided)))
     return _with_teacher(replace(request, facts=facts))
 
 
@@ -50,6 +60,14 @@ def _survey(data: DataSettings, start: Weights | None, chosen: Mapping[str, Any]
             found = survey(data.but(**kept))
             return replace(found, decided=kept | found.decided)
     return survey(data)
+
+
+def _arrangement(data: DataSettings) -> Arrangement:
+    train = load_dataset(
+        data.but(image_size=2 * SIDE, limit=min(JUDGED, data.limit or JUDGED)), in_memory=False
+    ).train
+    batches = evaluation_batches(train, SIDE, workers=data.workers)
+    return Arrangement.of(torch.cat([images.mean(1, keepdim=True) for _, images in batches]))
 
 
 def _reading(data: Mapping[str, Any]) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from stopgrad.errors import UsageError
 from stopgrad.frozen import named
 from stopgrad.method import Supervised
 from stopgrad.networks.encoders import CIFAR_STEMS
+from stopgrad.networks.patches import PATCHES
 from stopgrad.parts.target import Teacher
 
 KINDS = ("target", "predictor")
@@ -173,6 +174,10 @@ def _recipe(request: Request) -> Nested:
         published = facts.start is not None and not facts.start.of_run
         chosen |= {"started": True, "own_teacher": published and given.get("teacher", {}) is not None}
         chosen["transformer"] = bool(facts.transformer)
+    if (seen := facts.arrangement) is not None:
+        # a user who says what to ignore gets no rotation unasked
+        chosen["arrangement"] = seen._replace(upright=True) if request.changes.get("ignore") else seen
+        chosen["channels"] = checked.data.but(**facts.images.decided).count
     count = min(facts.images.images, checked.data.limit or facts.images.images)
     return auto.photographs(replace(facts.images, images=count), _work(given), **chosen)
 
@@ -181,6 +186,8 @@ def _with_teacher(settings: RunSettings, request: Request) -> RunSettings:
     if (teacher := open_teacher(settings, request)) is None:
         return settings
     size, width = settings.data.image_size or settings.view_size, request.facts.teacher_width
+    if teacher.name == PATCHES and teacher.solved:  # it is fitted to views
+        size = settings.view_size
     settings = settings.with_teacher(
         auto.teacher(teacher, _resize(settings, request), size, request.facts, settings.work or 0)
     )

@@ -46,8 +46,8 @@ class EvaluationSettings(Frozen):
     control: bool = True
     """Also evaluate the untrained encoder, to show whether training improved it."""
     calibrated: bool = False
-    """Give the untrained encoder what the run takes from the images without training: the whitened first
-    layer, and the statistics of batch normalisation. These alone can add some points of accuracy."""
+    """Give the untrained encoder what the run takes from the images without training: the first layer, a
+    solved last layer, and the statistics of batch normalisation. These alone can add much accuracy."""
     labelled: int | None = Field(None, ge=8)
     """Maximum number of training images for the search for neighbours and for fitting the linear classifiers.
     null uses all."""
@@ -103,8 +103,8 @@ class RunSettings(StoredSettings):
     data: DataSettings = DataSettings()
     """Which images to learn from."""
     views: str | Views
-    """How training images are changed at random: digits, mild, simclr-32, simclr-96, simclr-96-strong,
-    byol-224, or a full list of operations."""
+    """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, simclr-32,
+    simclr-96, simclr-96-strong, byol-224, or a full list of operations."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
     encoder: EncoderSettings

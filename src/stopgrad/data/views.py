@@ -25,6 +25,7 @@ from stopgrad.data.augment import (
     LogContrast,
     Op,
     Params,
+    QuarterTurns,
     RandomResizedCrop,
     Solarize,
 )
@@ -266,10 +267,11 @@ def _digits(size: int) -> Views:
     return Views(first=ops, second=ops, size=size)
 
 
-def _mild(size: int) -> Views:
+def _mild(size: int, smallest: float = 0.5, flip: float = 0.5, more: tuple[AnyOp, ...] = ()) -> Views:
     ops = (
-        RandomResizedCrop(size=size, scale=(0.5, 1.0), flip=0.5),
+        RandomResizedCrop(size=size, scale=(smallest, 1.0), flip=flip),
         ColorJitter(brightness=0.2, contrast=0.2, saturation=0.2, hue=0.05, p=0.8),
+        *more,
     )
     return Views(first=ops, second=ops, size=size)
 
@@ -306,6 +308,8 @@ def _tenth(size: int) -> int:
 _PRESETS: dict[str, tuple[Callable[[int], Views], int]] = {
     "digits": (_digits, 16),
     "mild": (_mild, 32),
+    "mild-unflipped": (partial(_mild, smallest=0.7, flip=0.0), 32),
+    "mild-turned": (partial(_mild, smallest=0.6, more=(QuarterTurns(),)), 32),
     "simclr-32": (partial(_simclr, blur=False), 32),
     "simclr-96": (_simclr, 96),
     "simclr-96-strong": (partial(_simclr, strength=1.0), 96),
@@ -319,6 +323,8 @@ def preset(name: str, size: int | None = None) -> Views:
     - ``digits`` (16 pixels), for the bundled digits: small affine maps, blur, changes of contrast and
       brightness, noise and erasing.
     - ``mild``, for learning from a teacher: crop of at least half the image, flip, weak colour jitter.
+    - ``mild-unflipped``, for signs and writing: the same without the flip, and crops of at least 70 %.
+    - ``mild-turned``, for cells and aerial images: ``mild`` with quarter turns, and crops of at least 60 %.
     - ``simclr-32``: crop of at least a fifth, flip, colour jitter at half strength, greyscale. From Chen et
       al. 2020 (SimCLR), appendix B.9, with the crops of Chen and He 2021 (SimSiam), section 4.
     - ``simclr-96``: the same with blur.

@@ -471,7 +471,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     CLIP: lambda own: {"optimizer": {"clip": 1.0}} if _part(own, "optimizer").get("clip") is None else {},
     FULL: lambda own: {"precision": "fp32"} if own.get("precision") != "fp32" else {},
     OTHER_VIEW: _other_view,
-    MILDER: lambda own: {"views": "mild"} if own.get("views") not in ("mild", "digits") else {},
+    MILDER: lambda own: {} if str(own.get("views")).startswith(("mild", "digits")) else {"views": "mild"},
     STRONGER: _stronger,
     LONGER: lambda own: {"epochs": 2 * own["epochs"]} if own.get("epochs") else {},
 }

@@ -114,6 +114,17 @@ class Embedder:
         with mode(network, training=False):
             return self._collect(lambda images: [network(images)], self._shown(part), len(part), 1)[0]
 
+    @torch.no_grad()
+    def view_outputs(self, network: nn.Module, part: ArrayPart, views: Views, number: int) -> Tensor:
+        """Return `outputs` for one random view of every image. ``number`` fixes the views."""
+        batches = (
+            views.view(number % 2, part.images[rows].to(self.device), rows, seed=0, epoch=number)
+            for rows in self._own(len(part)).split(self.batch_size)
+            if len(rows)
+        )
+        with mode(network, training=False):
+            return self._collect(lambda images: [network(images)], batches, len(part), 1)[0]
+
     def embed_evaluating(self, learner: Learner, part: Part) -> Embedding:
         """`embed` with the learner in evaluation mode."""
         with mode(learner, training=False):

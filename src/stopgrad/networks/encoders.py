@@ -25,6 +25,7 @@ RESNETS = ("resnet18", "resnet50")
 _STEM = {"stem_type": "deep", "stem_width": 16, "num_classes": 256}
 SMALL: dict[str, tuple[str, dict[str, Any]]] = {
     "resnet-s": ("resnet18", {**_STEM, "channels": [64, 256, 256, 256], "layers": [1, 1, 0, 0]}),
+    "resnet-p": ("resnet18", {"num_classes": 256, "channels": [64, 256, 256, 256], "layers": [1, 1, 0, 0]}),
     "resnet-m": ("resnet18", {**_STEM, "channels": [64, 256, 512, 512], "layers": [1, 1, 1, 0]}),
 }
 """Encoders that a CPU trains in minutes, by name: timm's architecture and its arguments.
@@ -40,17 +41,22 @@ class EncoderSettings(Frozen):
     """Which encoder to build."""
 
     name: str = CONVNET_S
-    """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), convnet-s (for the bundled
-    digits), resnet18, resnet50, or timm/NAME for any model of timm, also with arguments:
-    timm/resnet18(act_layer='silu'). auto chooses one that suits the images and the device."""
+    """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), resnet-p (resnet-s with one
+    wide first layer, for first_layer=patches), convnet-s (for the bundled digits), resnet18, resnet50, or
+    timm/NAME for any model of timm, also with arguments: timm/resnet18(act_layer='silu').
+    auto chooses one that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
     table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). solo-learn, lightly:
     the cifar stems of these libraries, with a padding of 2 or without activation. auto: that of the starting
     weights, or else cifar for images of up to 48 pixels and imagenet for larger ones."""
-    first_layer: Literal["random", "whitened"] = "random"
+    first_layer: Literal["random", "whitened", "patches"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
-    patterns of your images, at equal strength. A new network then learns faster."""
+    patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
+    of small patches, as in the patch teacher, and are not trained."""
+    last_layer: Literal["trained", "solved"] = "trained"
+    """The last linear layer of resnet-s, resnet-p or resnet-m. solved: after the training, it is replaced by
+    the closed form of linear BYOL on its inputs, which keeps what an image shares with its views."""
     batch_norm: Literal["batch", "fixed"] = "batch"
     """Which mean and standard deviation batch normalisation uses in training. batch: those of each batch.
     fixed: those stored with the weights you start from. Trained weights then forget less."""
@@ -107,6 +113,10 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
             images of this size.
         MissingExtra: if timm is needed and not installed.
     """
+    if settings.last_layer == "solved" and settings.name not in SMALL:
+        raise UsageError(
+            f"encoder.last_layer: 'solved' is for {', '.join(SMALL)}, not {settings.name}; use 'trained'"
+        )
     if settings.name in RESNETS:
         settings = with_stem(settings, image_size)
         body = timm_model(settings.name, channels, image_size)

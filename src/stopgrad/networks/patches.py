@@ -15,6 +15,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from stopgrad.diagnostics.spread import decomposable
+from stopgrad.errors import UsageError
 
 PATCHES = "patches"
 """Name of this teacher in the settings."""
@@ -74,6 +75,12 @@ class PatchEncoder(nn.Module):
         negative = -self.pool(found.add_(SILENT).clamp_(max=0))
         return torch.cat([positive, negative], dim=1).flatten(1).add_(1e-4).sqrt_()
 
+    def emphasis(self, centre: float) -> Tensor:
+        """Return exp(-centre r^2) for each of the `answers`. r is 0 in the middle, and 1 at the sides."""
+        maps = 2 * self.filters.out_channels
+        squares = torch.linspace(-1, 1, round((self.linear.in_features / maps) ** 0.5)).square()
+        return torch.exp(-centre * (squares[:, None] + squares)).flatten().repeat(maps)
+
     @torch.no_grad()
     def fit(self, images: Tensor) -> None:
         """Compute the weights from normalised images (N, C, S, S); draws from torch's global generator."""
@@ -82,16 +89,10 @@ class PatchEncoder(nn.Module):
         self.to(device)
 
     def _fit(self, images: Tensor) -> None:
-        filters, linear = self.filters, self.linear
-        spectra = _spectra(images) if images.shape[1] > SPECTRA else None
-        patches = _patches(images, filters.kernel_size[0], spectra)
-        mean = patches.mean(0)
-        values, vectors = torch.linalg.eigh((patches - mean).T @ (patches - mean) / len(patches))
-        whiten = vectors / (values + 0.1).sqrt() @ vectors.T
-        centres = _centres((patches - mean) @ whiten, filters.out_channels) @ whiten
-        weight = centres if spectra is None else spectra.T @ centres.unflatten(1, (SPECTRA, -1))
-        filters.weight.copy_(weight.view_as(filters.weight))
-        self.offset.copy_(-centres @ mean)
+        linear = self.linear
+        weight, offset = _patterns(images, self.filters)
+        self.filters.weight.copy_(weight)
+        self.offset.copy_(offset)
         answers = torch.cat([self.answers(batch) for batch in images.split(100)])
         mean, width = answers.mean(0), min(linear.out_features, len(images))
         _, lengths, vectors = torch.svd_lowrank(answers - mean, q=min(width + 16, len(images)), niter=3)
@@ -105,6 +106,39 @@ class PatchEncoder(nn.Module):
         linear.weight.zero_()  # a few images fill only the first rows
         linear.weight[:width] = mixture @ directions.T
         linear.bias.copy_(-linear.weight @ mean)
+
+
+@torch.no_grad()
+def pattern_first_layer(network: nn.Module, images: Tensor) -> None:
+    """Set the filters of a network's first convolution to the patterns of normalised images, and freeze it.
+
+    The patterns ignore brightness, so two of the filters measure that instead.
+
+    Raises:
+        UsageError: without a convolution whose filters are squares that fit into the images.
+    """
+    layer = next((m for m in network.modules() if isinstance(m, nn.Conv2d)), None)
+    if layer is None or not 1 < layer.kernel_size[0] == layer.kernel_size[1] <= images.shape[-1]:
+        raise UsageError(
+            "encoder.first_layer: patches needs a convolution with square filters that fit into the images; "
+            "use random"
+        )
+    weight, _ = _patterns(decomposable(images), layer)
+    weight -= weight.mean((1, 2, 3), keepdim=True)
+    weight[0], weight[-1] = 1 / weight[0].numel(), -1 / weight[0].numel()
+    layer.weight.copy_(weight).requires_grad_(False)
+
+
+def _patterns(images: Tensor, layer: nn.Conv2d) -> tuple[Tensor, Tensor]:
+    """Return filters for a layer, the whitened centres of the patches' clusters, and their offsets (F,)."""
+    spectra = _spectra(images) if images.shape[1] > SPECTRA else None
+    patches = _patches(images, layer.kernel_size[0], spectra)
+    mean = patches.mean(0)
+    values, vectors = torch.linalg.eigh((patches - mean).T @ (patches - mean) / len(patches))
+    whiten = vectors / (values + 0.1).sqrt() @ vectors.T
+    centres = _centres((patches - mean) @ whiten, layer.out_channels) @ whiten
+    weight = centres if spectra is None else spectra.T @ centres.unflatten(1, (SPECTRA, -1))
+    return weight.view(layer.weight.shape), -centres @ mean
 
 
 def _patch_means(images: Tensor, side: int, stride: int) -> Tensor:

@@ -73,7 +73,8 @@ class Teacher(Frozen):
     random teacher, which teaches nothing and is only for tests."""
     size: int | None = Field(None, ge=4)
     """Side in pixels of the images that the teacher gets. null: the size that its weights were trained with
-    (at most 224, or 128 for little work). If that is unknown: data.image_size, or else view_size."""
+    (at most 224, or 128 for little work). If that is unknown: data.image_size, or else view_size. Solved
+    patches get view_size."""
     stem: Literal["imagenet", "cifar", "solo-learn", "lightly"] | None = None
     """The first layers of a ResNet, as in encoder.stem. null: those of its weights."""
     resize: Resize = PLAIN
@@ -81,6 +82,14 @@ class Teacher(Frozen):
     sees: Literal["image", "views"] = "image"
     """Input of the teacher. image: each unchanged image, once before training. views: the same augmented
     views as the encoder, at every step, which takes more time."""
+    patterns: int = Field(64, ge=1, le=4096)
+    """For patches: the number of clusters of small patches."""
+    solved: bool = False
+    """For patches: keep what an image shares with its views, by the closed form of linear BYOL. false keeps
+    the directions in which the images vary most."""
+    centre: float = Field(0.0, ge=0, le=10)
+    """For solved patches: how much more the middle of an image counts. Its sides get the weight
+    exp(-centre)."""
 
     @property
     def encoder(self) -> dict[str, Any]:

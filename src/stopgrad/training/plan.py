@@ -5,7 +5,7 @@ All times are in seconds.
 
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
@@ -16,6 +16,7 @@ from stopgrad.data.sources.describe import describe
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
 from stopgrad.progress import clock
+from stopgrad.training.solved_layers import sample_size
 from stopgrad.training.teacher import LOOKED_AT
 
 REST, PROBES = 3.0, 5.0
@@ -122,11 +123,18 @@ class Plan:
 
     @property
     def fitting(self) -> float:
-        """Time to decode the samples for a whitened first layer, also the control's, and for patches."""
+        """Time to decode the samples for the first layer, also the control's, and to fit the patches."""
         own, teacher = self.settings, self.settings.any_teacher
-        whitened = own.encoder.first_layer == "whitened" and not own.has_start
-        samples = whitened * (1 + own.has_control) + (teacher is not None and teacher.name == PATCHES)
-        return samples * min(LOOKED_AT, self.images) * self.pace.read
+        fitted = own.encoder.first_layer != "random" and not own.has_start
+        patches = teacher if teacher is not None and teacher.name == PATCHES else None
+        samples = fitted * (1 + own.has_control) + (patches is not None)
+        solving = self._solving(self.pace.teacher) if patches is not None and patches.solved else 0.0
+        return samples * min(LOOKED_AT, self.images) * self.pace.read + solving
+
+    def _solving(self, each: float) -> float:
+        """Time to solve the last layer of a network that takes ``each`` for an image."""
+        images, views = sample_size(self.images)
+        return images * (self.pace.read + (1 + views) * each)
 
     @property
     def preparing(self) -> float:
@@ -204,6 +212,7 @@ class Plan:
             held_out = min(SHOWN, self.tested) * (self.pace.image + self.pace.read)
             held_out += 2 * self.encoders * self.settings.has_start * self.sample  # to choose among them
         calibrated = CALIBRATED * (self.settings.has_control and self.settings.evaluation.calibrated)
+        solved = (self.settings.encoder.last_layer == "solved") * (1 + bool(calibrated))
         measured = min(self.settings.evaluation.images, self.tested) * (
             passes * self.pace.image + self.pace.read
         )
@@ -213,6 +222,7 @@ class Plan:
             + measured
             + held_out
             + calibrated * self.pace.image
+            + solved * self._solving(self.pace.image)
         )
 
     @property
@@ -279,11 +289,20 @@ class Plan:
             *describe(self.read, self.skipped),
             f"{own.method} trains {own.encoder.name} ({self.weights / 1e6:.1f} million weights) at "
             f"{own.view_size}x{own.view_size} pixels for {own.epochs} epoch{'s' if own.epochs > 1 else ''}",
+            *self._assumptions(),
             *self.machine,
             f"{own.batch_size / self.pace.step:,.0f} images per second on this machine: done in about "
             f"{clock(left)}, at {end:%H:%M}",
             *([] if self.timed else ["to choose how long it takes, add for example --time 5m or --time 1h"]),
         ]
+
+    def _assumptions(self) -> Iterator[str]:
+        """Say what the run takes to be unimportant in the images. Only the user can know if it is."""
+        own, teacher = self.settings, self.settings.any_teacher
+        if own.views == "mild-turned":
+            yield "turned images count as the same; if direction matters, add --set views=mild"
+        if teacher is not None and teacher.name == PATCHES and teacher.solved and teacher.centre:
+            yield f"the middle of images counts most; to change that, add --set {own.teacher_key}.centre=0"
 
     def to_dict(self) -> dict[str, Any]:
         """Return the plan as a dictionary for JSON."""

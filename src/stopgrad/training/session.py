@@ -13,7 +13,9 @@ from stopgrad.data.sources import Dataset, load_dataset
 from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.method import Learner, Method
+from stopgrad.networks.patches import pattern_first_layer
 from stopgrad.networks.whitening import whiten_first_layer
+from stopgrad.progress import phase
 from stopgrad.training.build import (
     DataFacts,
     build_embedder,
@@ -22,8 +24,11 @@ from stopgrad.training.build import (
 )
 from stopgrad.training.fabric import Fabric
 from stopgrad.training.plan import CALIBRATED
+from stopgrad.training.solved_layers import solve_encoder
 from stopgrad.training.start import Start
 from stopgrad.training.teacher import looked_at
+
+FIRST_LAYERS = {"whitened": whiten_first_layer, "patches": pattern_first_layer}
 
 
 @dataclass
@@ -61,9 +66,9 @@ class Session:
         facts, dataset = DataFacts.of(dataset), dataset.with_labelled(settings.evaluation.labelled)
         learner = build_learner(settings, facts, start)
         embedder = build_embedder(settings, facts, fabric, learner)
-        if settings.encoder.first_layer == "whitened" and start is None:
+        if settings.encoder.first_layer in FIRST_LAYERS and start is None:
             few = materialise(dataset.train, looked_at(dataset.train), settings.view_size)
-            whiten_first_layer(learner.encoder, embedder.pixels(few))
+            FIRST_LAYERS[settings.encoder.first_layer](learner.encoder, embedder.pixels(few))
             follow_online(learner)
         return cls(settings, fabric, dataset, facts, settings.make_views(), learner, embedder, start)
 
@@ -80,7 +85,14 @@ class Session:
         """Build the learner that shows what training has added, see `EvaluationSettings.calibrated`."""
         if not self.settings.evaluation.calibrated:
             return self.as_before(None)
-        return self.calibrate(Session.of(self.settings, self.fabric, self.dataset).learner)
+        return self.solve(self.calibrate(Session.of(self.settings, self.fabric, self.dataset).learner))
+
+    def solve(self, learner: Learner) -> Learner:
+        """Solve the encoder's last layer if the settings ask for it. All processes must call it together."""
+        if self.settings.encoder.last_layer == "solved":
+            with phase("Solving the last layer", kept=False):
+                solve_encoder(learner, self.embedder, self.dataset.train, self.views)
+        return learner
 
     def calibrate(self, learner: Learner) -> Learner:
         """Set the statistics of the encoder's batch normalisation from images. Training does not use them."""

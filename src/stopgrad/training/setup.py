@@ -69,6 +69,7 @@ def build_trainer(
         batches=batches,
         normalise=session.embedder.normalise,
         evaluate=evaluator(session, state),
+        conclude=lambda: session.solve(learner),
         monitor=monitor,
         progress=Progress(state.length.last or settings.epochs * len(batches), done=state.step),
         side_by_side=None if threads is None else SideBySide(learner, fabric, threads),
@@ -153,7 +154,9 @@ def _prepare_teacher(session: Session, fresh: bool) -> str:
         teaching.resume(session.embedder, session.dataset.train)
         return ""
     says = fill_teacher(teaching.network, session.settings, session.facts.mean, session.facts.std)
-    teaching.begin(session.embedder, session.dataset.train, pretrained=session.start is not None)
+    teaching.begin(
+        session.embedder, session.dataset.train, session.views, pretrained=session.start is not None
+    )
     return says
 
 

@@ -11,6 +11,7 @@ from stopgrad.config.inspection import inspect_weights
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import for_channels
 from stopgrad.data.sources.parts import Part, fixed_permutation
+from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.method import Learner, SiameseLearner
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
@@ -18,6 +19,7 @@ from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.parts.target import Teacher
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
+from stopgrad.training.solved_layers import solve_last_layer
 from stopgrad.training.start import read_into
 
 LOOKED_AT = 2000
@@ -94,12 +96,11 @@ class Teaching:
         """Return the teacher's features (N, D) of images without augmentation."""
         return embedder.for_encoder(self.network).outputs(self.network, images)
 
-    def begin(self, embedder: Embedder, train: Part, pretrained: bool) -> None:
+    def begin(self, embedder: Embedder, train: Part, views: Views, pretrained: bool) -> None:
         """Fit the teacher to the training images, and the projector too if the student is ``pretrained``."""
         if isinstance(self.network.body, PatchEncoder):
             with phase("Finding small patterns in the images"):
-                few = materialise(train, looked_at(train), self.network.image_size)
-                self.network.body.fit(embedder.for_encoder(self.network).pixels(few))
+                self._fit_patches(self.network.body, embedder.for_encoder(self.network), train, views)
         once = self.settings.sees == "image"
         features = self._asked(
             embedder, train if once else materialise(train, LOOKED_AT, self.network.image_size)
@@ -116,6 +117,13 @@ class Teaching:
         """Compute the features of the training images, which a checkpoint does not hold."""
         if self.settings.sees == "image":
             self.target.remember(self._asked(embedder, train))
+
+    def _fit_patches(self, body: PatchEncoder, embedder: Embedder, train: Part, views: Views) -> None:
+        own = self.settings
+        count = looked_at(train) // (4 if own.solved else 1)  # the patterns alone need fewer images
+        body.fit(embedder.pixels(materialise(train, count, embedder.size)))
+        if own.solved:
+            solve_last_layer(self.network, embedder, train, views, body.emphasis(own.centre))
 
     def _asked(self, embedder: Embedder, images: Part) -> Tensor:
         with phase("Computing the teacher's vectors", len(images)):
@@ -135,7 +143,7 @@ def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherE
     settings = EncoderSettings(**teacher.encoder)
     if teacher.name != PATCHES:
         return TeacherEncoder(build_encoder(settings, channels, teacher.size))
-    body = PatchEncoder(channels, teacher.size, width=width)
+    body = PatchEncoder(channels, teacher.size, teacher.patterns, width)
     return TeacherEncoder(Encoder(body, settings, channels, teacher.size, width))
 
 

@@ -87,7 +87,8 @@ class Trainer:
     """The training loop of one run.
 
     ``evaluate`` returns the measures of an epoch row; all ranks must call it together. Its ``quality`` is
-    that of each image (N,), the row has the mean. ``metrics`` is None except on rank 0.
+    that of each image (N,), the row has the mean. ``metrics`` is None except on rank 0. ``conclude`` changes
+    the learner after the last step, before the last checkpoint, unless it has collapsed.
     """
 
     settings: RunSettings
@@ -98,6 +99,7 @@ class Trainer:
     batches: Batches
     normalise: Callable[[Tensor], Tensor]
     evaluate: Callable[[], dict[str, Any]]
+    conclude: Callable[[], object] = lambda: None
     metrics: MetricsLog | None = None
     progress: Progress
     monitor: Monitor
@@ -203,6 +205,8 @@ class Trainer:
         self.state.loss_sum.zero_()
         self._write_epoch_row(self.state.epoch_loss)
         self._adapt_length()
+        if self.state.step == self.total and self.monitor.verdict().verdict not in COLLAPSES:
+            self.conclude()
         self.save()
 
     def pace(self) -> float:

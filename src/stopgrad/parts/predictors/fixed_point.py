@@ -154,6 +154,16 @@ def solve(
     return PairMoments(first.shape[1]).add(first, second).solve(ridge, power, width)
 
 
+def leading_axes(rows: Tensor, rank: int, generator: torch.Generator | None = None) -> Tensor:
+    """Return at most ``rank`` orthonormal axes (D, R) that span the main components of centred rows (N, D).
+
+    This is subspace iteration (Halko et al. 2011). The solver does not need the axes within the subspace.
+    """
+    start = torch.randn(len(rows), min(rank, rows.shape[1], len(rows) - 1), generator=generator)
+    axes: Tensor = torch.linalg.qr(rows.T @ torch.linalg.qr(rows @ (rows.T @ start)).Q).Q
+    return axes
+
+
 def _products(a: Tensor, b: Tensor) -> Tensor:
     """Return N Sigma_s and N Sigma_d, (2, D, D), of centred features, with two matrix products."""
     shared, apart = (x.T @ x for x in ((a + b) / 2, (a - b) / 2))

@@ -1,0 +1,119 @@
+"""Set the last layer of a teacher or an encoder to the closed form of linear BYOL on that layer's inputs.
+
+Shapes: N images, D inputs of the layer, K modes, E outputs.
+"""
+
+import logging
+
+import torch
+from torch import Tensor, nn
+from torch.nn.functional import linear
+
+from stopgrad.data.sources.parts import Part
+from stopgrad.data.views import Views
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.measures import Embedder, materialise
+from stopgrad.evaluation.modes import last_linear
+from stopgrad.method import Learner
+from stopgrad.parts.predictors.fixed_point import PairMoments, leading_axes
+
+log = logging.getLogger(__name__)
+
+PAIRS, MOST_VIEWS = 4096, 3
+"""Number of pairs of an image and a view that are wanted, and the largest number of views of one image."""
+RANK, SPANNED = 640, 1500
+"""Wider inputs are reduced to `RANK` main components, those of `SPANNED` images and a view of each."""
+POWER = 1.0
+"""See `Solution`."""
+
+
+def sample_size(images: int, channels: int = 3) -> tuple[int, int]:
+    """Return how many of the images are used, and how many views of each. Many bands need more memory."""
+    used = min(images, PAIRS, PAIRS * 8 // channels)
+    return used, min(MOST_VIEWS, -(-PAIRS // used))
+
+
+class _Inputs(nn.Module):
+    """A network up to one of its layers."""
+
+    def __init__(self, network: nn.Module, layer: nn.Module) -> None:
+        super().__init__()
+        self.network, self.layer = network, layer
+
+    def forward(self, images: Tensor) -> Tensor:
+        seen: list[Tensor] = []
+        with self.layer.register_forward_pre_hook(lambda _, given: seen.append(given[0])):
+            self.network(images)
+        return seen[0]
+
+
+@torch.no_grad()
+def solve_last_layer(
+    network: nn.Module, embedder: Embedder, train: Part, views: Views, emphasis: Tensor | None = None
+) -> tuple[Tensor, Tensor] | None:
+    """Replace the weights of a network's last linear layer. All processes must call this together.
+
+    ``emphasis`` (D,) scales the layer's inputs, so that the ridge damps some of them more.
+
+    Returns:
+        The old and the new outputs (2 N, E) for images and their views. None if the inputs have nothing in
+        common between views; then nothing is changed.
+    """
+    layer = last_linear(network)
+    assert layer is not None
+    used, count = sample_size(len(train), train.channels)
+    few, inputs = materialise(train, used, embedder.size), _Inputs(network, layer)
+    plain = embedder.outputs(inputs, few)
+    viewed = [embedder.view_outputs(inputs, few, views, number) for number in range(count)]
+    try:
+        weight = _closed_form(plain, viewed, layer.out_features, emphasis)
+    except UsageError as error:
+        log.warning("a last layer is left as it is: %s", error)
+        return None
+    old, new = (layer.weight.float().cpu(), layer.bias.float().cpu()), (weight, -weight @ plain.mean(0))
+    before, after = (torch.cat([linear(x, *own) for x in (plain, viewed[0])]) for own in (old, new))
+    layer.load_state_dict({"weight": new[0], "bias": new[1]})
+    return before, after
+
+
+@torch.no_grad()
+def solve_encoder(learner: Learner, embedder: Embedder, train: Part, views: Views) -> None:
+    """Solve the encoder's last layer, and change the projector so that its outputs stay the same.
+
+    The diagnosis reads these outputs, and a continued training needs them. They change only as far as they
+    depend on directions that the solution drops.
+    """
+    outputs = solve_last_layer(learner.encoder, embedder, train, views)
+    if outputs is None or not isinstance(learner.projector, nn.Sequential):
+        return
+    before, after = (x.double() for x in outputs)
+    back = torch.linalg.pinv(after - after.mean(0), rtol=1e-4) @ (before - before.mean(0))
+    first = learner.projector[0]
+    assert isinstance(first, nn.Linear)
+    weight = first.weight.cpu().double()
+    shift = (weight @ (before.mean(0) - after.mean(0) @ back)).float().to(first.weight.device)
+    first.weight.copy_((weight @ back.T).float())
+    if first.bias is not None:
+        first.bias.add_(shift)
+    elif len(learner.projector) > 1:
+        learner.projector[1].get_buffer("running_mean").sub_(shift)
+
+
+def _closed_form(plain: Tensor, viewed: list[Tensor], width: int, emphasis: Tensor | None) -> Tensor:
+    """Return the weight (E, D) from the inputs (N, D) for unchanged images and for each view."""
+    generator = torch.Generator().manual_seed(0)
+    scale = torch.ones(plain.shape[1]) if emphasis is None else emphasis
+    if len(scale) > RANK:
+        rows = torch.cat([plain[:SPANNED], viewed[0][:SPANNED]])
+        axes = scale[:, None] * leading_axes(rows.sub_(rows.mean(0)).mul_(scale), RANK, generator)
+    else:
+        axes = scale.diag()
+    moments, reduced = PairMoments(axes.shape[1]), plain @ axes
+    for view in viewed:
+        moments.add(reduced, view @ axes)
+    modes = moments.solve(power=POWER, width=width).weight.float()
+    if not modes.numel():
+        raise UsageError("images and their views have nothing in common")
+    # each output mixes all modes, so that standardising the outputs leaves weak modes weak
+    mixture: Tensor = torch.linalg.qr(torch.randn(width, modes.shape[1], generator=generator)).Q
+    return mixture @ (axes @ modes).T

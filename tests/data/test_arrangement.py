@@ -1,0 +1,66 @@
+"""Place and direction are read from sets in which they are known."""
+
+import pytest
+import torch
+from PIL import Image
+from torch.nn.functional import interpolate
+
+from stopgrad.config.resolve import resolve
+from stopgrad.data.arrangement import Arrangement
+
+COUNT, SIDE = 660, 32
+
+
+def images(kind):
+    def clouds(*shape):
+        noise = torch.rand(COUNT, 1, *shape, generator=torch.Generator().manual_seed(0))
+        return interpolate(noise, 48, mode="bilinear")[..., 8:-8, 8:-8]
+
+    line = torch.linspace(-1, 1, SIDE)
+    middle = torch.exp(-4 * (line[:, None] ** 2 + line**2))
+    letter = torch.zeros(SIDE, SIDE)
+    letter[9:23, 10:13] = letter[20:23, 10:22] = 1
+    return {
+        "texture": clouds(16, 16),
+        "landscape": clouds(16, 8),
+        "cell": middle * clouds(16, 16),
+        "frame": (middle < 0.1) * clouds(16, 16),
+        "letter": (letter + clouds(16, 16)) / 2,
+    }[kind]
+
+
+@pytest.mark.parametrize(
+    ("kind", "centred", "handed", "upright"),
+    [
+        ("texture", False, False, False),
+        ("landscape", False, False, True),
+        ("cell", True, False, False),
+        ("frame", False, False, False),
+        ("letter", True, True, True),
+    ],
+)
+def test_arrangement(kind, centred, handed, upright):
+    assert Arrangement.of(images(kind)) == (centred, handed, upright)
+
+
+@pytest.mark.parametrize(
+    ("kind", "views", "centre"),
+    [("cell", "mild-turned", 1.5), ("letter", "mild-unflipped", 1.5), ("landscape", "mild", 0)],
+)
+def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, centre):
+    for i, image in enumerate(images(kind)):
+        Image.fromarray(image[0].mul(255).byte().numpy()).save(tmp_path / f"{i}.png")
+    given = {"data": {"name": str(tmp_path)}}
+    own = resolve(given)
+    assert (own.views, own.teacher.centre, own.teacher.solved) == (views, centre, True)
+    assert (own.encoder.name, own.encoder.first_layer, own.encoder.last_layer) == (
+        "resnet-p",
+        "patches",
+        "solved",
+    )
+    assert resolve(own.model_dump()) == own
+    if kind == "cell":
+        other = resolve({**given, "ignore": "none", "encoder": {"name": "resnet18"}})
+        assert (other.views, other.encoder.last_layer) == ("mild", "trained")
+        few = resolve({"data": {"name": str(tmp_path), "limit": 100}})
+        assert (few.views, few.teacher.solved, few.encoder.name) == ("mild", False, "resnet-s")
