@@ -79,7 +79,7 @@ TABLES = (
         {
             name: {"cifar": {"time": "2.5m", **changes}}
             for name, changes in {
-                "`isoloss` with the patterns, the default": {},
+                "`isoloss` with the patterns": {},
                 "`isoloss` without them": ALONE,
                 **{f"`{name}`": {"method": name} for name in METHODS},
             }.items()
@@ -91,7 +91,7 @@ TABLES = (
         "method and optimiser",
         {
             f"`{method['method']}`, {name}": {"cifar": {"time": "2.5m", **method, **optimizer}}
-            for name, optimizer in (("Muon, the default", {}), ("SGD", SGD))
+            for name, optimizer in (("Muon", {}), ("SGD", SGD))
             for method in (ALONE, {"method": "directpred"})
         },
     ),
@@ -166,6 +166,7 @@ def key(data: str, changes: Changes) -> str:
 def run(folder: Path, changes: Changes, weights: Path | None) -> dict[str, Any]:
     """The figures of a run that is made now."""
     changes = _with_weights(changes, weights)
+    changes["recipe"] = "continue" if "weights" in changes else "photographs"
     data = {"name": str(folder), **changes.pop("data", {})}
     with tempfile.TemporaryDirectory() as place:
         began = time.perf_counter()

@@ -9,6 +9,7 @@ training images, by one piece of code for all sides:
 
 - ``stopgrad``: the command with ``--time``. Its clock runs from the start of Python to its end, evaluation
   and report included. It has not seen the folder before.
+- ``stopgrad, unsolved``: the same without the closed forms, which the next two sides also lack.
 - ``stopgrad, patches``: the same with the patterns alone, without IsoLoss.
 - ``stopgrad, simclr``: the same with the patterns, and SimCLR in place of IsoLoss.
 - ``lightly``: SimCLR with its projection head, loss and transform around our encoder `resnet-s`.
@@ -68,8 +69,9 @@ LARGEST = 64
 BATCH = 256
 MIXED = partial(torch.autocast, DEVICE, torch.bfloat16, enabled=resolve_precision("auto", DEVICE) == "bf16")
 DRAWN = {
-    "stopgrad": ("stopgrad: IsoLoss and the patch teacher", "#1f4e79"),
-    "stopgrad, patches": ("stopgrad: the patch teacher alone", "#6fa8d6"),
+    "stopgrad": ("stopgrad", "#2e8b57"),
+    "stopgrad, unsolved": ("without closed forms", "#1f4e79"),
+    "stopgrad, patches": ("without closed forms and IsoLoss", "#6fa8d6"),
     "lightly": ("lightly: untuned SimCLR, no teacher", "#b5651d"),
 }
 """The sides in the picture: label and colour."""
@@ -254,6 +256,7 @@ def _stable(
 
 SIDES: dict[str, Side] = {
     "stopgrad": command(),
+    "stopgrad, unsolved": command("--recipe=photographs"),
     "stopgrad, patches": command("--method=patches"),
     "stopgrad, simclr": command("--method=simclr", "--set=views=mild", "--set=teacher.name=patches"),
     "lightly": loop(lightly_around_ours),

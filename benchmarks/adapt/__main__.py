@@ -4,7 +4,7 @@
 
 FOLDER has a subfolder for each set, with train/CLASS/* and test/CLASS/*. docs/measurements/adapt.md says how
 they are drawn. Runs and vectors go into WORK. What stands in results/adapt.json is not run again. The tables
-of that page are written at the end; without --data, nothing else is done.
+of that page and of accuracy.md are written at the end; without --data, nothing else is done.
 """
 
 import argparse
@@ -53,8 +53,7 @@ def measured(side: str, folder: Path, work: Path) -> Iterator[tuple[str, Any]]:
             "dino": lambda: rivals.frozen_dino(folder),
             "resnet": lambda: rivals.frozen_resnet(folder),
             "lightly": lambda: rivals.lightly_byol(folder, 300),
-            "pretrain": lambda: ours.pretrained(folder, work / side, "3m"),
-        }[side]
+        }.get(side, lambda: ours.pretrained(folder, work / side, *tables.INGREDIENTS[side][1]))
         if not (file := work / f"{side}.pt").exists():
             torch.save(tuple(make()), file)
         yield from scores(Vectors(*torch.load(file))).items()
@@ -65,7 +64,7 @@ def main() -> None:
     parser.add_argument("--data", type=Path)
     parser.add_argument("--work", type=Path, default=ROOT / "runs/adapt-benchmark")
     parser.add_argument("--sets", nargs="+", default=list(tables.SETS))
-    sides = sorted({*USUAL, *RUNS, "lightly", "variants", "memory"})
+    sides = sorted({*USUAL, *RUNS, *tables.INGREDIENTS, "lightly", "variants", "memory"})
     parser.add_argument("--sides", nargs="+", default=USUAL, choices=sides)
     parser.add_argument("--draw", action="store_true", help="also draw the chart of the README")
     given = parser.parse_args()

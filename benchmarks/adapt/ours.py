@@ -85,8 +85,8 @@ def heads(out: Path, others: bool) -> Iterator[tuple[str, Vectors, dict[str, Any
     yield "labels", vectors(chosen.head), {key: chosen.about[key] for key in ("chosen", "tried")}
 
 
-def pretrained(folder: Path, out: Path, limit: str) -> Vectors:
-    command("pretrain", "--data", folder, "--time", limit, "--out", out)
+def pretrained(folder: Path, out: Path, *flags: str) -> Vectors:
+    command("pretrain", "--data", folder, "--time", "3m", "--out", out, *flags)
     found = []
     for part in ("train", "test"):
         sg.embed(out, out / f"{part}.npz", folder / part, quiet=True)

@@ -26,9 +26,20 @@ ROWS = {
     "frozen DINOv2-small at `adapt`'s size": ("adapt", "first"),
     "`adapt`'s layers, whitened without views": ("adapt", "whitened"),
     "lightly's BYOL from ResNet-18, 5 minutes": ("lightly", None),
-    "`pretrain --time 3m`": ("pretrain", None),
     "`adapt --weights patches`": ("patches", "hidden"),
 }
+_SIMCLR = (
+    "distance=nt-xent", "predictor=identity", "gradient=exact", "target.stop_gradient=false",
+    "pairing=[{query: z1, key: z2, weight: 1}]",
+)  # fmt: skip
+INGREDIENTS = {
+    "pretrain": ("**both: the default**", []),
+    "teacher": ("the solved patch teacher alone", ["--set=teacher.alone=0.9999"]),
+    "isoloss": ("IsoLoss alone", ["--set=teacher=null"]),
+    "simclr": ("both, with SimCLR in place of IsoLoss", [f"--set={one}" for one in _SIMCLR]),
+    "unsolved": ("both, without closed forms", ["--recipe=photographs"]),
+}
+"""The sides that run ``pretrain --time 3m``: title and flags."""
 Results = dict[str, Any]
 
 
@@ -123,12 +134,15 @@ def draw(results: Results) -> None:
 
 
 def write(results: Results) -> None:
-    """Replace what stands between ``<!-- NAME -->`` and ``<!-- end -->`` in the page."""
+    """Replace what stands between ``<!-- NAME -->`` and ``<!-- end -->`` in the pages."""
     variants, adapted = results.get("variants", {}), results.get("adapt", {})
     titles = {title: ("variants", title) for one in variants.values() for title in one}
     memory = [(int(count), one) for runs in results.get("memory", {}).values() for count, one in runs.items()]
     made = {
         "accuracy": accuracy(results, ROWS, list(SETS)),
+        "ingredients": accuracy(
+            results, {title: (side, None) for side, (title, _) in INGREDIENTS.items()}, list(SETS)
+        ),
         "costs": costs(results),
         "rule": left_out(results) if SETS.keys() <= adapted.keys() else "",
         "variants": accuracy(results, titles, list(variants)),
@@ -137,5 +151,8 @@ def write(results: Results) -> None:
         ),
     }
     marked = re.compile(r"<!-- (\w+) -->\n.*?<!-- end -->", re.DOTALL)
-    page = PAGE.read_text(encoding="utf-8")
-    write_text(PAGE, marked.sub(lambda found: f"<!-- {found[1]} -->\n\n{made[found[1]]}\n<!-- end -->", page))
+    for path in (PAGE, PAGE.with_name("accuracy.md")):
+        page = path.read_text(encoding="utf-8")
+        write_text(
+            path, marked.sub(lambda found: f"<!-- {found[1]} -->\n\n{made[found[1]]}\n<!-- end -->", page)
+        )

@@ -44,6 +44,7 @@ def main() -> None:
         copies(own.folder, *roots.values())
         for name, root in roots.items():
             given = {"epochs": own.epochs, "view_size": own.size, "evaluation": {"control": False}}
+            given["recipe"] = "photographs"
             runs = [
                 sg.pretrain(root, out=f"{root}-{i}", seed=i, quiet=True, **given) for i in range(own.seeds)
             ]

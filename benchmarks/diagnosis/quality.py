@@ -84,6 +84,7 @@ def settings_of(place: int, folder: Path) -> dict[str, Any]:
     momentum = {} if name == "adamw" else {"momentum": 0.9}
     changes: dict[str, Any] = {
         "method": METHODS[place // 2 % len(METHODS)],  # so that both halves have all
+        "recipe": "photographs",
         "data": {"name": str(folder), "limit": draw.choice([1000, 2000, 2000])},
         "optimizer": {"name": name, "lr": rate, "weight_decay": draw.choice([0, 0.05, 0.5]), **momentum},
         "batch_size": draw.choice([64, 128, 256]),

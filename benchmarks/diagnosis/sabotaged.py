@@ -183,6 +183,7 @@ def _ours(run: Run, folder: Path) -> Watched:
     if changes.get("views") in ("noise", "none"):
         changes["views"] = _damaged(changes["views"]).model_dump(mode="json")
     settings = complete(resolve({
+        "recipe": "photographs",
         "data": {"name": str(folder), "limit": IMAGES}, "epochs": OWN_EPOCHS, "seed": run.seed,
         "device": "cpu", "threads": 1, "view_size": SIZE, "evaluation": {"every": OWN_EPOCHS}, **changes,
     }))  # fmt: skip

@@ -42,3 +42,12 @@ def test_every_method(forks, place):
     short = "stopgrad pretrain --data photos --recipe digits --epochs 1 --batch-size 32 --quiet"
     forks.run(SCRIPT, place, "patches", *(f"{short} --method {m} --out {m}" for m in CATALOG), within=2400)
     assert all(Run(place / name).summary for name in CATALOG)
+
+
+@pytest.mark.slow
+def test_solved_layers(forks, place):
+    solved = "--model resnet-p --set encoder.last_layer=solved --set teacher.solved=true"
+    first = f"stopgrad pretrain --data photos --epochs 1 --out first {solved}"
+    again = "stopgrad pretrain --config first/config.yaml --weights first --out again"
+    forks.run(SCRIPT, place, "patches", first, again, within=600)
+    assert Run(place / "again").settings["teacher"]["solved"]

@@ -62,5 +62,6 @@ def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, c
     if kind == "cell":
         other = resolve({**given, "ignore": "none", "encoder": {"name": "resnet18"}})
         assert (other.views, other.encoder.last_layer) == ("mild", "trained")
-        few = resolve({"data": {"name": str(tmp_path), "limit": 100}})
-        assert (few.views, few.teacher.solved, few.encoder.name) == ("mild", False, "resnet-s")
+        for more in ({"data": {"name": str(tmp_path), "limit": 100}}, {"recipe": "photographs"}):
+            few = resolve(given | more)
+            assert (few.views, few.teacher.solved, few.encoder.name) == ("mild", False, "resnet-s")

@@ -92,6 +92,20 @@ def test_two_processes_equal_one_on_the_joint_batch(method, tmp_path, quick):
 
 
 @pytest.mark.slow
+def test_two_processes_solve_the_same_layers_as_one(tmp_path, quick):
+    own = ["encoder.first_layer=patches", "encoder.last_layer=solved", "teacher.name=patches"]
+    own += ["teacher.solved=true", "data.limit=384"]
+    flags = ["--method=isoloss", "--model=resnet-p", "--lr=0.001", *(f"--set={one}" for one in own)]
+    status, out, err = finish(start(TWO, *flags, "--out", tmp_path / "2", "--json"))
+    assert status == 0, err
+    alone = jobs.pretrain(out=tmp_path / "1", config=RunFolder(tmp_path / "2").config, quiet=True)
+    assert json.loads(out)["loss"] == pytest.approx(alone["loss"], abs=1e-4)
+    for name in ("encoder.body.fc.weight", "teacher.target.network.body.linear.weight"):
+        first, second = ((w := learner(tmp_path / count)[name]).T @ w for count in "12")
+        assert (first - second).norm() < 0.01 * first.norm(), name
+
+
+@pytest.mark.slow
 def test_two_compiled_processes_equal_eager_ones(tmp_path):
     few = ["--method", "byol", "--set", "data.limit=128", "--lr", "0.05", "--json"]
     summaries = []

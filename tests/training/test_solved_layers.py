@@ -21,7 +21,9 @@ from stopgrad.training.build import load_run
 from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import run
 from stopgrad.training.session import Session
+from stopgrad.training.setup import build_trainer
 from stopgrad.training.solved_layers import solve_encoder, solve_last_layer
+from stopgrad.training.start import Start
 
 EMBEDDER = Embedder(4, torch.device("cpu"), lambda x: x, nullcontext)
 FLIPPED = Views(first=(HorizontalFlip(p=1),), second=(HorizontalFlip(p=1),), size=4)
@@ -91,6 +93,18 @@ def test_a_run_keeps_its_first_layer_exports_its_last_and_resumes_exactly(
     for _ in range(2):  # the second time, it has finished already
         run(settings, tmp_path / "cut", resume=True, show_progress=False)
         same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("whole", "cut")))
+
+
+def test_a_continued_encoder_meets_its_teacher_from_the_first_step(tiny):
+    settings, fabric = tiny(**SOLVED), make_fabric("cpu", "fp32")
+    first = Session.open(settings, fabric)
+    start = Start("a run", first.solve(first.calibrate(first.learner)).encoder.body.state_dict(), {})
+    session = Session.open(settings, fabric, start)
+    build_trainer(session, None, None)
+    learner = session.learner
+    vectors = session.embedder.outputs(learner.encoder, session.dataset.train)
+    assert torch.cosine_similarity(vectors, learner.teacher.target.rows.float()).mean() > 0.5
+    assert not learner.encoder.body.conv1.weight.requires_grad
 
 
 def test_the_first_layer_has_the_teachers_patterns_and_sees_brightness():

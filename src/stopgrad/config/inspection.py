@@ -7,7 +7,7 @@ from typing import Any, get_args
 
 import torch
 
-from stopgrad.config.auto import CONTINUE, PHOTOGRAPHS, SOLVABLE
+from stopgrad.config.auto import CONTINUE, SOLVABLE
 from stopgrad.config.facts import Facts, Weights
 from stopgrad.config.flags import Device
 from stopgrad.config.layers import Request, layered, open_teacher, section, settings_from
@@ -47,7 +47,7 @@ def inspect(changes: Mapping[str, Any]) -> Facts:
             facts = replace(facts, transformer=is_transformer(checked.encoder.name))
         found = _survey(checked.data, facts.start, section(changes, "data"))
         facts = replace(facts, images=found)
-        if (request.recipe, request.method) == (PHOTOGRAPHS, "isoloss") and found.images >= SOLVABLE:
+        if request.may_solve and found.images >= SOLVABLE:
             facts = replace(facts, arrangement=_arrangement(checked.data.but(**found.decided)))
     return _with_teacher(replace(request, facts=facts))
 

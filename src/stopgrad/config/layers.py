@@ -67,6 +67,12 @@ class Request:
         return self.recipe not in RECIPES and not _complete(self.given)
 
     @property
+    def may_solve(self) -> bool:
+        """Whether closed forms may be added to the recipe. One that the user has named stays as it is."""
+        left_open = self.changes.get("recipe", "auto") == "auto"
+        return left_open and (self.recipe, self.method) == (auto.PHOTOGRAPHS, "isoloss")
+
+    @property
     def chose_width(self) -> bool:
         """Whether the user has set the width of the projector."""
         return "out" in section(self.changes, "projector")

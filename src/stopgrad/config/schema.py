@@ -96,7 +96,8 @@ class RunSettings(StoredSettings):
     """A network that the encoder also learns from, in addition to the method. null: none."""
     recipe: str = "auto"
     """Which default settings to use. auto chooses them to fit the images and the starting weights. paper uses
-    the settings the method was published with. Other recipes have names, such as continue or digits-smoke."""
+    the settings the method was published with. Other recipes have names, such as continue or digits-smoke.
+    photographs is what auto chooses for your own images, but without the closed forms."""
     work: float | None = Field(None, ge=0)
     """The computing for which the defaults for your own images are chosen, in 10^15 operations. From 2 on,
     networks and images are larger. null: what this machine does within --time, or in 15 minutes."""

@@ -16,6 +16,7 @@ from torch.nn import functional
 
 from stopgrad.diagnostics.spread import decomposable
 from stopgrad.errors import UsageError
+from stopgrad.networks.whitening import first_convolution
 
 PATCHES = "patches"
 """Name of this teacher in the settings."""
@@ -110,14 +111,14 @@ class PatchEncoder(nn.Module):
 
 @torch.no_grad()
 def pattern_first_layer(network: nn.Module, images: Tensor) -> None:
-    """Set the filters of a network's first convolution to the patterns of normalised images, and freeze it.
+    """Set the filters of a network's first convolution to the patterns of normalised images.
 
     The patterns ignore brightness, so two of the filters measure that instead.
 
     Raises:
         UsageError: without a convolution whose filters are squares that fit into the images.
     """
-    layer = next((m for m in network.modules() if isinstance(m, nn.Conv2d)), None)
+    layer = first_convolution(network)
     if layer is None or not 1 < layer.kernel_size[0] == layer.kernel_size[1] <= images.shape[-1]:
         raise UsageError(
             "encoder.first_layer: patches needs a convolution with square filters that fit into the images; "
@@ -126,7 +127,7 @@ def pattern_first_layer(network: nn.Module, images: Tensor) -> None:
     weight, _ = _patterns(decomposable(images), layer)
     weight -= weight.mean((1, 2, 3), keepdim=True)
     weight[0], weight[-1] = 1 / weight[0].numel(), -1 / weight[0].numel()
-    layer.weight.copy_(weight).requires_grad_(False)
+    layer.weight.copy_(weight)
 
 
 def _patterns(images: Tensor, layer: nn.Conv2d) -> tuple[Tensor, Tensor]:

@@ -12,6 +12,11 @@ WIDEST = 3072
 """Of patches with more values, as in hyperspectral images, only the main components are computed."""
 
 
+def first_convolution(network: nn.Module) -> nn.Conv2d | None:
+    """Return the first convolution of a network, if it has one."""
+    return next((m for m in network.modules() if isinstance(m, nn.Conv2d)), None)
+
+
 @torch.no_grad()
 def whiten_first_layer(network: nn.Module, images: Tensor) -> None:
     """Set the filters of a network's first convolution to the principal components of the images' patches.
@@ -28,7 +33,7 @@ def whiten_first_layer(network: nn.Module, images: Tensor) -> None:
     Raises:
         UsageError: if the network has no convolution.
     """
-    layer = next((m for m in network.modules() if isinstance(m, nn.Conv2d)), None)
+    layer = first_convolution(network)
     if layer is None:
         raise UsageError("encoder.first_layer: whitened needs a network with a convolution; use random")
     high, wide = layer.kernel_size

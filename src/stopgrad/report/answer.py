@@ -304,6 +304,8 @@ def _other_method(run: Run, folder: str) -> list[Step]:
     settings, images = run.settings, _images(run)
     if not images or not {"method", "epochs", "view_size"} <= settings.keys():
         return []
+    if _part(settings, "teacher").get("solved"):  # the other methods would lack it
+        return []
     other = next(name for name in OTHERS if name != settings["method"])
     recipe = "" if settings.get("recipe", "auto") == "auto" else f" --recipe {quote(settings['recipe'])}"
     weights = _part(settings, "encoder").get("weights")

@@ -14,7 +14,7 @@ from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.method import Learner, Method
 from stopgrad.networks.patches import pattern_first_layer
-from stopgrad.networks.whitening import whiten_first_layer
+from stopgrad.networks.whitening import first_convolution, whiten_first_layer
 from stopgrad.progress import phase
 from stopgrad.training.build import (
     DataFacts,
@@ -70,6 +70,8 @@ class Session:
             few = materialise(dataset.train, looked_at(dataset.train), settings.view_size)
             FIRST_LAYERS[settings.encoder.first_layer](learner.encoder, embedder.pixels(few))
             follow_online(learner)
+        if settings.encoder.first_layer == "patches" and (first := first_convolution(learner.encoder)):
+            first.requires_grad_(False)
         return cls(settings, fabric, dataset, facts, settings.make_views(), learner, embedder, start)
 
     def batches(self, each: Callable[..., Any] = map) -> Batches:

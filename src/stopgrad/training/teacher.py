@@ -101,6 +101,8 @@ class Teaching:
         if isinstance(self.network.body, PatchEncoder):
             with phase("Finding small patterns in the images"):
                 self._fit_patches(self.network.body, embedder.for_encoder(self.network), train, views)
+                if pretrained and self.settings.solved and isinstance(self.projector, nn.Identity):
+                    self._face_student(self.network.body.linear, embedder, train)
         once = self.settings.sees == "image"
         features = self._asked(
             embedder, train if once else materialise(train, LOOKED_AT, self.network.image_size)
@@ -124,6 +126,14 @@ class Teaching:
         body.fit(embedder.pixels(materialise(train, count, embedder.size)))
         if own.solved:
             solve_last_layer(self.network, embedder, train, views, body.emphasis(own.centre))
+
+    def _face_student(self, last: nn.Linear, embedder: Embedder, train: Part) -> None:
+        """Rotate the teacher's features onto those of a trained student; their axes are arbitrary."""
+        few = train.take(fixed_permutation(len(train))[:LOOKED_AT])
+        left, _, right = torch.linalg.svd(
+            embedder.outputs(self.student, few).T @ self.features(embedder, few)
+        )
+        last.load_state_dict({name: left @ right @ w.float().cpu() for name, w in last.state_dict().items()})
 
     def _asked(self, embedder: Embedder, images: Part) -> Tensor:
         with phase("Computing the teacher's vectors", len(images)):
