@@ -42,7 +42,8 @@ def pretrain(
     ] = None,
     method: Annotated[str | None, typer.Option(help="Training method, from `stopgrad methods`.")] = None,
     model: Annotated[
-        str | None, typer.Option(help="Network to train: auto, resnet-s, resnet-m, resnet18, timm/NAME.")
+        str | None,
+        typer.Option(help="Network to train: auto, resnet-s, resnet-p, resnet-m, resnet18, timm/NAME."),
     ] = None,
     weights: Annotated[
         str | None,
