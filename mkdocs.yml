@@ -106,6 +106,7 @@ nav:
           - papers/raft2021.md
           - papers/zhang2022.md
           - results/photographs.md
+          - results/features.md
           - results/ledger.md
   - Development:
       - Architecture: architecture.md

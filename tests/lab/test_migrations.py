@@ -20,6 +20,9 @@ def test_the_committed_trials_are_reused():
     scale = replace(SCALES["photographs"], images=store.images)
     one_a_paper = ("tian2021-fig2", "halvagal2023-isoloss", "raft2021-tbl1", "zhang2022-tbl1")
     jobs = runner.plan([*EXPERIMENTS.values(), *(EXPERIMENTS[name].at(scale) for name in one_a_paper)], 1)
+    features = replace(SCALES["features"], images=store.images_of_features)
+    on_features = ("tian2021-tbl3", "raft2021-lpi", "zhang2022-tbl2")
+    jobs |= runner.plan([EXPERIMENTS[name].at(features) for name in on_features], 1)
     assert len(jobs) > 300
     assert [jobs[i].name for i in jobs.keys() - runner.stored(jobs, store).reused] == []
 

@@ -51,6 +51,14 @@ def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(p
     assert "<h3>On photographs</h3>" in (pages / "ledger.html").read_text()
 
 
+def test_features_have_a_column_and_images_of_their_own(pages, fill):
+    spread = {("plain", s): {"z.collapsed": 0.0, "linear_probe": 0.25} for s in (1, 2)}
+    fill(trained().at(replace(SCALES["photographs"], images="some images")))
+    fill(trained().at(replace(SCALES["features"], images="other images")), numbers=NUMBERS | spread)
+    line = cells(command.markdown.render(command.read(Path("store"))), "[zhang2022-made](#zhang2022-made)")
+    assert line[2:5] == ["holds", "holds", "does not hold here"]
+
+
 def test_a_second_store_gets_a_page_with_its_own_photographs(pages, store, fill, monkeypatch, capsys):
     claim = trained(compared="A note on our runs.")
     monkeypatch.setattr(command, "EXPERIMENTS", {claim.id: claim})

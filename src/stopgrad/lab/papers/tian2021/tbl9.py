@@ -31,5 +31,8 @@ TBL9 = Trained(
         ),
         All(*_LEADS, _AS_GOOD),
     ),
+    compared="On both, DirectPred and two layers clearly beat the learned linear predictor. On digits, "
+    "DirectPred is also better than two layers. On CIFAR-10 their means are 0.2 points apart, as in the "
+    "paper, but three seeds cannot show that they are within a point (docs/papers/tian2021.md).",
     rule_at={"imagenet": All(*_LEADS, _AS_GOOD)},
 )
