@@ -29,8 +29,8 @@ ROWS = {
     "`adapt --weights patches`": ("patches", "hidden"),
 }
 _SIMCLR = (
-    "distance=nt-xent", "predictor=identity", "gradient=exact", "target.stop_gradient=false",
-    "pairing=[{query: z1, key: z2, weight: 1}]",
+    "distance=nt-xent", "predictor=identity", "gradient=exact", "target.kind=same",
+    "target.stop_gradient=false", "pairing=[{query: z1, key: z2, weight: 1}]",
 )  # fmt: skip
 INGREDIENTS = {
     "pretrain": ("**both: the default**", []),

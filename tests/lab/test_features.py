@@ -28,15 +28,11 @@ SMALL = {
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    return stripes(tmp_path_factory.mktemp("stripes"), 30)
-
-
-def stripes(place, count):
     """Noisy stripes, horizontal in one class and vertical in the other."""
-    random = np.random.default_rng(0)
+    place, random = tmp_path_factory.mktemp("stripes"), np.random.default_rng(0)
     for label in range(2):
         (place / str(label)).mkdir()
-        for i in range(count):
+        for i in range(30):
             pixels = 150 * (np.indices((8, 8, 3))[label] // 2 % 2) + random.integers(100, size=(8, 8, 3))
             Image.fromarray(pixels.astype(np.uint8)).save(place / str(label) / f"{i}.png")
     return place
@@ -105,10 +101,8 @@ def test_steps_are_sgd_with_the_schedule_and_a_moving_target(folder):
     assert summary["steps"] == 4
 
 
-def test_the_probe_reads_the_encoder(tmp_path):
-    # more images than patch features, or one of these is constant on the training images alone
-    settings = resolve(changes(stripes(tmp_path, 150), data={"limit": 256}))
-    run = FeatureTraining(settings, body=lambda width: torch.nn.Linear(width, width))
+def test_the_probe_reads_the_encoder(folder):
+    run = FeatureTraining(resolve(changes(folder)), body=lambda width: torch.nn.Linear(width, width))
     torch.nn.init.eye_(run.learner.encoder.body.weight)
     assert run.probe() == 1
     torch.nn.init.zeros_(run.learner.encoder.body.weight)

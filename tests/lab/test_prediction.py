@@ -184,7 +184,8 @@ def of_data(monkeypatch):
         data = DataStatistics(l_d, l_s)
         start = exact.InitialNetwork(data, np.full(len(l_d), s0), np.full(len(l_d), p0), 0.0, 64)
         monkeypatch.setattr(exact, "_images", lambda *_: (SimpleNamespace(images=640), None))
-        monkeypatch.setattr(exact, "start_of", lambda *_: start)
+        monkeypatch.setattr(exact, "_untrained", lambda *_: (None, None))
+        monkeypatch.setattr(exact, "_initial", lambda *_: start)
         return run_trial(trial_for(settings))
 
     return make

@@ -66,3 +66,11 @@ def test_responses_are_those_to_each_patch_at_equal_brightness_and_contrast(size
     found = found.view_as(filters(images))
     cells = encoder.pool((torch.cat([found, -found], dim=1) - SILENT).relu())
     torch.testing.assert_close(encoder.answers(images), (cells.flatten(1) + 1e-4).sqrt())
+
+
+@pytest.mark.parametrize("copies", [1, 3])
+def test_few_images_give_only_the_directions_in_which_they_vary(copies):
+    torch.manual_seed(0)
+    encoder = PatchEncoder(1, 20, filters=8, width=40)
+    encoder.fit(torch.randn(10, 1, 20, 20).repeat(copies, 1, 1, 1))
+    assert torch.linalg.matrix_rank(encoder(torch.randn(60, 1, 20, 20)), rtol=1e-3) == 9

@@ -30,6 +30,8 @@ FLOOR = 1e-3
 """Lower bound of the directions' standard deviations, as a fraction of the largest one."""
 ROUNDING = 1e-6
 """Their absolute lower bound. All are 0 if the images are equal."""
+UNSEEN = 1e-4
+"""Fraction of the largest standard deviation below which a direction is dropped."""
 SPECTRA = 16
 """Patches with more channels are clustered on this many principal components of the channels."""
 
@@ -99,6 +101,8 @@ class PatchEncoder(nn.Module):
         _, lengths, vectors = torch.svd_lowrank(answers - mean, q=min(width + 16, len(images)), niter=3)
         deviations = lengths.clamp(min=FLOOR * lengths[0]) / len(images) ** 0.5
         deviations.clamp_(min=ROUNDING)
+        # few images leave directions without variance, which would be magnified most in all other images
+        vectors *= lengths > UNSEEN * lengths[0]
         # each variance is reduced to its square root, so that a few directions do not dominate similarities
         directions = (vectors / deviations.sqrt())[:, :width]
         # each feature is a mixture of all directions: then standardising the features changes little, and
