@@ -256,6 +256,7 @@ def _stable(
 
 SIDES: dict[str, Side] = {
     "stopgrad": command(),
+    "stopgrad, teacher": command("--set=teacher.alone=0.9999"),
     "stopgrad, unsolved": command("--recipe=photographs"),
     "stopgrad, patches": command("--method=patches"),
     "stopgrad, simclr": command("--method=simclr", "--set=views=mild", "--set=teacher.name=patches"),

@@ -45,7 +45,7 @@ def test_arrangement(kind, centred, handed, upright):
 
 @pytest.mark.parametrize(
     ("kind", "views", "centre"),
-    [("cell", "mild-turned", 1.5), ("letter", "mild-unflipped", 1.5), ("landscape", "mild", 0)],
+    [("cell", "mild-turned", 1.5), ("letter", "mild-unflipped", 1.5), ("landscape", "moderate", 0)],
 )
 def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, centre):
     for i, image in enumerate(images(kind)):
@@ -59,6 +59,11 @@ def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, c
         "solved",
     )
     assert resolve(own.model_dump()) == own
+    assert (own.projector.final_bn, own.predictor.rho) == ("plain", 0.9)
+    if kind == "landscape":
+        assert resolve({**given, "ignore": "none"}).views == "mild"
+        assert resolve({**given, "predictor": "mlp"}).predictor.hidden == 512
+        assert not resolve({**given, "target": {"stop_gradient": False}}).target.stop_gradient
     if kind == "cell":
         other = resolve({**given, "ignore": "none", "encoder": {"name": "resnet18"}})
         assert (other.views, other.encoder.last_layer) == ("mild", "trained")

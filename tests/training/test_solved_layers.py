@@ -53,6 +53,24 @@ def test_the_layer_is_the_closed_form_up_to_a_rotation(rank, monkeypatch):
     torch.testing.assert_close(network(x.flip(3)), found, atol=1e-3, rtol=0)
 
 
+def test_a_solution_in_parts_is_that_of_all_images_at_once(monkeypatch):
+    part, similarities = noise(), []
+    for pairs, most in ((150, 150), (40, 300)):  # both use half of the images
+        monkeypatch.setattr(solved_layers, "PAIRS", pairs)
+        network = nn.Sequential(nn.Flatten(), nn.Linear(16, 10))
+        held, _ = solve_last_layer(network, EMBEDDER, part, FLIPPED, most=most)
+        assert len(held) <= 2 * pairs
+        found = network(part.images / 255)
+        similarities.append(found @ found.T)
+    torch.testing.assert_close(*similarities, atol=1e-3, rtol=0)
+
+
+def test_all_blocks_of_resnet_p_learn_from_the_first_step():
+    encoder = build_encoder(EncoderSettings(name="resnet-p"), 1, 16)
+    encoder(torch.randn(4, 1, 16, 16)).square().sum().backward()
+    assert all(weight.grad.any() for weight in encoder.parameters())
+
+
 def test_blank_images_leave_the_layer_as_it_is():
     network = nn.Sequential(nn.Flatten(), nn.Linear(16, 10))
     before = network[1].weight.clone()

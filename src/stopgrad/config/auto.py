@@ -114,6 +114,7 @@ def photographs(
     transformer: bool = False,
     arrangement: Arrangement | None = None,
     channels: int = 3,
+    ignores: bool = False,
 ) -> dict[str, Any]:
     """Return default settings for users' own images, based on their number, their size, and the work.
 
@@ -129,12 +130,14 @@ def photographs(
         stop_when_flat: whether the run may end early. It is then evaluated more often.
         transformer: whether the encoder has self-attention.
         arrangement, channels: of the images, for IsoLoss on at least `SOLVABLE` of them.
+        ignores: whether the user says what to ignore. Then neither turns nor greyscale are added unasked.
     """
     ample = work >= AMPLE
     side = min(found.height or 224, found.width or 224)
     size = view_size or min(side, 96 if ample else 64)
+    small_batches = arrangement is not None and not ample
     batch = batch_size or min(
-        256 if ample else 64 if arrangement else 128, 2 ** int(math.log2(max(found.images // 2, 2)))
+        256 if ample else 64 if small_batches else 128, 2 ** int(math.log2(max(found.images // 2, 2)))
     )
     # pretrained networks spend more work on larger images, and new ones also on more epochs
     shown = 6e5 * work if ample and not started else 3e5
@@ -144,7 +147,12 @@ def photographs(
     shrinks = side > size
     seen = max(size * 3 // 2, TEACHER_SIZE)  # the teacher needs details that the encoder does not see
     taught: dict[str, Any] = {"views": "mild", "data": {"image_size": min(side, seen) if shrinks else None}}
-    optimizer = {"name": "muon", "lr": 1.2e-2, "momentum": 0.95, "weight_decay": 0.05}
+    optimizer = {
+        "name": "muon",
+        "lr": 7e-3 if small_batches else 1.2e-2,
+        "momentum": 0.95,
+        "weight_decay": 0.05,
+    }
     larger = "resnet18" if size > SMALL_IMAGE else "resnet-m"  # timm cannot build a CIFAR stem
     # wide filters take long on many bands
     smaller = "resnet-p" if arrangement and channels <= 4 and size >= 16 else "resnet-s"
@@ -162,19 +170,20 @@ def photographs(
     if own_teacher:
         methods |= {name: {**taught, "teacher": {}} for name in WITH_OWN_TEACHER}
     if not started:
-        alone = min(0.9, max(0.4, TAUGHT_IMAGES / (passes * found.images)))
+        alone = min(0.9, max(0.2 if arrangement else 0.4, TAUGHT_IMAGES / (passes * found.images)))
         teacher = {"name": PATCHES, "alone": round(alone, 2)}
         # with a teacher, a slow copy as the target makes each step slower and the encoder no better
         methods["isoloss"] = {"views": "mild", "target": {"kind": "same"}, "teacher": teacher}
         if arrangement is not None:
-            methods["isoloss"] = merge(methods["isoloss"], _solved(arrangement, encoder))
+            methods["isoloss"] = merge(methods["isoloss"], _solved(arrangement, encoder, ignores))
     return {
         "data": {"image_size": min(side, size * 3 // 2) if shrinks else None},
         "views": "simclr-32" if size <= 64 else "simclr-96",
         "view_size": size,
         "encoder": {"name": encoder, "first_layer": "patches" if encoder == "resnet-p" else "whitened"},
         "projector": {"hidden": (512,), "out": 128},
-        "predictor": {"mlp": {"hidden": 512}},
+        # a small batch has too few images for the correlation of the projections
+        "predictor": {"mlp": {"hidden": 512}, **({"spectral": {"rho": 0.9}} if small_batches else {})},
         # the target network forgets its initial weights within a tenth of the run
         "target": {"ema": {"tau": min(0.99, max(0.9, 1 - 10 / steps))}},
         "optimizer": optimizer,
@@ -193,10 +202,13 @@ def photographs(
     }
 
 
-def _solved(images: Arrangement, encoder: str) -> dict[str, Any]:
+def _solved(images: Arrangement, encoder: str, ignores: bool) -> dict[str, Any]:
     """Return the settings that use the closed form. It drops what the views change, so they must fit."""
+    guessed = "mild" if ignores else "moderate" if images.upright else "mild-turned"
     return {
-        "views": "mild-unflipped" if images.handed else "mild" if images.upright else "mild-turned",
+        "views": "mild-unflipped" if images.handed else guessed,
+        # without this, the mean of the projections dominates the cosine, and IsoLoss teaches little
+        "projector": {"final_bn": "plain"},
         "teacher": {"patterns": 128, "solved": True, "centre": 1.5 if images.centred else 0.0},
         "encoder": {"last_layer": "solved" if encoder in SMALL else "trained"},
     }

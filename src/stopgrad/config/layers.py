@@ -170,7 +170,9 @@ def _recipe(request: Request) -> Nested:
     if request.recipe in RECIPES:
         return recipe_on(request.recipe, _data(given))
     if facts.images is None or not request.needs_images:
-        return STL  # any recipe serves to check the user's values
+        # any recipe serves to check the user's values, if its parts are of the same kinds
+        new = request.needs_images and request.recipe == auto.PHOTOGRAPHS
+        return merge(STL, {"methods": {"isoloss": {"target": {"kind": "same"}}}}) if new else STL
     checked = layered(replace(request, facts=replace(facts, images=None)))
     sizes = ("view_size", "epochs", "batch_size", "stop_when_flat")
     chosen: dict[str, Any] = {key: getattr(checked, key) for key in sizes if key in given}
@@ -181,8 +183,7 @@ def _recipe(request: Request) -> Nested:
         chosen |= {"started": True, "own_teacher": published and given.get("teacher", {}) is not None}
         chosen["transformer"] = bool(facts.transformer)
     if (seen := facts.arrangement) is not None:
-        # a user who says what to ignore gets no rotation unasked
-        chosen["arrangement"] = seen._replace(upright=True) if request.changes.get("ignore") else seen
+        chosen |= {"arrangement": seen, "ignores": bool(request.changes.get("ignore"))}
         chosen["channels"] = checked.data.but(**facts.images.decided).count
     count = min(facts.images.images, checked.data.limit or facts.images.images)
     return auto.photographs(replace(facts.images, images=count), _work(given), **chosen)

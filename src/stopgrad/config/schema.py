@@ -104,8 +104,8 @@ class RunSettings(StoredSettings):
     data: DataSettings = DataSettings()
     """Which images to learn from."""
     views: str | Views
-    """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, simclr-32,
-    simclr-96, simclr-96-strong, byol-224, or a full list of operations."""
+    """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, moderate,
+    simclr-32, simclr-96, simclr-96-strong, byol-224, or a full list of operations."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
     encoder: EncoderSettings

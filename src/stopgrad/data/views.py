@@ -276,6 +276,15 @@ def _mild(size: int, smallest: float = 0.5, flip: float = 0.5, more: tuple[AnyOp
     return Views(first=ops, second=ops, size=size)
 
 
+def _moderate(size: int) -> Views:
+    ops = (
+        RandomResizedCrop(size=size, scale=(0.4, 1.0), flip=0.5),
+        ColorJitter(brightness=0.4, contrast=0.4, saturation=0.4, hue=0.1, p=0.8),
+        Grayscale(p=0.1),
+    )
+    return Views(first=ops, second=ops, size=size)
+
+
 def _simclr(size: int, strength: float = 0.5, blur: bool = True) -> Views:
     colour = 0.8 * strength
     ops: tuple[AnyOp, ...] = (
@@ -310,6 +319,7 @@ _PRESETS: dict[str, tuple[Callable[[int], Views], int]] = {
     "mild": (_mild, 32),
     "mild-unflipped": (partial(_mild, smallest=0.7, flip=0.0), 32),
     "mild-turned": (partial(_mild, smallest=0.6, more=(QuarterTurns(),)), 32),
+    "moderate": (_moderate, 32),
     "simclr-32": (partial(_simclr, blur=False), 32),
     "simclr-96": (_simclr, 96),
     "simclr-96-strong": (partial(_simclr, strength=1.0), 96),
@@ -325,6 +335,7 @@ def preset(name: str, size: int | None = None) -> Views:
     - ``mild``, for learning from a teacher: crop of at least half the image, flip, weak colour jitter.
     - ``mild-unflipped``, for signs and writing: the same without the flip, and crops of at least 70 %.
     - ``mild-turned``, for cells and aerial images: ``mild`` with quarter turns, and crops of at least 60 %.
+    - ``moderate``, for photographs: crop of at least 40 %, flip, colour jitter at half strength, greyscale.
     - ``simclr-32``: crop of at least a fifth, flip, colour jitter at half strength, greyscale. From Chen et
       al. 2020 (SimCLR), appendix B.9, with the crops of Chen and He 2021 (SimSiam), section 4.
     - ``simclr-96``: the same with blur.

@@ -23,9 +23,11 @@ CIFAR_STEMS = ("cifar", "solo-learn", "lightly")
 CONVNET_S = "convnet-s"
 RESNETS = ("resnet18", "resnet50")
 _STEM = {"stem_type": "deep", "stem_width": 16, "num_classes": 256}
+# blocks that start at zero, as is timm's default, learn slowly in a network of two blocks
+_WIDE_STEM = {"zero_init_last": False, "num_classes": 256}
 SMALL: dict[str, tuple[str, dict[str, Any]]] = {
     "resnet-s": ("resnet18", {**_STEM, "channels": [64, 256, 256, 256], "layers": [1, 1, 0, 0]}),
-    "resnet-p": ("resnet18", {"num_classes": 256, "channels": [64, 256, 256, 256], "layers": [1, 1, 0, 0]}),
+    "resnet-p": ("resnet18", {**_WIDE_STEM, "channels": [64, 256, 256, 256], "layers": [1, 1, 0, 0]}),
     "resnet-m": ("resnet18", {**_STEM, "channels": [64, 256, 512, 512], "layers": [1, 1, 1, 0]}),
 }
 """Encoders that a CPU trains in minutes, by name: timm's architecture and its arguments.

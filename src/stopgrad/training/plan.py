@@ -16,7 +16,7 @@ from stopgrad.data.sources.describe import describe
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
 from stopgrad.progress import clock
-from stopgrad.training.solved_layers import sample_size
+from stopgrad.training.solved_layers import PAIRS, TEACHER_PAIRS, sample_size
 from stopgrad.training.teacher import LOOKED_AT
 
 REST, PROBES = 3.0, 5.0
@@ -128,12 +128,14 @@ class Plan:
         fitted = own.encoder.first_layer != "random" and not own.has_start
         patches = teacher if teacher is not None and teacher.name == PATCHES else None
         samples = fitted * (1 + own.has_control) + (patches is not None)
-        solving = self._solving(self.pace.teacher) if patches is not None and patches.solved else 0.0
+        solving = (
+            self._solving(self.pace.teacher, TEACHER_PAIRS) if patches is not None and patches.solved else 0.0
+        )
         return samples * min(LOOKED_AT, self.images) * self.pace.read + solving
 
-    def _solving(self, each: float) -> float:
+    def _solving(self, each: float, most: int = PAIRS) -> float:
         """Time to solve the last layer of a network that takes ``each`` for an image."""
-        images, views = sample_size(self.images)
+        images, views = sample_size(self.images, most=most)
         return images * (self.pace.read + (1 + views) * each)
 
     @property
@@ -301,6 +303,8 @@ class Plan:
         own, teacher = self.settings, self.settings.any_teacher
         if own.views == "mild-turned":
             yield "turned images count as the same; if direction matters, add --set views=mild"
+        if own.views == "moderate" and own.data.count == 3:
+            yield "colour counts less than shape; if colour matters, add --set views=mild"
         if teacher is not None and teacher.name == PATCHES and teacher.solved and teacher.centre:
             yield f"the middle of images counts most; to change that, add --set {own.teacher_key}.centre=0"
 

@@ -1,6 +1,6 @@
 """Set the last layer of a teacher or an encoder to the closed form of linear BYOL on that layer's inputs.
 
-Shapes: N images, D inputs of the layer, K modes, E outputs.
+Shapes: N images, D inputs of the layer, R reduced inputs, E outputs.
 """
 
 import logging
@@ -9,7 +9,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import linear
 
-from stopgrad.data.sources.parts import Part
+from stopgrad.data.sources.parts import Part, fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise
@@ -21,15 +21,17 @@ log = logging.getLogger(__name__)
 
 PAIRS, MOST_VIEWS = 4096, 3
 """Number of pairs of an image and a view that are wanted, and the largest number of views of one image."""
+TEACHER_PAIRS = 16_384
+"""Largest number of pairs for a teacher, whose layer has many more inputs."""
 RANK, SPANNED = 640, 1500
 """Wider inputs are reduced to `RANK` main components, those of `SPANNED` images and a view of each."""
 POWER = 1.0
 """See `Solution`."""
 
 
-def sample_size(images: int, channels: int = 3) -> tuple[int, int]:
+def sample_size(images: int, channels: int = 3, most: int = PAIRS) -> tuple[int, int]:
     """Return how many of the images are used, and how many views of each. Many bands need more memory."""
-    used = min(images, PAIRS, PAIRS * 8 // channels)
+    used = min(images, most, max(PAIRS, images // 2), most * 8 // channels)
     return used, min(MOST_VIEWS, -(-PAIRS // used))
 
 
@@ -49,11 +51,17 @@ class _Inputs(nn.Module):
 
 @torch.no_grad()
 def solve_last_layer(
-    network: nn.Module, embedder: Embedder, train: Part, views: Views, emphasis: Tensor | None = None
+    network: nn.Module,
+    embedder: Embedder,
+    train: Part,
+    views: Views,
+    emphasis: Tensor | None = None,
+    most: int = PAIRS,
 ) -> tuple[Tensor, Tensor] | None:
     """Replace the weights of a network's last linear layer. All processes must call this together.
 
-    ``emphasis`` (D,) scales the layer's inputs, so that the ridge damps some of them more.
+    ``emphasis`` (D,) scales the layer's inputs, so that the ridge damps some of them more. Up to ``most``
+    images are used, in parts that fit the memory.
 
     Returns:
         The old and the new outputs (2 N, E) for images and their views. None if the inputs have nothing in
@@ -61,16 +69,28 @@ def solve_last_layer(
     """
     layer = last_linear(network)
     assert layer is not None
-    used, count = sample_size(len(train), train.channels)
-    few, inputs = materialise(train, used, embedder.size), _Inputs(network, layer)
-    plain = embedder.outputs(inputs, few)
-    viewed = [embedder.view_outputs(inputs, few, views, number) for number in range(count)]
+    used, count = sample_size(len(train), train.channels, most)
+    inputs, generator = _Inputs(network, layer), torch.Generator().manual_seed(0)
+    moments, mean = None, torch.zeros(layer.in_features)
+    at_once, _ = sample_size(used, train.channels, PAIRS)
     try:
-        weight = _closed_form(plain, viewed, layer.out_features, emphasis)
+        for rows in fixed_permutation(len(train))[:used].chunk(-(-used // at_once)):
+            few = materialise(train.take(rows), len(rows), embedder.size)
+            plain = embedder.outputs(inputs, few)
+            viewed = [embedder.view_outputs(inputs, few, views, number) for number in range(count)]
+            if moments is None:
+                axes = _axes(plain, viewed[0], emphasis, generator)
+                moments = PairMoments(axes.shape[1])
+            reduced = plain @ axes
+            for view in viewed:
+                moments.add(reduced, view @ axes)
+            mean += plain.sum(0) / used
+        assert moments is not None
+        weight = _closed_form(moments, layer.out_features, generator) @ axes.T
     except UsageError as error:
         log.warning("a last layer is left as it is: %s", error)
         return None
-    old, new = (layer.weight.float().cpu(), layer.bias.float().cpu()), (weight, -weight @ plain.mean(0))
+    old, new = (layer.weight.float().cpu(), layer.bias.float().cpu()), (weight, -weight @ mean)
     before, after = (torch.cat([linear(x, *own) for x in (plain, viewed[0])]) for own in (old, new))
     layer.load_state_dict({"weight": new[0], "bias": new[1]})
     return before, after
@@ -99,21 +119,20 @@ def solve_encoder(learner: Learner, embedder: Embedder, train: Part, views: View
         learner.projector[1].get_buffer("running_mean").sub_(shift)
 
 
-def _closed_form(plain: Tensor, viewed: list[Tensor], width: int, emphasis: Tensor | None) -> Tensor:
-    """Return the weight (E, D) from the inputs (N, D) for unchanged images and for each view."""
-    generator = torch.Generator().manual_seed(0)
+def _axes(plain: Tensor, viewed: Tensor, emphasis: Tensor | None, generator: torch.Generator) -> Tensor:
+    """Return the matrix (D, R) that scales inputs (N, D), and reduces them to at most `RANK`."""
     scale = torch.ones(plain.shape[1]) if emphasis is None else emphasis
-    if len(scale) > RANK:
-        rows = torch.cat([plain[:SPANNED], viewed[0][:SPANNED]])
-        axes = scale[:, None] * leading_axes(rows.sub_(rows.mean(0)).mul_(scale), RANK, generator)
-    else:
-        axes = scale.diag()
-    moments, reduced = PairMoments(axes.shape[1]), plain @ axes
-    for view in viewed:
-        moments.add(reduced, view @ axes)
+    if len(scale) <= RANK:
+        return scale.diag()
+    rows = torch.cat([plain[:SPANNED], viewed[:SPANNED]])
+    return scale[:, None] * leading_axes(rows.sub_(rows.mean(0)).mul_(scale), RANK, generator)
+
+
+def _closed_form(moments: PairMoments, width: int, generator: torch.Generator) -> Tensor:
+    """Return the weight (E, R) for the reduced inputs."""
     modes = moments.solve(power=POWER, width=width).weight.float()
     if not modes.numel():
         raise UsageError("images and their views have nothing in common")
     # each output mixes all modes, so that standardising the outputs leaves weak modes weak
     mixture: Tensor = torch.linalg.qr(torch.randn(width, modes.shape[1], generator=generator)).Q
-    return mixture @ (axes @ modes).T
+    return mixture @ modes.T

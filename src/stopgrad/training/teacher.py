@@ -19,7 +19,7 @@ from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.parts.target import Teacher
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
-from stopgrad.training.solved_layers import solve_last_layer
+from stopgrad.training.solved_layers import TEACHER_PAIRS, solve_last_layer
 from stopgrad.training.start import read_into
 
 LOOKED_AT = 2000
@@ -125,7 +125,7 @@ class Teaching:
         count = looked_at(train) // (4 if own.solved else 1)  # the patterns alone need fewer images
         body.fit(embedder.pixels(materialise(train, count, embedder.size)))
         if own.solved:
-            solve_last_layer(self.network, embedder, train, views, body.emphasis(own.centre))
+            solve_last_layer(self.network, embedder, train, views, body.emphasis(own.centre), TEACHER_PAIRS)
 
     def _face_student(self, last: nn.Linear, embedder: Embedder, train: Part) -> None:
         """Rotate the teacher's features onto those of a trained student; their axes are arbitrary."""
