@@ -9,7 +9,10 @@ training images, by one piece of code for all sides:
 
 - ``stopgrad``: the command with ``--time``. Its clock runs from the start of Python to its end, evaluation
   and report included. It has not seen the folder before.
-- ``stopgrad, unsolved``: the same without the closed forms, which the next two sides also lack.
+- ``stopgrad, teacher``: the same, but no gradient of IsoLoss reaches the encoder.
+- ``stopgrad, no teacher``: the default with IsoLoss alone.
+- ``stopgrad, contrastive``: the default with SimCLR in place of IsoLoss.
+- ``stopgrad, unsolved``: the default without the closed forms, which the next two sides also lack.
 - ``stopgrad, patches``: the same with the patterns alone, without IsoLoss.
 - ``stopgrad, simclr``: the same with the patterns, and SimCLR in place of IsoLoss.
 - ``lightly``: SimCLR with its projection head, loss and transform around our encoder `resnet-s`.
@@ -254,9 +257,15 @@ def _stable(
     )  # fmt: skip
 
 
+_SIMCLR = (
+    "distance=nt-xent", "predictor=identity", "gradient=exact", "target.kind=same",
+    "target.stop_gradient=false", "pairing=[{query: z1, key: z2, weight: 1}]",
+)  # fmt: skip
 SIDES: dict[str, Side] = {
     "stopgrad": command(),
     "stopgrad, teacher": command("--set=teacher.alone=0.9999"),
+    "stopgrad, no teacher": command("--set=teacher=null"),
+    "stopgrad, contrastive": command(*(f"--set={one}" for one in _SIMCLR)),
     "stopgrad, unsolved": command("--recipe=photographs"),
     "stopgrad, patches": command("--method=patches"),
     "stopgrad, simclr": command("--method=simclr", "--set=views=mild", "--set=teacher.name=patches"),

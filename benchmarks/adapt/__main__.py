@@ -53,7 +53,7 @@ def measured(side: str, folder: Path, work: Path) -> Iterator[tuple[str, Any]]:
             "dino": lambda: rivals.frozen_dino(folder),
             "resnet": lambda: rivals.frozen_resnet(folder),
             "lightly": lambda: rivals.lightly_byol(folder, 300),
-        }.get(side, lambda: ours.pretrained(folder, work / side, *tables.INGREDIENTS[side][1]))
+        }.get(side, lambda: ours.pretrained(folder, work / side, *tables.RECIPES[side][1]))
         if not (file := work / f"{side}.pt").exists():
             torch.save(tuple(make()), file)
         yield from scores(Vectors(*torch.load(file))).items()
@@ -64,7 +64,7 @@ def main() -> None:
     parser.add_argument("--data", type=Path)
     parser.add_argument("--work", type=Path, default=ROOT / "runs/adapt-benchmark")
     parser.add_argument("--sets", nargs="+", default=list(tables.SETS))
-    sides = sorted({*USUAL, *RUNS, *tables.INGREDIENTS, "lightly", "variants", "memory"})
+    sides = sorted({*USUAL, *RUNS, *tables.RECIPES, "lightly", "variants", "memory"})
     parser.add_argument("--sides", nargs="+", default=USUAL, choices=sides)
     parser.add_argument("--draw", action="store_true", help="also draw the chart of the README")
     given = parser.parse_args()

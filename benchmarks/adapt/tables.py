@@ -28,16 +28,9 @@ ROWS = {
     "lightly's BYOL from ResNet-18, 5 minutes": ("lightly", None),
     "`adapt --weights patches`": ("patches", "hidden"),
 }
-_SIMCLR = (
-    "distance=nt-xent", "predictor=identity", "gradient=exact", "target.kind=same",
-    "target.stop_gradient=false", "pairing=[{query: z1, key: z2, weight: 1}]",
-)  # fmt: skip
-INGREDIENTS = {
-    "pretrain": ("**both: the default**", []),
-    "teacher": ("the solved patch teacher alone", ["--set=teacher.alone=0.9999"]),
-    "isoloss": ("IsoLoss alone", ["--set=teacher=null"]),
-    "simclr": ("both, with SimCLR in place of IsoLoss", [f"--set={one}" for one in _SIMCLR]),
-    "unsolved": ("both, without closed forms", ["--recipe=photographs"]),
+RECIPES = {
+    "pretrain": ("**the default**", []),
+    "unsolved": ("without closed forms", ["--recipe=photographs"]),
 }
 """The sides that run ``pretrain --time 3m``: title and flags."""
 Results = dict[str, Any]
@@ -140,8 +133,8 @@ def write(results: Results) -> None:
     memory = [(int(count), one) for runs in results.get("memory", {}).values() for count, one in runs.items()]
     made = {
         "accuracy": accuracy(results, ROWS, list(SETS)),
-        "ingredients": accuracy(
-            results, {title: (side, None) for side, (title, _) in INGREDIENTS.items()}, list(SETS)
+        "recipes": accuracy(
+            results, {title: (side, None) for side, (title, _) in RECIPES.items()}, list(SETS)
         ),
         "costs": costs(results),
         "rule": left_out(results) if SETS.keys() <= adapted.keys() else "",

@@ -207,7 +207,7 @@ def _solved(images: Arrangement, encoder: str, ignores: bool) -> dict[str, Any]:
     guessed = "mild" if ignores else "moderate" if images.upright else "mild-turned"
     return {
         "views": "mild-unflipped" if images.handed else guessed,
-        # without this, the mean of the projections dominates the cosine, and IsoLoss teaches little
+        # centred, so that the cosine compares what differs between images
         "projector": {"final_bn": "plain"},
         "teacher": {"patterns": 128, "solved": True, "centre": 1.5 if images.centred else 0.0},
         "encoder": {"last_layer": "solved" if encoder in SMALL else "trained"},
