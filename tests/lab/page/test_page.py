@@ -133,6 +133,12 @@ def test_a_rule_is_read_so_far_on_the_seeds_that_all_arms_have(store, fill):
     assert "5 of 6 trials are there; on the seeds that all arms have: holds (all 3 checks pass)" in page
 
 
+def test_a_claim_that_needs_images_does_not_wait_for_features(store):
+    (row,) = read(store, replace(trained(), id="raft2021-fig3"))
+    assert tables.outcome_at(row, "features") == "not reachable here"
+    assert tables.outcome_at(row, "photographs") == "not run yet"
+
+
 def test_missing_trials_are_told_and_what_is_there_is_shown(store, fill):
     fill(trained(), without=[("plain", 2)])
     rows = read(store, trained())

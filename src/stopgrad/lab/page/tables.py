@@ -6,7 +6,17 @@ from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import FAILS, UNDECIDED, All, DecisionRule, HoldsIf, Outcome, Verdict
+from stopgrad.lab.ledger.rules import (
+    FAILS,
+    UNDECIDED,
+    UNREACHABLE,
+    All,
+    DecisionRule,
+    HoldsIf,
+    Outcome,
+    Verdict,
+)
+from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import canonical
 from stopgrad.lab.ledger.source import source_of
 from stopgrad.lab.ledger.statistics import MeanAndStd, summarise
@@ -164,6 +174,8 @@ def outcome_at(row: Row, scale: str) -> str:
     """Return the outcome at another scale; `NONE` for an experiment that trains nothing."""
     if scale in row.elsewhere:
         return outcome(row.elsewhere[scale])
+    if row.experiment.id in SCALES[scale].without:
+        return UNREACHABLE
     return NOT_BEGUN if row.experiment.trains else NONE
 
 
