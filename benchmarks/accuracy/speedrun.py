@@ -9,7 +9,8 @@ training images, by one piece of code for all sides:
 
 - ``stopgrad``: the command with ``--time``. Its clock runs from the start of Python to its end, evaluation
   and report included. It has not seen the folder before.
-- ``stopgrad, teacher``: the same, but no gradient of IsoLoss reaches the encoder.
+- ``stopgrad, wide``: the same with ``--model resnet-w``.
+- ``stopgrad, teacher``: the default, but no gradient of IsoLoss reaches the encoder.
 - ``stopgrad, no teacher``: the default with IsoLoss alone.
 - ``stopgrad, contrastive``: the default with SimCLR in place of IsoLoss.
 - ``stopgrad, unsolved``: the default without the closed forms, which the next two sides also lack.
@@ -263,6 +264,7 @@ _SIMCLR = (
 )  # fmt: skip
 SIDES: dict[str, Side] = {
     "stopgrad": command(),
+    "stopgrad, wide": command("--model=resnet-w"),
     "stopgrad, teacher": command("--set=teacher.alone=0.9999"),
     "stopgrad, no teacher": command("--set=teacher=null"),
     "stopgrad, contrastive": command(*(f"--set={one}" for one in _SIMCLR)),

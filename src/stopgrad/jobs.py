@@ -160,8 +160,8 @@ def pretrain(
         method: a name from the catalogue (`stopgrad methods`); by default the best one for these images.
         out: run folder; by default a new one in ``runs/``, named after data, method and seed.
         labels: a table of labels, as for `adapt`. They are used for evaluation only.
-        model: the encoder: "resnet-s", "resnet-p", "resnet-m", "resnet18", "resnet50", "convnet-s", or
-            "timm/NAME". The default, "auto", chooses one that suits the images and the device.
+        model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
+            "convnet-s", or "timm/NAME". The default, "auto", suits the images and the device.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.
         ignore: what does not matter in the images, as for `adapt`. It is added to the usual views.

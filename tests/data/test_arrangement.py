@@ -61,6 +61,10 @@ def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, c
     assert resolve(own.model_dump()) == own
     assert (own.projector.final_bn, own.predictor.rho) == ("plain", 0.9)
     if kind == "landscape":
+        wide = resolve({**given, "encoder": {"name": "resnet-w"}})
+        assert (wide.encoder.first_layer, wide.encoder.last_layer) == ("patches", "solved")
+        assert (own.teacher.strength, wide.teacher.strength, wide.teacher.alone) == (1, 0.1, 0.4)
+        assert (wide.predictor.exponent, wide.predictor.eps, wide.predictor.rho) == (1, 0.02, 0.9)
         assert resolve({**given, "ignore": "none"}).views == "mild"
         assert resolve({**given, "predictor": "mlp"}).predictor.hidden == 512
         assert not resolve({**given, "target": {"stop_gradient": False}}).target.stop_gradient

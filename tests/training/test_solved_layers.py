@@ -15,6 +15,7 @@ from stopgrad.evaluation.measures import Embedder
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.patches import PatchEncoder, pattern_first_layer
 from stopgrad.parts.predictors.fixed_point import solve
+from stopgrad.parts.target import ExtraTeacher
 from stopgrad.run import RunFolder
 from stopgrad.training import solved_layers
 from stopgrad.training.build import load_run
@@ -69,6 +70,28 @@ def test_all_blocks_of_resnet_p_learn_from_the_first_step():
     encoder = build_encoder(EncoderSettings(name="resnet-p"), 1, 16)
     encoder(torch.randn(4, 1, 16, 16)).square().sum().backward()
     assert all(weight.grad.any() for weight in encoder.parameters())
+
+
+@pytest.mark.parametrize(
+    ("name", "size", "shape"),
+    [
+        ("resnet-p", 40, (256, 5, 5)),
+        ("resnet-p", 48, (256, 3, 3)),
+        ("resnet-w", 48, (384, 3, 3)),
+        ("resnet-s", 48, (256, 6, 6)),
+    ],
+)
+def test_larger_images_are_halved_once_more(name, size, shape):
+    body = build_encoder(EncoderSettings(name=name), 1, size).body
+    assert body.forward_features(torch.zeros(2, 1, size, size)).shape[1:] == shape
+
+
+def test_a_teacher_gets_its_strength_after_its_time_alone():
+    loss = ExtraTeacher(alone=0.5, strength=0.1).build_loss(2, nn.Flatten())
+    h, t = torch.tensor([[3.0, 4.0]]), torch.tensor([[1.0, 0.0]])
+    for progress, expected in ((0.4, -0.6), (0.5, -0.06)):
+        loss.after_step(progress)
+        assert loss([h], [t], None).item() == pytest.approx(expected)
 
 
 def test_blank_images_leave_the_layer_as_it_is():

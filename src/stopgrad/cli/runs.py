@@ -43,7 +43,9 @@ def pretrain(
     method: Annotated[str | None, typer.Option(help="Training method, from `stopgrad methods`.")] = None,
     model: Annotated[
         str | None,
-        typer.Option(help="Network to train: auto, resnet-s, resnet-p, resnet-m, resnet18, timm/NAME."),
+        typer.Option(
+            help="Network to train: auto, resnet-s, resnet-p, resnet-w, resnet-m, resnet18, timm/NAME."
+        ),
     ] = None,
     weights: Annotated[
         str | None,

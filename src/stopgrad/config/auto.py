@@ -10,7 +10,7 @@ from stopgrad.config.recipes import OF_DATA, RECIPES
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError, unknown
-from stopgrad.networks.encoders import CONVNET_S, SMALL, SMALL_IMAGE, EncoderSettings, with_stem
+from stopgrad.networks.encoders import CONVNET_S, ON_PATCHES, SMALL, SMALL_IMAGE, EncoderSettings, with_stem
 from stopgrad.networks.patches import PATCHES
 from stopgrad.parts.target import Teacher
 
@@ -169,6 +169,8 @@ def photographs(
         methods["distil"] = {**taught, "projector": {"hidden": ()}}
     if own_teacher:
         methods |= {name: {**taught, "teacher": {}} for name in WITH_OWN_TEACHER}
+    # a small batch has too few images for the correlation of the projections
+    spectral = {"rho": 0.9} if small_batches else {}
     if not started:
         alone = min(0.9, max(0.2 if arrangement else 0.4, TAUGHT_IMAGES / (passes * found.images)))
         teacher = {"name": PATCHES, "alone": round(alone, 2)}
@@ -176,14 +178,16 @@ def photographs(
         methods["isoloss"] = {"views": "mild", "target": {"kind": "same"}, "teacher": teacher}
         if arrangement is not None:
             methods["isoloss"] = merge(methods["isoloss"], _solved(arrangement, encoder, ignores))
+            if encoder == "resnet-w":  # it can learn more than its teacher knows
+                methods["isoloss"]["teacher"] |= {"alone": round(max(alone, 0.4), 2), "strength": 0.1}
+                spectral |= {"exponent": 1.0, "eps": 0.02}
     return {
         "data": {"image_size": min(side, size * 3 // 2) if shrinks else None},
         "views": "simclr-32" if size <= 64 else "simclr-96",
         "view_size": size,
-        "encoder": {"name": encoder, "first_layer": "patches" if encoder == "resnet-p" else "whitened"},
+        "encoder": {"name": encoder, "first_layer": "patches" if encoder in ON_PATCHES else "whitened"},
         "projector": {"hidden": (512,), "out": 128},
-        # a small batch has too few images for the correlation of the projections
-        "predictor": {"mlp": {"hidden": 512}, **({"spectral": {"rho": 0.9}} if small_batches else {})},
+        "predictor": {"mlp": {"hidden": 512}, **({"spectral": spectral} if spectral else {})},
         # the target network forgets its initial weights within a tenth of the run
         "target": {"ema": {"tau": min(0.99, max(0.9, 1 - 10 / steps))}},
         "optimizer": optimizer,

@@ -28,6 +28,7 @@ _WIDE_STEM = {"zero_init_last": False, "num_classes": 256}
 SMALL: dict[str, tuple[str, dict[str, Any]]] = {
     "resnet-s": ("resnet18", {**_STEM, "channels": [64, 256, 256, 256], "layers": [1, 1, 0, 0]}),
     "resnet-p": ("resnet18", {**_WIDE_STEM, "channels": [64, 256, 256, 256], "layers": [1, 1, 0, 0]}),
+    "resnet-w": ("resnet18", {**_WIDE_STEM, "channels": [128, 384, 384, 384], "layers": [1, 1, 0, 0]}),
     "resnet-m": ("resnet18", {**_STEM, "channels": [64, 256, 512, 512], "layers": [1, 1, 1, 0]}),
 }
 """Encoders that a CPU trains in minutes, by name: timm's architecture and its arguments.
@@ -37,6 +38,10 @@ those of a teacher. For images above `SMALL_IMAGE`, see `timm_call`."""
 KNOWN = [CONVNET_S, *SMALL, *RESNETS, "timm/NAME"]
 SMALL_IMAGE = 48
 """Largest side in pixels of images that ResNets shrink less, because they have few details."""
+ON_PATCHES = ("resnet-p", "resnet-w")
+"""The `SMALL` encoders whose first layer is wide enough for fixed patterns."""
+SMALL_ON_PATCHES = 40
+"""Their `SMALL_IMAGE`."""
 
 
 class EncoderSettings(Frozen):
@@ -44,9 +49,9 @@ class EncoderSettings(Frozen):
 
     name: str = CONVNET_S
     """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), resnet-p (resnet-s with one
-    wide first layer, for first_layer=patches), convnet-s (for the bundled digits), resnet18, resnet50, or
-    timm/NAME for any model of timm, also with arguments: timm/resnet18(act_layer='silu').
-    auto chooses one that suits the images and the device."""
+    wide first layer, for first_layer=patches), resnet-w (resnet-p with more channels, for long runs),
+    convnet-s (for the bundled digits), resnet18, resnet50, or timm/NAME for any model of timm, also with
+    arguments: timm/resnet18(act_layer='silu'). auto chooses one that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
     table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). solo-learn, lightly:
@@ -57,7 +62,7 @@ class EncoderSettings(Frozen):
     patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
     of small patches, as in the patch teacher, and are not trained."""
     last_layer: Literal["trained", "solved"] = "trained"
-    """The last linear layer of resnet-s, resnet-p or resnet-m. solved: after the training, it is replaced by
+    """The last linear layer of resnet-s, -p, -w or -m. solved: after the training, it is replaced by
     the closed form of linear BYOL on its inputs, which keeps what an image shares with its views."""
     batch_norm: Literal["batch", "fixed"] = "batch"
     """Which mean and standard deviation batch normalisation uses in training. batch: those of each batch.
@@ -152,7 +157,7 @@ def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[s
         UsageError: if timm has no model of this name.
     """
     name, own = SMALL.get(encoder) or split_name(encoder)
-    if encoder in SMALL and image_size > SMALL_IMAGE:
+    if encoder in SMALL and image_size > (SMALL_ON_PATCHES if encoder in ON_PATCHES else SMALL_IMAGE):
         # each stage but the first halves the resolution: the first one is left empty, the others come later
         own = {**own, "channels": [64, *own["channels"][:-1]], "layers": [0, *own["layers"][:-1]]}
     arguments: dict[str, Any] = {"pretrained": False, "num_classes": 0, "in_chans": channels, **own}

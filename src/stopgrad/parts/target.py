@@ -128,14 +128,18 @@ class ExtraTeacher(Teacher):
     alone: float = Field(0.4, ge=0, lt=1)
     """Share of the run in which the encoder learns only from the teacher. Meanwhile the method trains its
     projector and predictor, so that they pass on useful gradients later."""
+    strength: float = Field(1.0, gt=0, le=100)
+    """Factor of the teacher's loss after its time alone. A lower one lets the encoder move further from its
+    teacher, which pays in a long run."""
 
     def explain(self) -> str:
         """The added loss, in one sentence."""
         teacher = self.equation("T_v")
         later = f" In the first {100 * self.alone:g} % of the run, only this loss reaches f."
+        factor = f" Where both losses reach f, this one is multiplied by {self.strength:g}."
         return (
             f" The mean over v of -<h_v, T_v> / (||h_v|| ||T_v||) is added to L, where h_v = f(x_v) and "
-            f"{teacher}.{later if self.alone else ''}"
+            f"{teacher}.{later if self.alone else ''}{factor if self.strength != 1 else ''}"
         )
 
     def build_loss(self, dim: int, teacher: nn.Module | None) -> "TeacherLoss":
@@ -149,7 +153,7 @@ class ExtraTeacher(Teacher):
         width = int(getattr(teacher, "width", dim))
         direct = width == dim and self.weights is None
         projector = nn.Identity() if direct else nn.Sequential(nn.Linear(dim, width))
-        return TeacherLoss(TeacherTarget(teacher, width), projector, self.alone)
+        return TeacherLoss(TeacherTarget(teacher, width), projector, self.alone, self.strength)
 
 
 class Ema(Frozen):

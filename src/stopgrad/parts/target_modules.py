@@ -393,6 +393,7 @@ class TeacherLoss(nn.Module):
         target: gives the teacher's features.
         projector: maps the encoder's vectors (B, Dh) to the teacher's features.
         alone: fraction of the run in which no other loss reaches the encoder, in [0, 1).
+        strength: factor of the loss after that.
 
     Examples:
         >>> loss = TeacherLoss(TeacherTarget(nn.Flatten(), dim=2), nn.Identity(), alone=0.5)
@@ -406,9 +407,11 @@ class TeacherLoss(nn.Module):
 
     opened: Tensor
 
-    def __init__(self, target: TeacherTarget, projector: nn.Module, alone: float) -> None:
+    def __init__(
+        self, target: TeacherTarget, projector: nn.Module, alone: float, strength: float = 1.0
+    ) -> None:
         super().__init__()
-        self.target, self.projector, self.alone = target, projector, alone
+        self.target, self.projector, self.alone, self.strength = target, projector, alone, strength
         self.register_buffer("opened", torch.tensor(float(alone == 0)))
 
     def gate(self, h: Tensor) -> Tensor:
@@ -417,7 +420,7 @@ class TeacherLoss(nn.Module):
         return fixed + self.opened * (h - fixed)
 
     def forward(self, h: Sequence[Tensor], t: Sequence[Tensor], indices: Tensor | None) -> Tensor:
-        """Return the mean over the views of the negative cosine similarity, a scalar in [-1, 1].
+        """Return the mean over the views of the negative cosine similarity, later times ``strength``.
 
         Args:
             h: the encoder's vectors, (B, Dh) for each view.
@@ -425,7 +428,8 @@ class TeacherLoss(nn.Module):
             indices: indices of the images in the training part, int64 (B,), or None.
         """
         pairs = zip(h, self.target.join(t, indices), strict=True)
-        return torch.stack([cosine(self.projector(hv), tv) for hv, tv in pairs]).mean()
+        factor = 1 + self.opened * (self.strength - 1)
+        return factor * torch.stack([cosine(self.projector(hv), tv) for hv, tv in pairs]).mean()
 
     def after_step(self, progress: float) -> None:
         """Open the gate once the fraction ``progress`` of the run is large enough."""
