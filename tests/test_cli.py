@@ -20,7 +20,7 @@ from stopgrad.config.flags import PATHS
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import evaluation_view
 from stopgrad.diagnostics.diagnosis import VERDICTS
-from stopgrad.training.build import load_run
+from stopgrad.runs.loading import load_run
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
 TINY = [

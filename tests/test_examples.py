@@ -19,7 +19,7 @@ from stopgrad.networks.heads import ProjectorSettings
 from stopgrad.parts.gradient import StraightThrough
 from stopgrad.parts.predictors import Spectral
 from stopgrad.parts.target import Ema
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate
 
 EXAMPLES = Path(__file__).parents[1] / "examples"

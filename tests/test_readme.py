@@ -39,7 +39,7 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
     monkeypatch.setattr(trainer, "TRIED", 2)  # steps that tell how fast this machine is
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
     monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))
-    monkeypatch.setattr("stopgrad.training.published.MOST", 8)
+    monkeypatch.setattr("stopgrad.evaluation.published.MOST", 8)
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from stopgrad.evaluation.measures import Measured
 from stopgrad.files import to_json
 from stopgrad.postmortem.diagnose import diagnose
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.processes import make_fabric
 from stopgrad.training import results
-from stopgrad.training.distributed import make_fabric
 from stopgrad.training.finish import finish
 from stopgrad.training.session import Session
 

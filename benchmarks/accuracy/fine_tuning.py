@@ -29,14 +29,14 @@ from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import Part
 from stopgrad.evaluation.intervals import gain
 from stopgrad.evaluation.measures import materialise
-from stopgrad.training.distributed import launch
-from stopgrad.training.memory import freed_memory_kept
+from stopgrad.evaluation.probes import probe_learners
+from stopgrad.networks.teacher import TeacherEncoder
+from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.runs.processes import launch
+from stopgrad.starting_weights import read_start
 from stopgrad.training.pretrain import complete
-from stopgrad.training.probes import probe_learners
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
-from stopgrad.training.start import read_start
-from stopgrad.training.teacher import TeacherEncoder
 
 START, DEFAULT = "the start, without training", "the default"
 

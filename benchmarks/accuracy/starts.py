@@ -38,8 +38,8 @@ from stopgrad.data.sources import load_folder_part
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.networks.encoders import Encoder
 from stopgrad.run import Run
-from stopgrad.training.build import load_run
-from stopgrad.training.memory import freed_memory_kept
+from stopgrad.runs.loading import load_run
+from stopgrad.runs.memory import freed_memory_kept
 
 NETWORK = "timm/tf_efficientnet_lite0"
 OWN, STUDENT = "its own teacher", "a small student"

@@ -26,9 +26,9 @@ from stopgrad.data.sources import load_dataset
 from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.figures import write_figure
 from stopgrad.run import RunFolder
+from stopgrad.runs.loading import load_run
 from stopgrad.theory.continuing import strength_with_held_target
 from stopgrad.theory.figures import style
-from stopgrad.training.build import load_run
 
 PICTURE = ROOT / "docs/img/continuing.svg"
 FEATURES = 64

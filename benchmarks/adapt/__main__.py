@@ -17,7 +17,7 @@ import torch
 from benchmarks.adapt import more_time, ours, rivals, tables
 from benchmarks.adapt.sets import Vectors, scores
 from benchmarks.harness import ROOT, load, save
-from stopgrad.training.memory import freed_memory_kept
+from stopgrad.runs.memory import freed_memory_kept
 
 USUAL = ("adapt", "dino", "resnet", "pretrain")
 RUNS = {

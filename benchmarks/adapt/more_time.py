@@ -22,7 +22,7 @@ from stopgrad.evaluation.passes import drawn, read, viewed, whole
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
 from stopgrad.parts.target import Same
-from stopgrad.training.distributed import launch
+from stopgrad.runs.processes import launch
 
 FITTED, SIZE = 1000, 128
 

@@ -23,7 +23,7 @@ from stopgrad.adaptation.plan import held_out
 from stopgrad.config.adapt import validate_adapt
 from stopgrad.evaluation.passes import drawn
 from stopgrad.run import Run
-from stopgrad.training.distributed import launch
+from stopgrad.runs.processes import launch
 
 
 def command(*words: object) -> dict[str, float]:

@@ -20,8 +20,8 @@ import stopgrad as sg
 from benchmarks.harness import in_turns, machine, markdown, options, save, spread, typed
 from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import assemble
-from stopgrad.training.distributed import launch
-from stopgrad.training.memory import freed_memory_kept
+from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.runs.processes import launch
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

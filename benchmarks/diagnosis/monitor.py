@@ -19,7 +19,7 @@ from benchmarks.harness import machine, options, save
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.method import Learner
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 
 
 def make(batch: int, dim: int, encoder: str) -> Learner:

@@ -50,7 +50,7 @@ from stopgrad.evaluation.linear import linear_probe
 from stopgrad.evaluation.measures import materialise
 from stopgrad.files import write_text
 from stopgrad.networks.patches import PatchEncoder
-from stopgrad.training.distributed import make_fabric
+from stopgrad.runs.processes import make_fabric
 from stopgrad.training.pretrain import complete
 from stopgrad.training.results import SURE
 from stopgrad.training.session import Session

@@ -32,7 +32,7 @@ from stopgrad.data.views import Views, preset
 from stopgrad.diagnostics import Reading
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.evaluation.knn import knn_accuracy
-from stopgrad.training.distributed import make_fabric
+from stopgrad.runs.processes import make_fabric
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

@@ -14,7 +14,7 @@ from torch import Tensor, nn
 from benchmarks.harness import in_turns, machine, markdown, options, save
 from stopgrad.networks.depthwise import speed_up_depthwise
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
-from stopgrad.training.memory import freed_memory_kept
+from stopgrad.runs.memory import freed_memory_kept
 
 NETWORKS = ("tf_efficientnet_lite0", "mobilenetv3_large_100", "convnext_atto")
 TURNS = 11

@@ -32,8 +32,8 @@ from stopgrad.config.machine import resolve_precision
 from stopgrad.config.resolve import resolve
 from stopgrad.parts.precision import one_thread
 from stopgrad.parts.predictors import DirectPred, Spectral
-from stopgrad.training.build import DataFacts, build_learner, uses_channels_last
-from stopgrad.training.distributed import make_fabric
+from stopgrad.runs.build import DataFacts, build_learner, uses_channels_last
+from stopgrad.runs.processes import make_fabric
 from stopgrad.training.optimizer import build_optimizer
 
 FACTS = DataFacts(3, (0.5, 0.5, 0.5), (0.25, 0.25, 0.25), None, 50_000)

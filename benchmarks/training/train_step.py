@@ -60,7 +60,7 @@ from benchmarks.training.byol_epoch.table import NAME_OF_STABLE, table, write
 from stopgrad.data.sources import Dataset
 from stopgrad.data.views import evaluation_view
 from stopgrad.evaluation.knn import knn_accuracy
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 
 Side = Stopgrad | Lightly | Stable
 

@@ -27,6 +27,7 @@ from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding.compute import Layer
 from stopgrad.embedding.images import Images, PartName
 from stopgrad.errors import MissingExtra, UsageError, names_checked
+from stopgrad.evaluation.probes import probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder
 from stopgrad.networks.adapted import ADAPTED
@@ -34,19 +35,14 @@ from stopgrad.progress import display, phase
 from stopgrad.report.answer import student_command
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.images import run_data, what_was_read, with_changes
+from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.runs.processes import connect, restartable, started_by_torchrun
+from stopgrad.runs.time_limit import seconds_of
 from stopgrad.shell import WINDOWS
 from stopgrad.stored.exports import export_files
 from stopgrad.training import pretrain as training
-from stopgrad.training.build import LoadedRun, load_run
-from stopgrad.training.distributed import connect, restartable, started_by_torchrun
 from stopgrad.training.given import given_settings
-from stopgrad.training.plan import seconds_of
-from stopgrad.training.probes import probe_with_copies
-from stopgrad.training.run_data import (
-    run_data,
-    what_was_read,
-    with_changes,
-)
 
 log = logging.getLogger(__name__)
 

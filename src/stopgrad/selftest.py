@@ -20,8 +20,8 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.errors import first_line, require
 from stopgrad.progress import display, note
 from stopgrad.run import RunFolder
+from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
-from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

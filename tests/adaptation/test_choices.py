@@ -14,9 +14,9 @@ from stopgrad.config.adapt import AdaptSettings, SourceSettings
 from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.cross_validation import cross_validated
 from stopgrad.evaluation.passes import Passes
+from stopgrad.evaluation.published import Published
 from stopgrad.networks.adapted import SourceName
 from stopgrad.networks.encoders import EncoderSettings
-from stopgrad.training.published import Published
 
 
 @pytest.fixture(autouse=True)

@@ -11,10 +11,10 @@ import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.passes import Passes
+from stopgrad.evaluation.published import Published
 from stopgrad.networks.hub import Unreachable, about
 from stopgrad.report.answer import answer
 from stopgrad.run import Run
-from stopgrad.training.published import Published
 
 MODEL = "timm/resnet18.a1_in1k"
 pytestmark = pytest.mark.usefixtures("quick_probes")

@@ -11,8 +11,8 @@ from stopgrad.config.inspection import inspect
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.networks.encoders import build_encoder
-from stopgrad.training.start import read_into
-from stopgrad.training.teacher import build_teacher
+from stopgrad.runs.build import build_teacher
+from stopgrad.starting_weights import read_into
 
 
 @pytest.fixture

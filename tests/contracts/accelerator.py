@@ -43,8 +43,8 @@ from stopgrad.losses import byol_loss
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.postmortem.diagnose import diagnose
+from stopgrad.runs.build import build_learner
 from stopgrad.theory.sweep import sweep
-from stopgrad.training.build import build_learner
 from stopgrad.training.pretrain import run
 
 DEVICE = torch.device("cpu")  # until it is there

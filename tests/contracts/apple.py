@@ -20,7 +20,7 @@ from stopgrad.config.auto import photographs
 SHORT = {
     "config.auto.photographs": lambda *given, epochs=None, **more: photographs(*given, epochs=1, **more),
     "training.trainer.TRIED": 2,
-    "training.published.MOST": 8,
+    "evaluation.published.MOST": 8,
     "adaptation.plan.MOST_VIEWS": 1,
     "adaptation.plan.SHARES": (0.25,),
     "evaluation.linear.GRID": (1.0,),

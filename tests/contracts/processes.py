@@ -22,9 +22,10 @@ from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import Embedder, measure_learner
 from stopgrad.evaluation.shares import Shares
+from stopgrad.runs.build import DataFacts, build_learner
+from stopgrad.runs.processes import launch
 from stopgrad.training.batch_norm import join_batch_norm
-from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.distributed import launch, settle_buckets
+from stopgrad.training.distributed import settle_buckets
 from stopgrad.training.dropout import join_dropout
 from stopgrad.training.optimizer import build_optimizer
 

@@ -20,7 +20,7 @@ from stopgrad.parts.gradient import Decomposed
 from stopgrad.parts.predictors import PredictorSettings
 from stopgrad.parts.target import Ema, Expectation, Teacher
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.pretrain import run
 

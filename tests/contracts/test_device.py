@@ -25,7 +25,7 @@ from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import preset
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.state import OnlineProbe, TrainState
 from stopgrad.training.trainer import Trainer

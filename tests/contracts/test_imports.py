@@ -22,11 +22,13 @@ LAYERS = (
     ("diagnostics", "resize", "yaml_files", "stored"),
     ("parts", "networks", "data", "run"),
     ("method",),
-    ("catalog", "evaluation", "exports", "losses", "lightning"),
+    ("catalog", "exports", "losses", "lightning"),
     ("config",),
-    ("training", "report", "theory"),
-    ("postmortem", "adaptation"),
-    ("embedding",),
+    ("starting_weights",),
+    ("evaluation",),
+    ("runs",),
+    ("embedding", "report", "theory"),
+    ("training", "adaptation", "postmortem"),
     ("jobs",),
     ("lab", "selftest"),
     ("explorer",),
@@ -35,7 +37,11 @@ LAYERS = (
 )
 # Stricter than the rows
 ONLY: dict[str, set[str]] = {"diagnostics": {"files", "ranks", "shell"}, "__main__": {"cli"}}
-NEVER = {("training", "theory")}
+NEVER = {
+    ("training", "theory"),
+    ("training", "report"),
+    *((unit, "training") for unit in ("adaptation", "embedding", "postmortem")),
+}
 
 LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}
 UNITS = {path.stem for path in PACKAGE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()}

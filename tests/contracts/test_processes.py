@@ -8,7 +8,7 @@ import torch
 
 from stopgrad.catalog import CATALOG
 from stopgrad.evaluation.shares import ALONE
-from stopgrad.training.distributed import launch
+from stopgrad.runs.processes import launch
 
 from .families import FAMILIES, RELATIVES
 from .methods import NEW

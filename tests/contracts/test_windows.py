@@ -21,7 +21,7 @@ from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
 from stopgrad.run import RunFolder
-from stopgrad.training.folder import run_logger
+from stopgrad.runs.folder import run_logger
 
 QUOTED = [  # a word; for cmd; for pwsh
     (r"C:\runs\细胞", r"C:\runs\细胞", r"C:\runs\细胞"),

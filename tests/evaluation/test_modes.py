@@ -14,10 +14,10 @@ from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation import measures
 from stopgrad.evaluation.measures import Embedder, measure_learner
 from stopgrad.evaluation.modes import KEPT, has_modes, last_linear, measure_modes
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.sgd import learner_of
 from stopgrad.theory.statistics import gaussian_views
-from stopgrad.training.build import DataFacts, build_learner
 
 FACTS = DataFacts(1, (0.0,), (1.0,), None, 64)
 LINEAR = {"predictor": {"kind": "linear"}}

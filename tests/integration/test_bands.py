@@ -21,8 +21,8 @@ from stopgrad.data.sources import DataSettings, load_dataset, load_folder_part
 from stopgrad.data.sources.formats.arrays import from_array
 from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.published import Published
 from stopgrad.run import Run
-from stopgrad.training.published import Published
 
 slow = pytest.mark.slow
 QUIET = {"device": "cpu", "quiet": True}

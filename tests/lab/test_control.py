@@ -3,9 +3,9 @@
 import pytest
 
 from stopgrad.config.resolve import resolve
+from stopgrad.evaluation.probes import ACCURACIES, BALANCED
 from stopgrad.lab.ledger.control import untrained
 from stopgrad.training.pretrain import run
-from stopgrad.training.probes import ACCURACIES, BALANCED
 
 
 @pytest.mark.usefixtures("quick_probes")

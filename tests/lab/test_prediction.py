@@ -25,9 +25,9 @@ from stopgrad.method import Method
 from stopgrad.parts.predictors import Identity, Linear, Mlp
 from stopgrad.parts.target import Ema
 from stopgrad.postmortem.counterpart import Counterpart, NoCounterpart, counterpart
+from stopgrad.runs import build
 from stopgrad.theory.predict import DataStatistics, predict
 from stopgrad.theory.predict.data import joint_modes
-from stopgrad.training import build
 
 from .examples import NONE, RAFT, experiment, run
 

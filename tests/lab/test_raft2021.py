@@ -25,7 +25,7 @@ from stopgrad.lab.papers.raft2021 import fig3, lpi
 from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, PREDICTORS, START
 from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.lab.papers.raft2021.thm5_1 import correspondence
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 
 from .examples import of_paper, seeded

@@ -9,6 +9,7 @@ import pytest
 from threadpoolctl import threadpool_limits
 
 from stopgrad.errors import UsageError
+from stopgrad.evaluation import probes
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.rows import read_row
@@ -19,7 +20,6 @@ from stopgrad.lab.page import tables
 from stopgrad.lab.papers.tian2021.decoupled import decoupled
 from stopgrad.lab.papers.tian2021.integral import integral
 from stopgrad.progress import Phase
-from stopgrad.training import probes
 
 
 def contents(store):

@@ -27,7 +27,7 @@ from stopgrad.parts.predictors import (
     TwoFc,
 )
 from stopgrad.parts.target import Ema, Same
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 
 PREDICTORS = [

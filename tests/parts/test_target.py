@@ -25,8 +25,9 @@ from stopgrad.parts.predictors import Identity
 from stopgrad.parts.target import Ema, Expectation, Memory, Same, Teacher
 from stopgrad.parts.target_modules import Centre, EmaTarget, MemoryTarget
 from stopgrad.run import RunFolder
-from stopgrad.training.build import DataFacts, build_learner, load_run
-from stopgrad.training.distributed import make_fabric
+from stopgrad.runs.build import DataFacts, build_learner
+from stopgrad.runs.loading import load_run
+from stopgrad.runs.processes import make_fabric
 from stopgrad.training.pretrain import run
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 

@@ -6,10 +6,10 @@ from lightning_fabric.plugins import MixedPrecision
 from stopgrad.method import SiameseLearner
 from stopgrad.networks.encoders import Encoder
 from stopgrad.run import RunFolder
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.training import batch_parts
-from stopgrad.training.distributed import make_fabric
-from stopgrad.training.fabric import Fabric
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

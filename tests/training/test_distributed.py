@@ -20,7 +20,7 @@ from lightning_fabric.plugins.environments import (
 from stopgrad import jobs
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.distributed import cluster, launch, peers, restartable
+from stopgrad.runs.processes import cluster, launch, peers, restartable
 
 SMALL = [
     "--data",

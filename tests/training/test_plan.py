@@ -16,9 +16,10 @@ from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.run import RunFolder
+from stopgrad.runs.time_limit import TARGET, seconds_of
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.training import pretrain
-from stopgrad.training.plan import PAIR, TARGET, Pace, Plan, seconds_of
+from stopgrad.training.plan import PAIR, Pace, Plan
 
 TINY = {"recipe": "digits-smoke", "data": {"name": "digits", "limit": 256}, "evaluation": {"images": 64}}
 

@@ -20,9 +20,9 @@ from stopgrad.diagnostics.rules import RULES
 from stopgrad.method import SiameseLearner
 from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.training import recovery, validation
-from stopgrad.training.build import DataFacts, build_learner
 from stopgrad.training.pretrain import run
 from stopgrad.training.rescue import first_fix, read_rescues, transplant
 from stopgrad.training.state import TrainState

@@ -14,11 +14,11 @@ from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.loading import load_run
+from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.training import trainer
-from stopgrad.training.build import load_run
-from stopgrad.training.distributed import make_fabric
-from stopgrad.training.folder import MetricsLog
+from stopgrad.training.metrics_log import MetricsLog
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

@@ -16,8 +16,8 @@ from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import preset
 from stopgrad.method import Method
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.distributed import make_fabric
+from stopgrad.runs.build import DataFacts, build_learner
+from stopgrad.runs.processes import make_fabric
 from stopgrad.training.pretrain import run
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 from stopgrad.training.trainer import Trainer

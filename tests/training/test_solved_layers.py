@@ -17,14 +17,14 @@ from stopgrad.networks.patches import PatchEncoder, pattern_first_layer
 from stopgrad.parts.predictors.fixed_point import solve
 from stopgrad.parts.target import ExtraTeacher
 from stopgrad.run import RunFolder
+from stopgrad.runs.loading import load_run
+from stopgrad.runs.processes import make_fabric
+from stopgrad.starting_weights import Start
 from stopgrad.training import solved_layers
-from stopgrad.training.build import load_run
-from stopgrad.training.distributed import make_fabric
 from stopgrad.training.pretrain import run
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 from stopgrad.training.solved_layers import solve_encoder, solve_last_layer
-from stopgrad.training.start import Start
 
 EMBEDDER = Embedder(4, torch.device("cpu"), lambda x: x, nullcontext)
 FLIPPED = Views(first=(HorizontalFlip(p=1),), second=(HorizontalFlip(p=1),), size=4)

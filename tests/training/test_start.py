@@ -17,7 +17,7 @@ from stopgrad.jobs import export, load_encoder
 from stopgrad.progress import Phase
 from stopgrad.report.answer import answer, next_steps
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.build import load_run
+from stopgrad.runs.loading import load_run
 from stopgrad.training.pretrain import run
 from stopgrad.training.trainer import Trainer
 

@@ -9,16 +9,17 @@ from PIL import Image
 
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.probes import probe_teacher
 from stopgrad.report.answer import accuracies
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.build import DataFacts, build_learner, load_run
-from stopgrad.training.distributed import make_fabric
+from stopgrad.runs.build import DataFacts, build_learner
+from stopgrad.runs.loading import load_run
+from stopgrad.runs.processes import make_fabric
+from stopgrad.starting_weights import read_start
 from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.pretrain import run
-from stopgrad.training.probes import probe_teacher
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
-from stopgrad.training.start import read_start
 from stopgrad.training.teacher import SHRINKAGE, fit_projector
 
 pytestmark = pytest.mark.usefixtures("quick_probes")

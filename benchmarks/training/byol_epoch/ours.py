@@ -8,8 +8,8 @@ from torch import nn
 from benchmarks.training.byol_epoch.cases import Case
 from stopgrad.data.sources import Dataset
 from stopgrad.run import RunFolder
-from stopgrad.training.build import DataFacts, build_embedder, build_learner
-from stopgrad.training.distributed import FABRIC
+from stopgrad.runs.build import DataFacts, build_embedder, build_learner
+from stopgrad.runs.processes import FABRIC
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 

@@ -21,7 +21,7 @@ from torch.utils.data import Dataset as TorchDataset
 from benchmarks.training.byol_epoch.cases import TAU, Case
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Dataset
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 
 
 class LightlyByol(nn.Module):

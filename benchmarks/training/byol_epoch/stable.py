@@ -18,7 +18,7 @@ from torch import nn
 
 from benchmarks.training.byol_epoch.cases import Case
 from stopgrad.data.sources import Dataset
-from stopgrad.training.build import DataFacts, build_learner
+from stopgrad.runs.build import DataFacts, build_learner
 
 
 def installed() -> bool:

@@ -17,8 +17,8 @@ from torch.utils.data import DataLoader
 from benchmarks.training.byol_epoch.cases import TAU, Case
 from benchmarks.training.byol_epoch.peer import Epochs, Pictures
 from stopgrad.config.schema import RunSettings
-from stopgrad.training.build import DataFacts, build_learner
-from stopgrad.training.distributed import FABRIC
+from stopgrad.runs.build import DataFacts, build_learner
+from stopgrad.runs.processes import FABRIC
 
 KEPT = (ModuleRegistryCallback, TeacherStudentCallback)
 

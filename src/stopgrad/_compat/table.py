@@ -12,6 +12,16 @@ RESTORED = "_compat.restored."
 # Old module -> {new module: names}. "Old=New" renames. "*" is everything else of a module that is gone.
 # "()=new" is for a function whose name now belongs to this module.
 NAMES: dict[str, dict[str, str]] = {
+    # Changed in 0.4.0
+    "training.build": {"runs.build": "*", "runs.loading": "LoadedRun load_run"},
+    "training.fabric": {"runs.fabric": "*"},
+    "training.folder": {"training.metrics_log": "*", "runs.folder": "run_logger"},
+    "training.memory": {"runs.memory": "*"},
+    "training.probes": {"evaluation.probes": "*"},
+    "training.published": {"evaluation.published": "*"},
+    "training.run_data": {"runs.images": "*"},
+    "training.signals": {"runs.signals": "*"},
+    "training.start": {"starting_weights": "*"},
     # Changed in 0.3.0
     "training.settings": {
         "config.schema": "*",
@@ -22,7 +32,10 @@ NAMES: dict[str, dict[str, str]] = {
         "config.flags": "Compile",
     },
     "training.recipes": {"config.recipes": "*", "config.auto": "*"},
-    "training.distributed": {"training.batch_norm": "join_batch_norm JointBatchNorm"},
+    "training.distributed": {
+        "training.batch_norm": "join_batch_norm JointBatchNorm",
+        "runs.processes": "cluster connect launch make_fabric peers restartable started_by_torchrun",
+    },
     "networks.weight_files": {"networks.hub": "HUB locate"},
     "training.flags": {"config.flags": "*"},
     "training.reference": {"config.reference": "*"},

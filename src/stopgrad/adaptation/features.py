@@ -21,9 +21,10 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
 from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.processes import on_first
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import CACHE
-from stopgrad.training.fabric import Fabric
 
 BLOCK = 256
 """Number of images whose features are saved together. A stop loses at most this much work of a process."""
@@ -61,20 +62,6 @@ class Cache:
         if (value := self.read(name)) is None:
             self.write(name, value := on_first(self.fabric, compute))
         return value
-
-
-def on_first(fabric: Fabric, compute: Callable[[], Any]) -> Any:
-    """Return to all processes what the first one computes, or raise its `UsageError` in all."""
-    value, problem = None, None
-    if fabric.is_global_zero:
-        try:
-            value = compute()
-        except UsageError as error:
-            problem = str(error)
-    value, problem = fabric.broadcast((value, problem))
-    if problem is not None:
-        raise UsageError(problem)
-    return value
 
 
 @dataclass(frozen=True)

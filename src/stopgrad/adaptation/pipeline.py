@@ -10,7 +10,7 @@ from typing import Any
 
 from torch import Tensor
 
-from stopgrad.adaptation.features import Cache, Features, make_views, on_first
+from stopgrad.adaptation.features import Cache, Features, make_views
 from stopgrad.adaptation.fit import fit
 from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.results import finish
@@ -28,17 +28,12 @@ from stopgrad.networks.adapted import Joined, Source
 from stopgrad.networks.hub import locate
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.folder import run_logger
+from stopgrad.runs.images import as_it_began, log_read, store_splits, what_was_read
+from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.runs.processes import launch, on_first, peers
 from stopgrad.shell import quote
-from stopgrad.training.distributed import launch, peers
-from stopgrad.training.fabric import Fabric
-from stopgrad.training.folder import run_logger
-from stopgrad.training.memory import freed_memory_kept
-from stopgrad.training.run_data import (
-    as_it_began,
-    log_read,
-    store_splits,
-    what_was_read,
-)
 
 log = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from stopgrad.adaptation.sources import Found
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.progress import clock
-from stopgrad.training.plan import TARGET, comparison_time
+from stopgrad.runs.time_limit import TARGET, comparison_time
 
 HALF = 0.5
 SHARES = (1.0, 0.875, 0.75, 0.625, HALF, 0.375, 0.25)

@@ -14,11 +14,9 @@ from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.run import ADAPT, RunFolder
+from stopgrad.runs.folder import check_resumed, holds_run
+from stopgrad.runs.images import resumed_data
 from stopgrad.stored.exports import export_files
-from stopgrad.training.pretrain import check_resumed, holds_run
-from stopgrad.training.run_data import (
-    resumed_data,
-)
 
 Names = str | Path | Sequence[str | Path] | None
 _COMMA = re.compile(r",(?!(?:[^()]|\([^()]*\))*\))")

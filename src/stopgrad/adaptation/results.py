@@ -17,24 +17,21 @@ from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
 from stopgrad.evaluation.measures import Embedding, measure
 from stopgrad.evaluation.passes import drawn, whole
+from stopgrad.evaluation.probes import Probed, figures_of
+from stopgrad.evaluation.published import Prepared, Published, compare_with_published
 from stopgrad.exports import export_encoder
 from stopgrad.files import to_json, write_text
 from stopgrad.networks.adapted import Source
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.build import DataFacts
+from stopgrad.runs.images import size_facts, what_was_read
+from stopgrad.runs.loading import SolvedLearner
+from stopgrad.runs.results import THUMBNAIL, save_embedding
+from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.checkpoint import save_checkpoint
 from stopgrad.stored.formats import METRICS, SUMMARY
-from stopgrad.training.adapted import SolvedLearner
-from stopgrad.training.build import DataFacts
-from stopgrad.training.plan import comparison_time
-from stopgrad.training.probes import Probed, figures_of
-from stopgrad.training.published import Prepared, Published, compare_with_published
-from stopgrad.training.results import THUMBNAIL, save_embedding
-from stopgrad.training.run_data import (
-    size_facts,
-    what_was_read,
-)
 from stopgrad.version import VERSION
 
 LAST = 4.0

@@ -15,13 +15,13 @@ from stopgrad.data.sample import Sample
 from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, drawn, read, whole
+from stopgrad.evaluation.published import USUAL_SIZE, Published
 from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
 from stopgrad.networks.encoders import EncoderSettings, build_encoder, patch_size
 from stopgrad.networks.hub import HUB, Download, Unreachable, about
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.weights import PRETRAINED
-from stopgrad.training.published import USUAL_SIZE, Published
-from stopgrad.training.start import read_into
+from stopgrad.starting_weights import read_into
 
 DEFAULTS = {"hf:facebook/dinov2-small": "apache-2.0", "hf:timm/resnet18.a1_in1k": "apache-2.0"}
 """The default networks, and the licences on their model cards. The patch features are added to them."""

@@ -22,7 +22,7 @@ from stopgrad.devices import SmallerBatches, send
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
 from stopgrad.resize import Resize, resize_square
-from stopgrad.training.build import LoadedRun
+from stopgrad.runs.loading import LoadedRun
 
 Layer = Literal["h", "z"]
 

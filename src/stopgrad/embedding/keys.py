@@ -10,7 +10,7 @@ from stopgrad.data.sources import ArrayPart, FilePart, Part
 from stopgrad.data.sources.checks import Ints
 from stopgrad.data.sources.decode import UnreadableImage
 from stopgrad.progress import phase
-from stopgrad.training.build import LoadedRun
+from stopgrad.runs.loading import LoadedRun
 from stopgrad.version import VERSION
 
 

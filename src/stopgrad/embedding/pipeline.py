@@ -9,12 +9,10 @@ from contextlib import ExitStack, closing
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
-import torch.distributed as dist
 
-from stopgrad.adaptation.features import on_first
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.checks import Ints
 from stopgrad.embedding.compute import Layer, Round, Rounds
@@ -25,13 +23,11 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
 from stopgrad.progress import note, phase
-from stopgrad.training.build import LoadedRun
-from stopgrad.training.distributed import make_fabric, peers
-from stopgrad.training.fabric import Fabric
-from stopgrad.training.memory import freed_memory_kept
-from stopgrad.training.signals import noted_signals
-
-T = TypeVar("T")
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.runs.processes import make_fabric, of_all, on_first, peers
+from stopgrad.runs.signals import noted_signals
 
 
 def run(
@@ -44,13 +40,13 @@ def run(
         UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
         PeerLost: if another process has ended.
     """
-    if fabric is None or len(set(_of_all(fabric, str(out)))) > 1:  # each process has a file of its own
+    if fabric is None or len(set(of_all(fabric, str(out)))) > 1:  # each process has a file of its own
         fabric = make_fabric("cpu", "fp32")
     with peers(fabric, AGAIN), ExitStack() as stack:
         with phase("Finding the images", kept=False), fabric.rank_zero_first():
             images = find()
         how = fingerprint(loaded, images.part, layer, precision, fast)
-        if fabric.world_size > 1 and len(set(_of_all(fabric, how + images.listing()))) > 1:
+        if fabric.world_size > 1 and len(set(of_all(fabric, how + images.listing()))) > 1:
             raise UsageError("embed: the processes see different images or weights; give all the same files")
         saved = Saved(out)
         on_first(fabric, lambda: stack.enter_context(saved.locked()))
@@ -80,7 +76,7 @@ def _compute(rounds: Rounds, left: int, saved: Saved, keys: Ints, fabric: Fabric
 
     while left:
         with noted_signals() as stops:
-            made = _of_all(fabric, rounds.next(stops))
+            made = of_all(fabric, rounds.next(stops))
             on_first(fabric, partial(save, made))
         for one in made:
             unreadable |= one.unreadable
@@ -103,11 +99,3 @@ def _write(images: Images, unreadable: dict[int, str], saved: Saved, keys: Ints)
         width = write_blocks(path, saved.blocks(keys), images.rows(kept))
     skipped = [asdict(file) for file in (*images.skipped, *damaged)]
     return {"images": len(kept), "width": width, "skipped": skipped, "notes": list(images.notes)}
-
-
-def _of_all(fabric: Fabric, own: T) -> list[T]:
-    """Return the value of each process."""
-    values = [own] * fabric.world_size
-    if fabric.world_size > 1:
-        dist.all_gather_object(values, own)
-    return values

@@ -56,7 +56,7 @@ def raw_pixels() -> dict[str, Any]:
     from stopgrad import diagnostics
     from stopgrad.config.schema import EvaluationSettings
     from stopgrad.data.sources import DataSettings, load_dataset
-    from stopgrad.training.probes import Probed, figures_of
+    from stopgrad.evaluation.probes import Probed, figures_of
 
     dataset, own = load_dataset(DataSettings()), EvaluationSettings()
     fit, val, test = (

@@ -34,10 +34,8 @@ from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.progress import display, phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.training.build import load_run
-from stopgrad.training.run_data import (
-    run_data,
-)
+from stopgrad.runs.images import run_data
+from stopgrad.runs.loading import load_run
 
 IMAGES = 1000
 """Maximum number of images that runs are compared on."""

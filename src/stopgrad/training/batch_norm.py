@@ -9,7 +9,7 @@ from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.errors import require
-from stopgrad.training.fabric import Fabric
+from stopgrad.runs.fabric import Fabric
 
 log = logging.getLogger("stopgrad")
 

@@ -18,7 +18,7 @@ from stopgrad.errors import UsageError
 from stopgrad.method import Learner
 from stopgrad.progress import note
 from stopgrad.ranks import all_gather_with_grad
-from stopgrad.training.fabric import Fabric
+from stopgrad.runs.fabric import Fabric
 from stopgrad.training.progress import Progress
 
 log = logging.getLogger(__name__)

@@ -5,7 +5,7 @@ All processes have the same random numbers, so they would drop the same rows of 
 
 from torch import Tensor, nn
 
-from stopgrad.training.fabric import Fabric
+from stopgrad.runs.fabric import Fabric
 
 
 class JointDropout(nn.Module):

@@ -5,9 +5,9 @@ from typing import Any
 from stopgrad.method import Learner
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
+from stopgrad.starting_weights import saved_start
 from stopgrad.training.results import Candidate, evaluate_run
 from stopgrad.training.session import Session
-from stopgrad.training.start import saved_start
 from stopgrad.training.teacher import Teaching
 
 

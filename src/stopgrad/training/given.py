@@ -10,11 +10,9 @@ from stopgrad.config.schema import OPTIONS, validate
 from stopgrad.errors import UsageError
 from stopgrad.networks.timm_names import completed
 from stopgrad.run import ADAPT, RunFolder
+from stopgrad.runs.images import resumed_data
 from stopgrad.stored.settings import FIRST_RESIZE
 from stopgrad.training.rescue import read_rescues
-from stopgrad.training.run_data import (
-    resumed_data,
-)
 
 
 def given_settings(

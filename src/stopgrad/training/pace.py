@@ -16,7 +16,7 @@ from stopgrad.data.sources.parallel import SHORT, processors
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
 from stopgrad.evaluation.passes import drawn
 from stopgrad.resize import resize_square
-from stopgrad.training.fabric import Fabric
+from stopgrad.runs.fabric import Fabric
 from stopgrad.training.plan import Pace
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

@@ -4,7 +4,6 @@ All times are in seconds.
 """
 
 import math
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
@@ -16,6 +15,7 @@ from stopgrad.data.sources.describe import describe
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
 from stopgrad.progress import clock
+from stopgrad.runs.time_limit import TARGET
 from stopgrad.training.solved_layers import PAIRS, TEACHER_PAIRS, sample_size
 from stopgrad.training.teacher import LOOKED_AT
 
@@ -29,13 +29,6 @@ CALIBRATED = 256
 """Maximum number of images from which the untrained encoder gets the statistics of batch normalisation."""
 SEVERAL = 8
 """Number of epochs from which a plan has only whole epochs on all images."""
-TARGET = 0.95
-"""Largest share of the requested time that a plan uses, because machines sometimes slow down."""
-
-
-def comparison_time(limit: float | None) -> float:
-    """Return the longest time for the comparison with a published network, in a run with this time limit."""
-    return 45.0 if limit is None else 0.12 * limit
 
 
 @dataclass(frozen=True)
@@ -331,20 +324,3 @@ class Plan:
             },
             "says": self.lines(),
         }
-
-
-def seconds_of(length: str | float) -> float:
-    """Convert a length of time to seconds: a number, or a text such as "90s", "20m", "2h" or "1h30m".
-
-    Raises:
-        UsageError: for anything else.
-
-    >>> seconds_of("90s"), seconds_of("1h30m"), seconds_of(60)
-    (90.0, 5400.0, 60.0)
-    """
-    number = r"(\d+(?:\.\d*)?)"
-    parts = re.fullmatch(f"(?:{number}h)?(?:{number}m)?(?:{number}s?)?", str(length).strip().lower())
-    hours, minutes, seconds = (float(part or 0) for part in parts.groups()) if parts else (0.0, 0.0, 0.0)
-    if not (found := 3600 * hours + 60 * minutes + seconds) > 0:
-        raise UsageError(f"--time {length}: not a length of time; write it like 90s, 20m or 2h")
-    return found

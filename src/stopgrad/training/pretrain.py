@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
@@ -17,27 +16,27 @@ from stopgrad.data.sources.places import moved
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.published import MOST, published_start
 from stopgrad.progress import display, phase
 from stopgrad.run import RunFolder
+from stopgrad.runs.build import DataFacts
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.folder import check_resumed, holds_run
+from stopgrad.runs.images import as_it_began
+from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.runs.processes import launch, peers
+from stopgrad.runs.time_limit import comparison_time
+from stopgrad.starting_weights import Start, read_start, saved_start
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
-from stopgrad.training.build import DataFacts
 from stopgrad.training.compiled import check_compile
-from stopgrad.training.distributed import launch, peers
-from stopgrad.training.fabric import Fabric
 from stopgrad.training.finish import finish
 from stopgrad.training.first_batch import check_first_batch
-from stopgrad.training.memory import freed_memory_kept
 from stopgrad.training.pace import measure_pace, work_of
-from stopgrad.training.plan import Plan, TimeLimit, comparison_time
-from stopgrad.training.published import MOST, published_start
+from stopgrad.training.plan import Plan, TimeLimit
 from stopgrad.training.recovery import rescued
 from stopgrad.training.rescue import read_rescues
-from stopgrad.training.run_data import (
-    as_it_began,
-)
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer, introduce
-from stopgrad.training.start import Start, read_start, saved_start
 from stopgrad.training.trainer import Collapsed, Diverged, Trainer
 
 log = logging.getLogger(__name__)
@@ -235,29 +234,6 @@ def _where_to_resume(
     return settings, load_checkpoint(folder.checkpoint) if folder.checkpoint.exists() else None
 
 
-def holds_run(folder: RunFolder, resume: bool) -> bool:
-    """Whether there is a run to continue; `UsageError` if the folder is a file, or would lose a run."""
-    if folder.path.exists() and not folder.path.is_dir():
-        raise UsageError(f"--out {folder.path}: exists, but is not a folder; choose another name")
-    if folder.config.exists() and not resume:
-        raise UsageError(
-            f"--out {folder.path}: already has a run; add --resume to continue it, or choose another folder"
-        )
-    return folder.config.exists()
-
-
-def check_resumed(
-    folder: RunFolder, before: RunSettings | AdaptSettings, settings: RunSettings | AdaptSettings
-) -> None:
-    """Raise a `UsageError` that names the first setting that differs from those of the run."""
-    before = before.but(data=moved(before.data, settings.data))
-    if before != settings:
-        name = _first_difference(before.model_dump(mode="json"), settings.model_dump(mode="json"))
-        raise UsageError(
-            f"--resume: {name} differs from {folder.config}; remove it to continue with the old value"
-        )
-
-
 def _check_images(then: DataFacts, now: DataFacts) -> None:
     """Refuse to resume on other images. Runs of earlier releases store no splits that would show this."""
     before, after = (
@@ -268,13 +244,3 @@ def _check_images(then: DataFacts, now: DataFacts) -> None:
             f"--resume: the run began with {before}, but now there are {after}; undo this change, or start "
             "a new run with another --out"
         )
-
-
-def _first_difference(before: Mapping[str, Any], now: Mapping[str, Any], prefix: str = "") -> str:
-    for key in {**before, **now}:
-        old, new = before.get(key), now.get(key)
-        if isinstance(old, Mapping) and isinstance(new, Mapping) and old != new:
-            return _first_difference(old, new, f"{prefix}{key}.")
-        if old != new:
-            return f"{prefix}{key} ({old!r} then, {new!r} now)"
-    return prefix

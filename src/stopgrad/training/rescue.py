@@ -13,10 +13,10 @@ from stopgrad.errors import UsageError
 from stopgrad.files import to_json, write_text
 from stopgrad.method import Learner
 from stopgrad.run import RunFolder
+from stopgrad.runs.build import follow_online
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.formats import KEY, RESCUES, SETTINGS
 from stopgrad.stored.settings import migrate_settings
-from stopgrad.training.build import follow_online
 
 MOST = 5
 """Maximum number of rescues in a run; after that it continues without changes."""

@@ -11,14 +11,11 @@ from dataclasses import asdict, replace
 from itertools import pairwise
 from typing import Any, Literal
 
-import numpy as np
 import torch
 from torch import Tensor
 
 from stopgrad import diagnostics
 from stopgrad.config.schema import EvaluationSettings, RunSettings
-from stopgrad.data.batches import evaluation_batches
-from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
@@ -29,28 +26,27 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.intervals import gain, interval_of_mean
 from stopgrad.evaluation.measures import Embedder, Embedding, materialise, measure_learner, view_quality
 from stopgrad.evaluation.passes import Passes
+from stopgrad.evaluation.probes import ACCURACIES, BALANCED, Probed, figures_of, probe_learners, probe_teacher
+from stopgrad.evaluation.published import Prepared, compare_with_published, published_start
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.exports import export_encoder
-from stopgrad.files import to_json, whole_file, write_text
+from stopgrad.files import to_json, write_text
 from stopgrad.method import Learner
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.stored.formats import SUMMARY, stamp_npz
-from stopgrad.training.plan import SHOWN, comparison_time
-from stopgrad.training.probes import ACCURACIES, BALANCED, Probed, figures_of, probe_learners, probe_teacher
-from stopgrad.training.published import Prepared, compare_with_published, published_start
+from stopgrad.runs.images import what_was_read
+from stopgrad.runs.results import save_embedding
+from stopgrad.runs.time_limit import comparison_time
+from stopgrad.stored.formats import SUMMARY
+from stopgrad.training.plan import SHOWN
 from stopgrad.training.rescue import read_rescues
-from stopgrad.training.run_data import (
-    what_was_read,
-)
 from stopgrad.version import VERSION
 
 log = logging.getLogger(__name__)
 
 Candidate = Literal["trained", "best", "start", "untrained"]
 """Which weights an encoder has: those after training, after the best epoch, at the start, or random ones."""
-THUMBNAIL = 48
 SURE = 0.5
 """Gain in quality, in bits, above which an encoder has learned. Of 57 held-back trainings on CIFAR-10 with
 such a gain, 49 became more accurate by kNN and by a linear classifier, and the others by one of the two
@@ -264,21 +260,3 @@ def _spread(z: Tensor) -> dict[str, float]:
         "std": float(diagnostics.embedding_std(z)),
         "effective_rank": float(diagnostics.effective_rank(z)),
     }
-
-
-def save_embedding(
-    folder: RunFolder, part: ArrayPart, embedding: Embedding, size: int, dataset: Dataset
-) -> None:
-    """Save test images for the report: features, projections, labels and small pictures."""
-    thumbnails = [in_colour(images) for _, images in evaluation_batches(part, min(size, THUMBNAIL))]
-    arrays: dict[str, np.ndarray] = {
-        "h": embedding.h.numpy(),
-        "z": embedding.z.numpy(),
-        "thumbnails": torch.cat(thumbnails).mul(255).round().to(torch.uint8).numpy(),
-        "ids": np.array(list(part.ids), dtype=str),
-    }
-    if part.labels is not None and dataset.classes is not None:
-        arrays |= {"labels": part.labels.numpy(), "classes": np.array(dataset.classes, dtype=str)}
-    with whole_file(folder.evaluation) as temporary:
-        np.savez(temporary, allow_pickle=False, **arrays)  # photographs hardly shrink
-        stamp_npz(temporary)

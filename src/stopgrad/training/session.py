@@ -16,16 +16,11 @@ from stopgrad.method import Learner, Method
 from stopgrad.networks.patches import pattern_first_layer
 from stopgrad.networks.whitening import first_convolution, whiten_first_layer
 from stopgrad.progress import phase
-from stopgrad.training.build import (
-    DataFacts,
-    build_embedder,
-    build_learner,
-    follow_online,
-)
-from stopgrad.training.fabric import Fabric
+from stopgrad.runs.build import DataFacts, build_embedder, build_learner, follow_online
+from stopgrad.runs.fabric import Fabric
+from stopgrad.starting_weights import Start
 from stopgrad.training.plan import CALIBRATED
 from stopgrad.training.solved_layers import solve_encoder
-from stopgrad.training.start import Start
 from stopgrad.training.teacher import looked_at
 
 FIRST_LAYERS = {"whitened": whiten_first_layer, "patches": pattern_first_layer}

@@ -13,27 +13,22 @@ from stopgrad.files import write_text
 from stopgrad.networks.depthwise import speed_up_depthwise
 from stopgrad.progress import display, warn
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.build import uses_channels_last
+from stopgrad.runs.folder import run_logger
+from stopgrad.runs.images import log_read, size_facts, store_splits
+from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.training.batch_norm import join_batch_norm
 from stopgrad.training.batch_parts import advice, fitting_parts
-from stopgrad.training.build import (
-    uses_channels_last,
-)
 from stopgrad.training.compiled import Compiled
 from stopgrad.training.distributed import settle_buckets
 from stopgrad.training.dropout import join_dropout
-from stopgrad.training.folder import MetricsLog, run_logger
+from stopgrad.training.metrics_log import MetricsLog
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.progress import Progress
 from stopgrad.training.recovery import rescuable
-from stopgrad.training.run_data import (
-    log_read,
-    size_facts,
-    store_splits,
-)
 from stopgrad.training.session import Session
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
-from stopgrad.training.start import save_start
 from stopgrad.training.state import OnlineProbe, TrainState
 from stopgrad.training.teacher import Teaching, fill_teacher
 from stopgrad.training.trainer import Trainer

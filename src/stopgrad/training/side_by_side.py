@@ -19,7 +19,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from stopgrad.config.schema import RunSettings
 from stopgrad.method import Branch, Learner, Method, Nodes
 from stopgrad.networks.encoders import CONVNET_S, SMALL
-from stopgrad.training.fabric import Fabric
+from stopgrad.runs.fabric import Fabric
 
 
 def runs_side_by_side(settings: RunSettings, fabric: Fabric) -> bool:

@@ -9,8 +9,8 @@ from torch import Tensor, nn
 
 from stopgrad.diagnostics.spread import has_float64
 from stopgrad.method import Learner
+from stopgrad.runs.fabric import FabricModule
 from stopgrad.stored.checkpoint import Checkpoint, restore_weights
-from stopgrad.training.fabric import FabricModule
 from stopgrad.training.length import Length
 from stopgrad.training.plateau import Plateau
 

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 
 import torch
 from torch import Tensor, nn
-from torch.nn.functional import interpolate
 
 from stopgrad.config.inspection import inspect_weights
 from stopgrad.config.schema import RunSettings
@@ -14,57 +13,24 @@ from stopgrad.data.sources.parts import Part, fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.method import Learner, SiameseLearner
-from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
+from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.patches import PATCHES, PatchEncoder
+from stopgrad.networks.teacher import TeacherEncoder
 from stopgrad.parts.target import Teacher
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
+from stopgrad.starting_weights import read_into
 from stopgrad.training.solved_layers import TEACHER_PAIRS, solve_last_layer
-from stopgrad.training.start import read_into
 
 LOOKED_AT = 2000
 """Number of images used to compute a teacher, a first layer, or the mean of the teacher's features."""
 SHRINKAGE = 0.1
 """Penalty on the weights of `fit_projector`, as a share of the mean variance of the features."""
 
-Statistics = Sequence[Sequence[float]]
-"""Mean and standard deviation of the images, in [0, 1], each with a value for every channel."""
-
 
 def looked_at(images: Part) -> int:
     """Return `LOOKED_AT`, or fewer if the images have so many bands that they would fill the memory."""
     return min(LOOKED_AT, LOOKED_AT * 16 // images.channels)
-
-
-class TeacherEncoder(Encoder):
-    """An encoder that accepts images normalised for another encoder, and of any size.
-
-    Args:
-        encoder: the network, which expects its own normalisation and image size.
-    """
-
-    scale: Tensor
-    shift: Tensor
-
-    def __init__(self, encoder: Encoder) -> None:
-        super().__init__(encoder.body, encoder.settings, encoder.channels, encoder.image_size, encoder.width)
-        self.register_buffer("scale", torch.ones(encoder.channels, 1, 1))
-        self.register_buffer("shift", torch.zeros(encoder.channels, 1, 1))
-
-    def normalise(self, own: Statistics, given: Statistics) -> None:
-        """Set the statistics that the network expects (``own``) and those of the images (``given``)."""
-        (mean, std), (given_mean, given_std) = torch.tensor([own, given])[..., None, None]
-        self.scale.copy_(given_std / std)
-        self.shift.copy_((given_mean - mean) / std)
-
-    def forward(self, images: Tensor) -> Tensor:
-        """Return features (B, D) of images (B, C, S, S) that are normalised for the other encoder."""
-        images = images * self.scale + self.shift
-        if images.shape[-1] != self.image_size:
-            images = interpolate(
-                images, self.image_size, mode="bilinear", align_corners=False, antialias=True
-            )
-        return super().forward(images)
 
 
 @dataclass(frozen=True)
@@ -138,23 +104,6 @@ class Teaching:
     def _asked(self, embedder: Embedder, images: Part) -> Tensor:
         with phase("Computing the teacher's vectors", len(images)):
             return self.features(embedder, images)
-
-
-def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherEncoder:
-    """Build the teacher with random weights from complete settings.
-
-    Only ``patches`` can have features of any ``width``; all other networks have their own.
-
-    Raises:
-        UsageError: see `build_encoder` and `PatchEncoder`.
-    """
-    assert teacher.name is not None
-    assert teacher.size is not None
-    settings = EncoderSettings(**teacher.encoder)
-    if teacher.name != PATCHES:
-        return TeacherEncoder(build_encoder(settings, channels, teacher.size))
-    body = PatchEncoder(channels, teacher.size, teacher.patterns, width)
-    return TeacherEncoder(Encoder(body, settings, channels, teacher.size, width))
 
 
 def fill_teacher(

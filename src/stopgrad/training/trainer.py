@@ -29,19 +29,19 @@ from stopgrad.parts.precision import threads_of_an_operation
 from stopgrad.progress import phase, warn
 from stopgrad.ranks import all_gather_with_grad
 from stopgrad.run import COMPARED, Run, RunFolder, changes_since
+from stopgrad.runs.build import DataFacts
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.memory import trim_heap
+from stopgrad.runs.signals import noted_signals
+from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import save_checkpoint
 from stopgrad.training.batch_parts import advice, possible_parts
-from stopgrad.training.build import DataFacts
 from stopgrad.training.compiled import Compiled
-from stopgrad.training.fabric import Fabric
-from stopgrad.training.folder import MetricsLog
-from stopgrad.training.memory import trim_heap
+from stopgrad.training.metrics_log import MetricsLog
 from stopgrad.training.optimizer import set_learning_rate
 from stopgrad.training.plan import TimeLimit
 from stopgrad.training.progress import Progress
 from stopgrad.training.side_by_side import SideBySide
-from stopgrad.training.signals import noted_signals
-from stopgrad.training.start import save_start
 from stopgrad.training.state import TrainState
 
 log = logging.getLogger(__name__)

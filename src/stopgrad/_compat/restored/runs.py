@@ -14,10 +14,10 @@ from stopgrad.exports import read_encoder
 from stopgrad.method import Learner
 from stopgrad.networks.encoders import Encoder
 from stopgrad.run import RunFolder
+from stopgrad.runs.build import follow_online
+from stopgrad.runs.processes import restartable
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.exports import export_files
-from stopgrad.training.build import follow_online
-from stopgrad.training.distributed import restartable
 from stopgrad.training.session import Session
 
 

@@ -28,19 +28,19 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     """Return the probes of a run's summary for the untrained encoder of the digits recipe.
 
     They are the values that ``evaluation.control`` of a run gives, which measures them again in every run.
-    Numbers: the accuracies in [0, 1] of `stopgrad.training.probes.probe_features`.
+    Numbers: the accuracies in [0, 1] of `stopgrad.evaluation.probes.probe_features`.
 
     The probes are fitted on the first ``limit`` training images; None: on all. ``settings`` are all settings
     `SEEN` of another encoder, on other images.
     """
     from stopgrad.config.parse import merge
     from stopgrad.config.resolve import resolve
+    from stopgrad.evaluation.probes import probe_features
     from stopgrad.lab.ledger.features.encoder import on_features
     from stopgrad.lab.ledger.features.training import FeatureTraining
     from stopgrad.parts.precision import threads_of_an_operation
-    from stopgrad.training.distributed import launch
+    from stopgrad.runs.processes import launch
     from stopgrad.training.pretrain import complete
-    from stopgrad.training.probes import probe_features
     from stopgrad.training.session import Session
 
     own = (

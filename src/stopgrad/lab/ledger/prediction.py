@@ -72,7 +72,7 @@ from stopgrad.theory.predict.data import joint_modes
 from stopgrad.theory.statistics import ViewMoments
 
 if TYPE_CHECKING:
-    from stopgrad.training.build import DataFacts
+    from stopgrad.runs.build import DataFacts
 
 IMAGES = 1024
 MODES = 32
@@ -216,7 +216,7 @@ def _untrained(
     run: RunSettings, facts: "DataFacts", images: ArrayPart
 ) -> tuple[SiameseLearner, list[Tensor]]:
     """Return the learner of a run before its first step, and normalised views of the images."""
-    from stopgrad.training.build import build_learner
+    from stopgrad.runs.build import build_learner
 
     learner = build_learner(run, facts)
     assert isinstance(learner, SiameseLearner)
@@ -315,7 +315,7 @@ def _last_linear(learner: SiameseLearner) -> nn.Linear:
 @lru_cache(maxsize=2)
 def _images(data: DataSettings, size: int) -> "tuple[DataFacts, ArrayPart]":
     """Return facts about the data set and `IMAGES` of its training images, the same in every call."""
-    from stopgrad.training.build import DataFacts
+    from stopgrad.runs.build import DataFacts
 
     dataset = load_dataset(data)
     return DataFacts.of(dataset), materialise(dataset.train, IMAGES, size)

@@ -26,7 +26,7 @@ from stopgrad.lab.ledger.features.training import FeatureTraining
 from stopgrad.lab.ledger.vectors import Vectors
 from stopgrad.method import Learner, Nodes
 from stopgrad.parts.precision import threads_of_an_operation
-from stopgrad.training.distributed import launch
+from stopgrad.runs.processes import launch
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

@@ -167,7 +167,7 @@ class EncoderRow:
 
         The learner is the same for every eta, which is the weight decay of W and W_p only.
         """
-        from stopgrad.training.build import build_learner, uses_channels_last
+        from stopgrad.runs.build import build_learner, uses_channels_last
         from stopgrad.training.optimizer import build_optimizer
 
         settings = self.session.settings

@@ -33,8 +33,8 @@ from stopgrad.lab.papers.raft2021.common import UNIFORMITY
 from stopgrad.lab.papers.raft2021.fig4 import FIG4
 from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.networks.encoders import build_encoder
+from stopgrad.runs.processes import launch
 from stopgrad.theory.figures import style
-from stopgrad.training.distributed import launch
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session
 

@@ -1,9 +1,7 @@
-"""Files that a run writes during training: the log of metrics, and the text log."""
+"""The log of metrics that a training writes."""
 
 import json
-import logging
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, TextIO
 
@@ -69,27 +67,3 @@ def _scalars(row: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, fl
             yield from _scalars(value, f"{prefix}{key}.")
         elif isinstance(value, int | float) and key != "step":
             yield prefix + key, value
-
-
-class _LogFile(logging.FileHandler):
-    """Opens its file for each line, because Windows cannot move or delete a run that has an open file."""
-
-    def emit(self, record: logging.LogRecord) -> None:
-        with suppress(OSError):  # the run has ended, and its folder is gone
-            super().emit(record)
-            self.close()
-
-
-def run_logger(folder: RunFolder) -> logging.Logger:
-    """Return the package's logger, which writes to ``train.log`` of this run from now on."""
-    logger = logging.getLogger("stopgrad")
-    for old in list(logger.handlers):
-        if isinstance(old, logging.FileHandler):
-            logger.removeHandler(old)
-            old.close()
-    handler = _LogFile(folder.log, encoding="utf-8", errors="backslashreplace")
-    handler.close()
-    handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(message)s"))
-    logger.addHandler(handler)
-    logger.setLevel(logging.INFO)
-    return logger

@@ -1,33 +1,24 @@
 """Build networks from settings, for a new run and for a run on disk."""
 
-from dataclasses import dataclass
-from pathlib import Path
 from typing import NamedTuple
 
 import torch
 from torch import Tensor, nn
 
-from stopgrad.config.adapt import AdaptSettings, stored_settings
-from stopgrad.config.auto import Precision
-from stopgrad.config.machine import resolve_device
-from stopgrad.config.runs import checkpoint_of
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Dataset
-from stopgrad.data.sources.reading import Reading
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import Shares
 from stopgrad.method import Learner, SiameseLearner, Supervised
-from stopgrad.networks.encoders import EncoderSettings, build_encoder
-from stopgrad.parts.target import Ema
+from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
+from stopgrad.networks.patches import PATCHES, PatchEncoder
+from stopgrad.networks.teacher import TeacherEncoder
+from stopgrad.parts.target import Ema, Teacher
 from stopgrad.parts.target_modules import EmaTarget
-from stopgrad.run import RunFolder
-from stopgrad.stored.checkpoint import restore_weights
-from stopgrad.training.adapted import SolvedLearner
-from stopgrad.training.distributed import make_fabric
-from stopgrad.training.fabric import Fabric
-from stopgrad.training.start import Start
-from stopgrad.training.teacher import build_teacher
+from stopgrad.runs.fabric import Fabric
+from stopgrad.starting_weights import Start
 
 
 class DataFacts(NamedTuple):
@@ -121,54 +112,18 @@ def follow_online(learner: Learner) -> None:
             learner.target.network.load_state_dict(learner.online.state_dict())
 
 
-@dataclass(frozen=True)
-class LoadedRun:
-    """A run loaded from disk, ready to embed images: settings, facts of its data, learner with weights."""
+def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherEncoder:
+    """Build the teacher with random weights from complete settings.
 
-    folder: RunFolder
-    settings: RunSettings | AdaptSettings
-    facts: DataFacts
-    learner: Learner
-    embedder: Embedder
-    step: int
-
-    @property
-    def reading(self) -> Reading:
-        """How the run has read its files, and reads all others."""
-        return self.settings.data.reading.but(channels=self.facts.channels)
-
-
-def load_run(
-    path: Path, device: str = "auto", precision: Precision | None = None, fabric: Fabric | None = None
-) -> LoadedRun:
-    """Load a run from its last checkpoint. The training data are not needed.
-
-    If earlier weights were better than the last ones, those are loaded.
-
-    Args:
-        path: the run's folder, or one of its checkpoints.
-        device: see `RunSettings`.
-        precision: number format for embedding images; by default the one of the training.
-        fabric: that of one of several processes, in place of ``device`` and ``precision``.
+    Only ``patches`` can have features of any ``width``; all other networks have their own.
 
     Raises:
-        UsageError: if there is no run or no checkpoint, or if it is damaged.
+        UsageError: see `build_encoder` and `PatchEncoder`.
     """
-    folder = RunFolder.existing(path)
-    content = checkpoint_of(folder, path if path.is_file() else None)
-    settings = stored_settings(content["settings"])
-    channels, mean, std, classes, images = content["data"]
-    facts = DataFacts(channels, tuple(mean), tuple(std), classes and tuple(classes), images)
-    if isinstance(settings, AdaptSettings):
-        encoder = EncoderSettings.model_validate(content["settings"]["encoder"])
-        learner: Learner = SolvedLearner(build_encoder(encoder, channels, settings.view_size))
-    else:
-        learner = build_learner(settings, facts)
-    restore_weights(learner, content["learner"], path)
-    numbers: str = precision or settings.precision
-    if numbers == "fp16" and resolve_device(device) != "cuda":
-        numbers = "fp32"
-    fabric = fabric or make_fabric(device, numbers)
-    fabric.to_device(learner.eval())
-    embedder = build_embedder(settings, facts, fabric, learner)
-    return LoadedRun(folder, settings, facts, learner, embedder, int(content["step"]))
+    assert teacher.name is not None
+    assert teacher.size is not None
+    settings = EncoderSettings(**teacher.encoder)
+    if teacher.name != PATCHES:
+        return TeacherEncoder(build_encoder(settings, channels, teacher.size))
+    body = PatchEncoder(channels, teacher.size, teacher.patterns, width)
+    return TeacherEncoder(Encoder(body, settings, channels, teacher.size, width))

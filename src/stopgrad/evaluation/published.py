@@ -35,7 +35,7 @@ from stopgrad.networks.encoders import (
 )
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.progress import phase
-from stopgrad.training.start import read_into
+from stopgrad.starting_weights import read_into
 
 USUAL_SIZE = 224
 """Image size in pixels of weights that do not name theirs."""

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from stopgrad.training import memory
+from stopgrad.runs import memory
 
 BLOCK, COUNT = 2**16, 1024
 

@@ -1,0 +1,194 @@
+"""The processes of a job: one, or several that torchrun or srun has started."""
+
+import logging
+import os
+import re
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import timedelta
+from typing import Any, TypeVar
+
+import torch
+import torch.distributed as dist
+
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.config.machine import resolve_device
+from stopgrad.config.schema import RunSettings
+from stopgrad.errors import PeerLost, UsageError
+from stopgrad.runs.fabric import DDPStrategy, Fabric, environments
+
+T = TypeVar("T")
+
+FABRIC: dict[str, Any] = {"fp32": "32-true", "bf16": "bf16-mixed", "fp16": "16-mixed"}
+RESUME = (
+    "any checkpoint is kept: start the job again with --resume, or let torchrun restart it with "
+    "--max-restarts"
+)
+TIMEOUT = timedelta(minutes=30)
+"""How long a process waits for the others before it gives up. This limit is for processes that hang: one that
+died is noticed at once, by its closed connection or by torchrun. The longest normal wait is for the first
+process, because it alone downloads or indexes the data."""
+
+
+def launch(settings: RunSettings | AdaptSettings) -> Fabric:
+    """Call `connect` with the device and the precision of a run."""
+    return connect(settings.device, settings.precision)
+
+
+def connect(device: str, precision: str) -> Fabric:
+    """Create Fabric for this process, which runs alone or was started by torchrun or SLURM's srun.
+
+    Raises:
+        UsageError: if srun's variables do not give the number of processes per node, or if it differs.
+        PeerLost: if not all processes connect within `TIMEOUT`.
+    """
+    environment = cluster()
+    world = environment.world_size()
+    if world == 1:
+        return make_fabric(device, precision)
+    # Two warnings of DDP need no action: the oldest supported PyTorch does not know the new name, and the
+    # strides that differ belong to 1x1 kernels in channels_last, whose memory layout is the same under both.
+    warnings.filterwarnings("ignore", "`broadcast_buffers` is deprecated")
+    warnings.filterwarnings("ignore", "Grad strides do not match bucket view strides")
+    # no broadcast: all ranks compute the same buffers (batch statistics, averages, memory of images)
+    strategy = DDPStrategy(
+        cluster_environment=environment,
+        broadcast_buffers=False,
+        timeout=TIMEOUT,
+        process_group_backend=None if dist.is_nccl_available() else "gloo",  # Windows has no NCCL
+    )
+    local = int(os.environ["LOCAL_WORLD_SIZE" if started_by_torchrun() else "SLURM_NTASKS_PER_NODE"])
+    nodes, rest = divmod(world, local)
+    if rest:
+        raise UsageError(
+            f"{world} processes, {local} on this node: start the same number of processes on every node"
+        )
+    fabric = make_fabric(device, precision, devices=local, num_nodes=nodes, strategy=strategy)
+    try:
+        _rejoin_after_restart(fabric.device, environment)
+        fabric.launch()
+    except RuntimeError as error:
+        if (reason := _failed_message(error)) is None:
+            raise
+        raise PeerLost(f"not all of the {world} processes could connect ({reason})") from error
+    return fabric
+
+
+def _rejoin_after_restart(device: torch.device, environment: environments.ClusterEnvironment) -> None:
+    """Open the process group after torchrun has restarted the processes on one machine.
+
+    The store through which processes connect still holds the addresses of the dead ones (PyTorch 2.15). So
+    the new ones use a prefix with the number of restarts. This is not possible on several machines, where
+    that number can differ.
+    """
+    told = os.environ
+    restart = int(told.get("TORCHELASTIC_RESTART_COUNT", 0))
+    shared = started_by_torchrun() and told.get("TORCHELASTIC_USE_AGENT_STORE") == "True"
+    if not (restart and shared and told["LOCAL_WORLD_SIZE"] == told["WORLD_SIZE"]):
+        return
+    cuda = device.type == "cuda" and dist.is_nccl_available()
+    if cuda:
+        torch.cuda.set_device(device)
+    store = dist.TCPStore(environment.main_address, environment.main_port, is_master=False, timeout=TIMEOUT)
+    dist.init_process_group(
+        "nccl" if cuda else "gloo", store=dist.PrefixStore(f"restart-{restart}", store),
+        rank=environment.global_rank(), world_size=environment.world_size(), timeout=TIMEOUT,
+        device_id=device if cuda else None,
+    )  # fmt: skip
+
+
+def cluster() -> environments.ClusterEnvironment:
+    """Detect what started this process, with its rank and the number of processes.
+
+    torchrun is checked before SLURM, because srun may start torchrun. A batch script trains alone, since only
+    processes started by srun belong to a SLURM step. A shell opened by srun trains alone too.
+
+    Raises:
+        UsageError: if srun was called without ``--ntasks-per-node``.
+    """
+    if started_by_torchrun():
+        return environments.TorchElasticEnvironment()
+    tasks = int(os.environ.get("SLURM_NTASKS", 1))
+    if tasks == 1 or "SLURM_STEP_ID" not in os.environ or not environments.SLURMEnvironment.detect():
+        return environments.LightningEnvironment()
+    if "SLURM_NTASKS_PER_NODE" not in os.environ:
+        raise UsageError(f"SLURM: {tasks} tasks, but their number per node is unknown; add --ntasks-per-node")
+    return environments.SLURMEnvironment(auto_requeue=False)
+
+
+def started_by_torchrun() -> bool:
+    """Whether torchrun started this process."""
+    return bool(environments.TorchElasticEnvironment.detect())
+
+
+def restartable() -> bool:
+    """Whether this job should continue an existing run: torchrun may restart it, or SLURM has requeued it.
+
+    For torchrun it is enough that restarts are allowed. With several machines, torchrun reports an actual
+    restart only on the machine where a process failed.
+    """
+    if started_by_torchrun():
+        return int(os.environ.get("TORCHELASTIC_MAX_RESTARTS", 0)) > 0
+    return int(os.environ.get("SLURM_RESTART_COUNT", 0)) > 0
+
+
+def make_fabric(device: str, precision: str, **processes: Any) -> Fabric:
+    """Create Fabric for a device and a precision ("fp32", "bf16" or "fp16"), by default for one process."""
+    processes = processes or {"devices": 1, "plugins": environments.LightningEnvironment()}
+    # Fabric reports its precision on stderr, where an error message should be the only line
+    logging.getLogger("lightning_fabric").setLevel(logging.WARNING)
+    return Fabric(accelerator=resolve_device(device), precision=FABRIC[precision], **processes)
+
+
+@contextmanager
+def peers(fabric: Fabric, advice: str = RESUME) -> Iterator[None]:
+    """While open, raise `PeerLost` with advice if communication with another process fails.
+
+    gloo and NCCL raise different errors. Those of gloo are plain RuntimeErrors, recognised by their text.
+
+    Raises:
+        PeerLost: if another process died, or did not answer within `TIMEOUT`.
+    """
+    try:
+        yield
+    except RuntimeError as error:
+        if fabric.world_size == 1 or (reason := _failed_message(error)) is None:
+            raise
+        raise PeerLost(
+            f"process {fabric.global_rank} of {fabric.world_size} lost the connection to another one "
+            f"({reason}); {advice}"
+        ) from error
+
+
+_FAILED_MESSAGE = re.compile(r"gloo|NCCL|Connection (closed|reset)|Broken pipe|Timed out waiting", re.I)
+
+
+def _failed_message(error: RuntimeError) -> str | None:
+    """Return the reason in one sentence if communication between processes failed, else None."""
+    text = str(error)
+    if not isinstance(error, dist.DistError) and not _FAILED_MESSAGE.search(text):
+        return None
+    return text.splitlines()[0].rpartition("] ")[2].partition(". ")[0][:160]
+
+
+def on_first(fabric: Fabric, compute: Callable[[], Any]) -> Any:
+    """Return to all processes what the first one computes, or raise its `UsageError` in all."""
+    value, problem = None, None
+    if fabric.is_global_zero:
+        try:
+            value = compute()
+        except UsageError as error:
+            problem = str(error)
+    value, problem = fabric.broadcast((value, problem))
+    if problem is not None:
+        raise UsageError(problem)
+    return value
+
+
+def of_all(fabric: Fabric, own: T) -> list[T]:
+    """Return the value of each process."""
+    values = [own] * fabric.world_size
+    if fabric.world_size > 1:
+        dist.all_gather_object(values, own)
+    return values
