@@ -33,8 +33,8 @@ from torch.nn.functional import interpolate
 
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.raw_input import RawInput
-from stopgrad.data.sources.formats.raster import Values
-from stopgrad.data.sources.reading import Reading
+from stopgrad.data.sources.decoding.formats.raster import Values
+from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.files import replace_file
 from stopgrad.networks.adapted import ADAPTED

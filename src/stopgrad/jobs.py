@@ -22,7 +22,7 @@ from stopgrad.data.sources import (
     listed_once,
     load_dataset,
 )
-from stopgrad.data.sources.places import data_name
+from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding.compute import Layer
 from stopgrad.embedding.images import Images, PartName

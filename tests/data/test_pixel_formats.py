@@ -14,12 +14,12 @@ from PIL import Image, ImageOps
 
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.checks import Checks
-from stopgrad.data.sources.contents import settle
-from stopgrad.data.sources.decode import UnreadableImage, check_image, inspect_image, read_image
-from stopgrad.data.sources.formats import tiff as tiff_format
+from stopgrad.data.sources.caches.file_checks import Checks
+from stopgrad.data.sources.decoding.choose_reading import settle
+from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image, inspect_image, read_image
+from stopgrad.data.sources.decoding.formats import tiff as tiff_format
+from stopgrad.data.sources.decoding.reading import TYPES, Reading
 from stopgrad.data.sources.parts import Held
-from stopgrad.data.sources.reading import TYPES, Reading
 from stopgrad.resize import Resize, resize_square
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*stored as RGB")

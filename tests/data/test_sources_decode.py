@@ -12,8 +12,9 @@ from PIL import Image
 from torch.nn.functional import avg_pool2d, interpolate
 
 from stopgrad.data.batches import Batches, evaluation_batches
-from stopgrad.data.sources import decode, load_folder_part, parts
-from stopgrad.data.sources.decode import (
+from stopgrad.data.sources import load_folder_part, parts
+from stopgrad.data.sources.decoding import decode
+from stopgrad.data.sources.decoding.decode import (
     UnreadableImage,
     check_image,
     printable,

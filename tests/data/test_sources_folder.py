@@ -18,13 +18,13 @@ from stopgrad.data.sources import (
     FilePart,
     Survey,
     assemble,
-    checks,
-    index,
     load_dataset,
     load_folder_part,
     survey,
 )
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.caches import file_checks
+from stopgrad.data.sources.finding import folder_index
 from stopgrad.data.sources.parts import fixed_permutation, held_out_count, summarise
 from stopgrad.errors import UsageError, install
 
@@ -238,33 +238,35 @@ def test_file_gone_bad_is_replaced_by_the_same_one_and_told_once(fill, tmp_path:
 def test_index_is_kept_and_follows_changes(fill, tmp_path: Path, monkeypatch):
     fill(tmp_path, 12)
     looked: list[str] = []
-    look = checks._look
+    look = file_checks._look
     monkeypatch.setattr(
-        checks, "_look", lambda store, row: looked.append(store.name(row)) or look(store, row)
+        file_checks, "_look", lambda store, row: looked.append(store.name(row)) or look(store, row)
     )
-    index.index_folder(tmp_path)
+    folder_index.index_folder(tmp_path)
     assert len(looked) == 12
     looked.clear()
-    kept = index.index_folder(tmp_path)
+    kept = folder_index.index_folder(tmp_path)
     assert looked == []
     assert kept.checks.height.tolist() == [12] * 12
     assert kept.checks.width.tolist() == [10] * 12
     (tmp_path / "05.png").write_bytes(b"")
     (tmp_path / "06.png").unlink()
-    found = index.index_folder(tmp_path)
+    found = folder_index.index_folder(tmp_path)
     assert looked == ["05.png"]
     names = [f"{i:02}.png" for i in range(12) if i != 6]
     assert list(found.store.paths) == names
     assert len(found.checks.readable) == 10
     assert [(file.path, file.reason) for file in found.skipped] == [("05.png", "empty file")]
-    kept_file = checks.cache_file("folder", os.path.realpath(tmp_path))
-    assert list(Texts.of_columns(checks.read_cache("folder", os.path.realpath(tmp_path)), "paths")) == names
+    kept_file = file_checks.cache_file("folder", os.path.realpath(tmp_path))
+    assert (
+        list(Texts.of_columns(file_checks.read_cache("folder", os.path.realpath(tmp_path)), "paths")) == names
+    )
     (tmp_path / "05.png").unlink()
-    index.index_folder(tmp_path)
-    assert len(checks.read_cache("folder", os.path.realpath(tmp_path))["height"]) == 10
+    folder_index.index_folder(tmp_path)
+    assert len(file_checks.read_cache("folder", os.path.realpath(tmp_path))["height"]) == 10
     kept_file.write_text("damaged")
     looked.clear()
-    assert index.index_folder(tmp_path).skipped == ()
+    assert folder_index.index_folder(tmp_path).skipped == ()
     assert len(looked) == 10
     assert len(os.listdir(kept_file.parent)) == 1  # no temporary file is left
 
@@ -273,17 +275,17 @@ def test_files_are_checked_again_when_pillow_heif_is_installed(draw, tmp_path: P
     for i in range(9):
         Image.fromarray(draw(12, 10, i)).save(tmp_path / f"{i}.jpg", "HEIF")  # a HEIC photograph, renamed
     with monkeypatch.context() as without:
-        without.setattr("stopgrad.data.sources.formats.pillow.find_spec", lambda name: None)
+        without.setattr("stopgrad.data.sources.decoding.formats.pillow.find_spec", lambda name: None)
         without.setattr(Image, "ID", [kind for kind in Image.ID if kind != "HEIF"])
-        assert len(index.index_folder(tmp_path).checks.readable) == 0
-    assert len(index.index_folder(tmp_path).checks.readable) == 9
+        assert len(folder_index.index_folder(tmp_path).checks.readable) == 0
+    assert len(folder_index.index_folder(tmp_path).checks.readable) == 9
 
 
 def test_cache_that_cannot_be_written_is_no_harm(fill, tmp_path: Path, monkeypatch):
     fill(tmp_path / "images", 9)
     (tmp_path / "file").write_text("")
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "file"))
-    assert len(index.index_folder(tmp_path / "images").store) == 9
+    assert len(folder_index.index_folder(tmp_path / "images").store) == 9
 
 
 def test_links_hidden_files_and_odd_names(fill, tmp_path: Path):
@@ -299,7 +301,7 @@ def test_links_hidden_files_and_odd_names(fill, tmp_path: Path):
     (root / "gone.png").symlink_to(tmp_path / "nowhere.png")
     os.mkfifo(root / "pipe.png")
     os.rename(os.fsencode(root / "a" / "00.png"), os.fsencode(root / "a") + b"/\xff.png")
-    found = index.index_folder(root)
+    found = folder_index.index_folder(root)
     names = list(found.store.paths)
     assert len(names) == 9
     assert {name.split("/")[0] for name in names} == {"a", "linked"}
@@ -313,7 +315,7 @@ def test_what_is_skipped_is_told_by_kind(fill, tmp_path: Path, monkeypatch):
     fill(tmp_path, 9)
     for name in ("a.mov", "b.MOV", "c.aae", "d.heic", "e.heic", "README", "f.png"):
         (tmp_path / name).touch()
-    monkeypatch.setattr(index, "reads_heic", lambda: False)
+    monkeypatch.setattr(folder_index, "reads_heic", lambda: False)
     data = load_dataset(settings(tmp_path))
     told = summarise(data.skipped)
     heic = f"2 .heic (to read them: {install('heic')})"
@@ -361,8 +363,8 @@ def test_splits_leave_something_everywhere(count):
 
 def test_within_a_command_a_folder_is_listed_once(fill, tmp_path: Path, monkeypatch):
     fill(tmp_path, 9)
-    with index.listed_once():
-        first = index.index_folder(tmp_path)
+    with folder_index.listed_once():
+        first = folder_index.index_folder(tmp_path)
         fill(tmp_path, 12)
-        assert index.index_folder(tmp_path) is first
-    assert len(index.index_folder(tmp_path).store) == 12
+        assert folder_index.index_folder(tmp_path) is first
+    assert len(folder_index.index_folder(tmp_path).store) == 12

@@ -10,7 +10,9 @@ import torch
 from PIL import Image
 
 from stopgrad.data.batches import Batches
-from stopgrad.data.sources import DataSettings, checks, huggingface, load_dataset
+from stopgrad.data.sources import DataSettings, load_dataset
+from stopgrad.data.sources.caches import file_checks
+from stopgrad.data.sources.finding import huggingface
 from stopgrad.data.views import preset
 from stopgrad.errors import UsageError
 
@@ -84,9 +86,9 @@ def test_a_column_of_bytes_is_one_of_images_where_it_is_named(tmp_path: Path):
 
 def test_rows_are_looked_at_once_until_the_data_set_changes(tmp_path: Path, monkeypatch):
     looked: list[str] = []
-    look = checks._look
+    look = file_checks._look
     monkeypatch.setattr(
-        checks, "_look", lambda store, row: looked.append(store.name(row)) or look(store, row)
+        file_checks, "_look", lambda store, row: looked.append(store.name(row)) or look(store, row)
     )
     place = saved(tmp_path / "d", rows(range(20)))
     load(place)

@@ -12,8 +12,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from stopgrad.data.sources import DataSettings, checks, load_dataset
-from stopgrad.data.sources.webdataset import Shards, _list_shard, find_shards
+from stopgrad.data.sources import DataSettings, load_dataset
+from stopgrad.data.sources.caches import file_checks
+from stopgrad.data.sources.finding.webdataset import Shards, _list_shard, find_shards
 from stopgrad.errors import UsageError
 
 from .shards import write_shard
@@ -188,9 +189,9 @@ def test_only_a_changed_shard_is_read_again(tmp_path: Path, monkeypatch):
     for shard in range(3):
         plain(tmp_path / f"{shard}.tar", range(10 * shard, 10 * shard + 10))
     looked: list[str] = []
-    look = checks._look
+    look = file_checks._look
     monkeypatch.setattr(
-        checks, "_look", lambda store, row: looked.append(store.name(row)) or look(store, row)
+        file_checks, "_look", lambda store, row: looked.append(store.name(row)) or look(store, row)
     )
     first = load(tmp_path)
     assert len(looked) == 30

@@ -7,7 +7,7 @@ import pytest
 from braceexpand import braceexpand
 
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.places import data_name
+from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.errors import UsageError
 
 from .trees import at, fill, read, write

@@ -35,7 +35,7 @@ def test_images_are_tried_again_only_after_a_change(written_by, monkeypatch):
     written_by("6d9ab097")
     assert [file.path for file in loaded(1, name="images").left_out] == ["a/02.png"]
     with monkeypatch.context() as patch:
-        patch.setattr("stopgrad.data.sources.earlier.read_image", None)
+        patch.setattr("stopgrad.data.sources.splits.legacy_rules.read_image", None)
         assert [file.path for file in loaded(1, name="images").left_out] == ["a/02.png"]
     shutil.copyfile("images/a/12.png", "images/a/02.png")
     assert not loaded(1, name="images").left_out

@@ -8,10 +8,10 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources.decode import UnreadableImage, inspect_image, read_image, to_pixels
-from stopgrad.data.sources.formats.arrays import from_array
-from stopgrad.data.sources.formats.raster import Values, check_size
-from stopgrad.data.sources.reading import Reading
+from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, read_image, to_pixels
+from stopgrad.data.sources.decoding.formats.arrays import from_array
+from stopgrad.data.sources.decoding.formats.raster import Values, check_size
+from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import UsageError
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from torch import Tensor
 from torch.nn.functional import interpolate, pad
 
 from stopgrad.data.sources import Dataset, FilePart
-from stopgrad.data.sources.decode import shrink_to
+from stopgrad.data.sources.decoding.decode import shrink_to
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import require

@@ -15,8 +15,8 @@ from torch import Tensor
 from stopgrad import progress
 from stopgrad.data.loaders import read_once
 from stopgrad.data.sources import ArrayPart, FilePart, Part
-from stopgrad.data.sources.checks import Ints
-from stopgrad.data.sources.decode import UnreadableImage, shrink_to
+from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.sources.decoding.decode import UnreadableImage, shrink_to
 from stopgrad.data.views import scaled
 from stopgrad.devices import SmallerBatches, send
 from stopgrad.evaluation.measures import Embedder

@@ -9,8 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.data.sources import DataSettings, FilePart, Part, Skipped, is_data_set, load_all, load_dataset
-from stopgrad.data.sources.checks import Ints
-from stopgrad.data.sources.partition import SPLIT_NAMES
+from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.sources.splits.partition import SPLIT_NAMES
 from stopgrad.evaluation.vector_files import Rows
 
 PartName = Literal["train", "val", "test"]

@@ -7,8 +7,8 @@ import numpy as np
 import torch
 
 from stopgrad.data.sources import ArrayPart, FilePart, Part
-from stopgrad.data.sources.checks import Ints
-from stopgrad.data.sources.decode import UnreadableImage
+from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.progress import phase
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.version import VERSION

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 
 from stopgrad.data.sources import Skipped
-from stopgrad.data.sources.checks import Ints
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.compute import Layer, Round, Rounds
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import fingerprint, keys_of

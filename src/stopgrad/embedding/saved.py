@@ -18,7 +18,7 @@ import numpy as np
 from filelock import FileLock
 from numpy.typing import NDArray
 
-from stopgrad.data.sources.checks import Ints
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.errors import UsageError, first_line
 from stopgrad.evaluation.vector_files import Floats, read_blocks, rows_at_once
 from stopgrad.files import replace_file, whole_file

@@ -15,7 +15,7 @@ from torch import Tensor
 
 from stopgrad import progress
 from stopgrad.data.sources import FilePart, Part
-from stopgrad.data.sources.decode import shrink_to
+from stopgrad.data.sources.decoding.decode import shrink_to
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.devices import SmallerBatches

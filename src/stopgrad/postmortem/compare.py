@@ -20,10 +20,10 @@ from stopgrad.data.sources import (
     load_all,
     load_dataset,
 )
-from stopgrad.data.sources.kept import Kept
+from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.sources.finding.data_names import data_name, folder_of, is_own
 from stopgrad.data.sources.parts import ENOUGH
-from stopgrad.data.sources.places import data_name, folder_of, is_own
-from stopgrad.data.sources.reading import Reading
+from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image

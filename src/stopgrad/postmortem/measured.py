@@ -23,7 +23,7 @@ from stopgrad.data.sources import (
     load_dataset,
     load_folder_part,
 )
-from stopgrad.data.sources.places import data_name
+from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.diagnostics.diagnosis import Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.statistics import VectorStatistics

@@ -11,8 +11,8 @@ from pydantic import ValidationError
 from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings
 from stopgrad.data.sources.describe import describe
-from stopgrad.data.sources.kept import Kept, following, keep_splits
-from stopgrad.data.sources.places import folder_of, is_own, moved
+from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
+from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
 from stopgrad.progress import display

@@ -11,7 +11,7 @@ from stopgrad.config.auto import Precision
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.sources.reading import Reading
+from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.method import Branch, Learner, Nodes
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder

@@ -12,7 +12,7 @@ from stopgrad.config.machine import describe_device, resolve_device, resolve_pre
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.data.sources import survey
-from stopgrad.data.sources.places import moved
+from stopgrad.data.sources.finding.data_names import moved
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError

@@ -13,23 +13,23 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.data.sources import earlier
 from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
-from stopgrad.data.sources.cifar import CIFAR10, CIFAR100, load_cifar
-from stopgrad.data.sources.digits import load_digits
-from stopgrad.data.sources.folder import find_folder
-from stopgrad.data.sources.formats.raster import luma
-from stopgrad.data.sources.holdout import divide, partition_of
-from stopgrad.data.sources.huggingface import find_huggingface
-from stopgrad.data.sources.index import has_images, listed_once, within_command
-from stopgrad.data.sources.kept import followed
-from stopgrad.data.sources.partition import PARTS, Partition
+from stopgrad.data.sources.decoding.formats.raster import luma
+from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.sources.finding.folder import find_folder
+from stopgrad.data.sources.finding.folder_index import has_images, listed_once, within_command
+from stopgrad.data.sources.finding.huggingface import find_huggingface
+from stopgrad.data.sources.finding.webdataset import find_webdataset
 from stopgrad.data.sources.parts import ArrayPart, Dataset, FilePart, Loaded, Part, Skipped
-from stopgrad.data.sources.reading import Reading
 from stopgrad.data.sources.settings import RULES, DataSettings
-from stopgrad.data.sources.stl10 import load_stl10
-from stopgrad.data.sources.tiny_imagenet import load_tiny_imagenet
-from stopgrad.data.sources.webdataset import find_webdataset
+from stopgrad.data.sources.splits import legacy_rules
+from stopgrad.data.sources.splits.holdout import divide, partition_of
+from stopgrad.data.sources.splits.partition import PARTS, Partition
+from stopgrad.data.sources.splits.splits_file import followed
+from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100, load_cifar
+from stopgrad.data.sources.standard.digits import load_digits
+from stopgrad.data.sources.standard.stl10 import load_stl10
+from stopgrad.data.sources.standard.tiny_imagenet import load_tiny_imagenet
 from stopgrad.errors import UsageError, unknown
 from stopgrad.resize import legacy_square, resize_square
 
@@ -96,7 +96,7 @@ class AllImages:
     """All N images of a folder, sorted by path, with the labels and splits that a training gives them.
 
     The labels of ``images`` are indices into ``classes``, or -1. ``split`` (N,) holds indices into
-    `stopgrad.data.sources.partition.SPLIT_NAMES`.
+    `stopgrad.data.sources.splits.partition.SPLIT_NAMES`.
     """
 
     images: FilePart
@@ -259,7 +259,7 @@ def _divide(found: Found, settings: DataSettings) -> Partition:
     kept, exactly = followed.get()
     if kept is None:
         return (
-            earlier.divide(found, settings.rules)
+            legacy_rules.divide(found, settings.rules)
             if settings.rules_in_use < RULES
             else divide(found, settings)
         )
@@ -305,7 +305,7 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
     if isinstance(found, Found):
         found = found.settled(settings)
         if settings.rules_in_use == 1:
-            found = earlier.without_damaged(found, settings)
+            found = legacy_rules.without_damaged(found, settings)
     return settings.model_copy(update=_decided(found, settings)), found
 
 

@@ -7,8 +7,9 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import torch
 
-from stopgrad.data.sources.checks import Checks, Ints, Store
-from stopgrad.data.sources.contents import Contents, settle
+from stopgrad.data.sources.caches.file_checks import Checks, Ints, Store
+from stopgrad.data.sources.caches.resized_images import OnDisk, Shrunk, limit
+from stopgrad.data.sources.decoding.choose_reading import Contents, settle
 from stopgrad.data.sources.parts import (
     FilePart,
     Part,
@@ -16,7 +17,6 @@ from stopgrad.data.sources.parts import (
     summarise,
 )
 from stopgrad.data.sources.settings import DataSettings
-from stopgrad.data.sources.shrunk import OnDisk, Shrunk, limit
 from stopgrad.errors import UsageError
 
 #: name of a folder or split -> part

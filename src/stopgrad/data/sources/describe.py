@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
+from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parts import Skipped, summarise
-from stopgrad.data.sources.words import counted, some
 from stopgrad.files import JsonObject
 
 

@@ -18,8 +18,9 @@ import torch
 from torch import Tensor
 
 from stopgrad.data.sources.blobs import Blobs, Texts
-from stopgrad.data.sources.checks import Store
-from stopgrad.data.sources.decode import (
+from stopgrad.data.sources.caches.file_checks import Store
+from stopgrad.data.sources.caches.resized_images import Shrunk
+from stopgrad.data.sources.decoding.decode import (
     Pixels,
     Shrink,
     UnreadableImage,
@@ -28,10 +29,9 @@ from stopgrad.data.sources.decode import (
     reading_of,
     shrink_to,
 )
+from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.partition import Partition
-from stopgrad.data.sources.reading import Reading
-from stopgrad.data.sources.shrunk import Shrunk
+from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.errors import UsageError
 from stopgrad.resize import legacy_square, resize_square
 

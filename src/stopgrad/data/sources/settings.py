@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field, field_validator
 
-from stopgrad.data.sources.reading import Reading
+from stopgrad.data.sources.decoding.reading import Reading
 
 RULES = 3
 NONE = "none"

@@ -18,12 +18,12 @@ from typing import Any
 
 from stopgrad.config.parse import merge
 from stopgrad.data.sources import survey
-from stopgrad.data.sources.archives import Official, locate
-from stopgrad.data.sources.cifar import CIFAR10, CIFAR100
-from stopgrad.data.sources.index import index_folder
+from stopgrad.data.sources.finding.folder_index import index_folder
 from stopgrad.data.sources.settings import DataSettings
-from stopgrad.data.sources.stl10 import STL10
-from stopgrad.data.sources.tiny_imagenet import TINY_IMAGENET
+from stopgrad.data.sources.standard.archives import Official, locate
+from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100
+from stopgrad.data.sources.standard.stl10 import STL10
+from stopgrad.data.sources.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
 
 FOLDER = "folder"

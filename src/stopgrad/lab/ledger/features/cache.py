@@ -18,7 +18,7 @@ from torch import Tensor
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
-from stopgrad.data.sources.checks import cache_file
+from stopgrad.data.sources.caches.file_checks import cache_file
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise

@@ -1,0 +1,182 @@
+"""Check once which files are images, and how large, and keep the results in the user's cache folder.
+
+Only the start and the end of a file are read. This finds files that are truncated or not images. Damage in
+the middle is found when the image is decoded (see ``parts.FilePart``).
+"""
+
+import hashlib
+import io
+import logging
+import os
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import cache, partial
+from importlib.metadata import distributions
+from pathlib import Path
+from typing import IO, Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad.data.sources.blobs import Columns, Texts
+from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image
+from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
+from stopgrad.data.sources.decoding.formats.raster import Form
+from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.errors import require
+from stopgrad.files import whole_file
+
+log = logging.getLogger(__name__)
+
+_VERSION = 4
+#: images checked between two writes of the cache: a killed process loses at most these results
+_AT_ONCE = 1 << 17
+_UNKNOWN = -1
+
+Ints = NDArray[np.int64]
+
+
+class Store(Protocol):
+    """Encoded images by row. Any number of processes may read them."""
+
+    @property
+    def place(self) -> str:
+        """Where the images are, for messages."""
+        ...
+
+    @property
+    def near(self) -> int | None:
+        """None if rows can be read in any order, else how many rows one can go back at no cost."""
+        ...
+
+    def __len__(self) -> int: ...
+
+    def name(self, row: int) -> str:
+        """Name by which users can find the image."""
+        ...
+
+    def open(self, row: int) -> str | IO[bytes]:
+        """The path of the encoded image, or its bytes; `UnreadableImage` if it does not exist any more."""
+        ...
+
+
+@dataclass(eq=False)
+class Checks:
+    """Results for N rows: ``height`` and ``width`` when upright, int64 (N,), and why a row is not readable.
+
+    The height is 0 if a row is not readable, and -1 if it has not been checked. ``forms`` (N, 6) holds the
+    `Form` of each row.
+    """
+
+    height: Ints
+    width: Ints
+    reasons: dict[int, str] = field(default_factory=dict)
+    forms: NDArray[np.int32] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.forms = np.tile(np.array(COLOUR, np.int32), (len(self.height), 1))
+
+    @classmethod
+    def none(cls, count: int) -> "Checks":
+        """Return empty results for ``count`` rows."""
+        return cls(np.full(count, _UNKNOWN), np.full(count, _UNKNOWN))
+
+    @property
+    def readable(self) -> Ints:
+        """Rows that are images, in order."""
+        return np.flatnonzero(self.height > 0)
+
+    def unreadable(self, row: int, reason: str) -> None:
+        """Record that a row is not readable."""
+        self.height[row] = self.width[row] = 0
+        self.reasons[row] = reason
+
+    def carry(self, known: "Checks", old: Ints, new: Ints) -> None:
+        """Copy the results for rows ``old`` of ``known`` to rows ``new`` here."""
+        self.height[new], self.width[new] = known.height[old], known.width[old]
+        self.forms[new] = known.forms[old]
+        place = dict(zip(old.tolist(), new.tolist(), strict=True)) if known.reasons else {}
+        self.reasons |= {place[row]: reason for row, reason in known.reasons.items() if row in place}
+
+    def complete(self, store: Store, title: str, workers: int | None, save: Callable[[], None]) -> None:
+        """Check all rows that have not been checked. Call ``save`` from time to time and at the end."""
+        fresh = np.flatnonzero(self.height == _UNKNOWN)
+        for start in range(0, len(fresh), _AT_ONCE):
+            rows = fresh[start : start + _AT_ONCE].tolist()
+            several = (
+                f" ({start // _AT_ONCE + 1} of {-(-len(fresh) // _AT_ONCE)})" if len(fresh) > _AT_ONCE else ""
+            )
+            found = in_parallel(partial(_look, store), rows, title + several, workers)
+            for row, size in zip(rows, found, strict=True):
+                if isinstance(size, str):
+                    self.unreadable(row, size)
+                else:
+                    self.height[row], self.width[row], form = size
+                    if form != COLOUR:
+                        self.forms[row] = form
+            save()
+
+    def columns(self) -> Columns:
+        """Return the results as arrays, for :meth:`of_columns`."""
+        rows, texts = np.array(list(self.reasons), np.int64), Texts(self.reasons.values())
+        shapes: Columns = {"height": self.height, "width": self.width, "forms": self.forms}
+        return {**shapes, "bad": rows, **texts.columns("reasons")}
+
+    @classmethod
+    def of_columns(cls, columns: Columns) -> "Checks":
+        """Restore the results from the arrays of :meth:`columns`."""
+        reasons = zip(columns["bad"].tolist(), Texts.of_columns(columns, "reasons"), strict=True)
+        checks = cls(columns["height"], columns["width"], dict(reasons))
+        checks.forms = columns["forms"]
+        return checks
+
+
+def _look(store: Store, row: int) -> tuple[int, int, Form] | str:
+    """Return height, width and form of an image, or why it cannot be read."""
+    try:
+        return inspect_image(store.open(row))
+    except UnreadableImage as error:
+        return str(error)
+
+
+def cache_folder() -> Path:
+    """Return this package's folder in the user's cache."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "stopgrad"
+
+
+def cache_file(kind: str, key: str) -> Path:
+    """Return the path of the cache file for ``key``."""
+    return cache_folder() / f"{kind}-{hashlib.sha256(os.fsencode(key)).hexdigest()[:32]}.npz"
+
+
+def decoders() -> str:
+    """Return the versions of the cache and of the decoders. Other versions may read other files."""
+    return f"{_VERSION} {require('PIL', 'vision').__version__} {reads_heic()} {_other_decoders()}"
+
+
+@cache
+def _other_decoders() -> list[str]:
+    names = ("pillow_heif", "tifffile", "imagecodecs", "pydicom")
+    return [f"{name} {one.version}" for name in names for one in distributions(name=name)]
+
+
+def read_cache(kind: str, key: str) -> Columns:
+    """Return the cached columns; empty if there are none, or they are outdated or damaged."""
+    try:
+        # opened here: NumPy would leave a damaged file open
+        content = io.BytesIO(cache_file(kind, key).read_bytes())
+        with np.load(content, allow_pickle=False) as stored:
+            columns = dict(stored)
+        return columns if str(columns.pop("stamp", "")) == decoders() else {}
+    # a damaged file raises exceptions of many kinds; the cache is then made again
+    except Exception:
+        return {}
+
+
+def write_cache(kind: str, key: str, columns: Columns) -> None:
+    """Write columns to the cache, if possible."""
+    try:
+        with whole_file(cache_file(kind, key)) as temporary:
+            np.savez(temporary, allow_pickle=False, stamp=np.array(decoders()), **columns)
+    except (OSError, RuntimeError) as error:
+        log.info("the index of %s could not be kept (%s): the next run makes it again", key, error)

@@ -1,0 +1,286 @@
+"""Decode image files of any kind to uint8 pixels (C, H, W).
+
+How a file is converted:
+
+- The format is found by the content, and read by its file in ``formats/``. The orientation is applied.
+- `Reading` chooses frames and bands, and the range of values that are not unsigned 8-bit numbers.
+- Transparent images are placed on white, as image viewers do. (``convert("RGB")`` just drops the alpha
+  channel. This shows the hidden colour of transparent pixels: line art on a transparent background turns all
+  black.)
+- CMYK, palette, 1-bit and other images are converted by Pillow. Grey is luma, ITU-R BT.601.
+
+RGB JPEGs are decoded by torchvision. The pixels are the same as Pillow's, bit for bit, in less time.
+Small JPEGs without EXIF data are not opened with Pillow at all, because it is
+slow to read their header. Callers that do not need all pixels pass ``shrink``: a JPEG can be decoded at a
+half, a quarter or an eighth of its size with a fraction of the work.
+"""
+
+import importlib
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import cache
+from typing import IO, TYPE_CHECKING, cast
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.data.sources.decoding.formats import arrays, dicom, tiff
+from stopgrad.data.sources.decoding.formats.pillow import (
+    COLOUR,
+    JPEG,
+    eight_bit,
+    form_of,
+    from_pillow,
+    is_whole,
+    mend_ppm,
+    orientation_of,
+    pillow,
+    upright_size,
+)
+from stopgrad.data.sources.decoding.formats.pillow import reads_heic as reads_heic
+from stopgrad.data.sources.decoding.formats.raster import (
+    MOST_ASPECT,
+    Form,
+    Pixels,
+    Raster,
+    check_size,
+    mirrored,
+)
+from stopgrad.data.sources.decoding.reading import Reading
+
+if TYPE_CHECKING:
+    from PIL.Image import Image
+
+#: suffixes of the files that are read; HEIC needs an extra
+SUFFIXES = frozenset(
+    {
+        ".avif", ".bmp", ".btf", ".dcm", ".dicom", ".gif", ".ima", ".jfif", ".jpe", ".jpeg", ".jpg", ".lsm",
+        ".npy", ".pgm", ".png", ".ppm", ".stk", ".svs", ".tif", ".tiff", ".webp",
+    }
+)  # fmt: skip
+#: (height, width) of an upright image -> the factor (1, 2, 4 or 8) by which its sides may be divided
+Shrink = Callable[[int, int], int]
+_SMALL = 1 << 16  # for files up to this many bytes, Pillow's header takes about as long as the decoding
+_SMALL_PIXELS = 1 << 22  # a small file that claims more pixels is left to Pillow, which limits their number
+
+
+class UnreadableImage(Exception):
+    """Raised for a file that cannot be decoded. The message is the reason in a few words."""
+
+
+def printable(path: str) -> str:
+    """Return ``path`` with escapes for bytes that are not UTF-8, so that any log or table can hold it."""
+    return path if path.isascii() else os.fsencode(path).decode("utf-8", "backslashreplace")
+
+
+def is_dicom(path: str) -> bool:
+    """Whether a file has DICOM's mark. Scanners write such files without a suffix."""
+    try:
+        with open(path, "rb") as file:
+            return file.read(dicom.HEAD)[128:] == b"DICM"
+    except OSError:
+        return False
+
+
+def reading_of(channels: int | Reading) -> Reading:
+    """Return the default reading for a number of channels, and a reading as it is."""
+    return _default(channels) if isinstance(channels, int) else channels
+
+
+@cache
+def _default(channels: int) -> Reading:
+    return Reading(channels=channels)
+
+
+def read_image(source: str | IO[bytes], channels: int | Reading, shrink: Shrink | None = None) -> Pixels:
+    """Decode a file into uint8 (C, H, W), in any memory layout.
+
+    Args:
+        source: a path, or a stream, which is then closed.
+        channels: how to read it, or only C. Without a range, an image that needs one gets its own.
+        shrink: returns by how much the image may be shrunk, if its format can be decoded at a smaller size.
+
+    Raises:
+        UnreadableImage: if it is empty, truncated, damaged, over the limits, of an unknown kind, or has too
+            few bands.
+    """
+    reading = reading_of(channels)
+    colour = reading.bands is None and reading.channels in (3, None)
+    if colour and (small := _small_jpeg(source)) is not None:
+        encoded, size = small
+        if (shrink is None or shrink(*size) == 1) and (native := _native_jpeg(encoded)) is not None:
+            return native
+    with _opened(source, reading.decoder) as (file, image):
+        if isinstance(image, Raster):
+            return image.pixels(reading)
+        if image.format in JPEG:
+            factor = 1 if shrink is None else shrink(*upright_size(image))
+            if factor > 1:
+                image.draft(None, (max(1, image.width // factor), max(1, image.height // factor)))
+            elif colour and image.mode in ("RGB", "L"):
+                file.seek(0)
+                if (native := _native_jpeg(file.read())) is not None:
+                    return _turned(native, orientation_of(image))
+        return to_pixels(image, reading)
+
+
+def to_pixels(image: "Image", channels: int | Reading) -> Pixels:
+    """Convert an open Pillow image to uint8 (C, H, W); `ValueError` if it has too few bands."""
+    reading = reading_of(channels)
+    if reading.decoder > 1:
+        mend_ppm(image)
+        if reading.bands or reading.spectral or form_of(image).type:
+            return from_pillow(image).pixels(reading)
+    return eight_bit(image, reading.count)
+
+
+def check_image(source: str | IO[bytes]) -> tuple[int, int]:
+    """Return height and width of the upright image, as `inspect_image` finds them."""
+    return inspect_image(source)[:2]
+
+
+def inspect_image(source: str | IO[bytes], decoder: int = 2) -> tuple[int, int, Form]:
+    """Check that a file is a complete image, by its start and its end. Return height, width and form.
+
+    It is decoded only if these are not enough. Damage in the middle of a file is found when it is read.
+
+    Raises:
+        UnreadableImage: as ``read_image``.
+    """
+    if (small := _small_jpeg(source)) is not None:
+        return *small[1], COLOUR
+    with _opened(source, decoder) as (file, image):
+        if isinstance(image, Raster):
+            return image.height, image.width, image.form
+        form = form_of(image)
+        if is_whole(file, image.format):
+            return *upright_size(image), form
+        height, width = to_pixels(image, 3).shape[1:]
+        return height, width, form
+
+
+@contextmanager
+def open_raster(source: str | IO[bytes]) -> Iterator[Raster]:
+    """Open a file to read its values. Any exception in this context becomes `UnreadableImage`."""
+    with _opened(source) as (_, image):
+        if not isinstance(image, Raster):
+            mend_ppm(image)
+        yield image if isinstance(image, Raster) else from_pillow(image)
+
+
+@contextmanager
+def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[bytes], "Image | Raster"]]:
+    """Open an image and yield its file and the image. Any exception becomes ``UnreadableImage``."""
+    images = pillow()
+    try:
+        with open(source, "rb") if isinstance(source, str) else source as file, ExitStack() as stack:
+            if not (head := file.read(dicom.HEAD)):
+                raise ValueError("empty file")
+            file.seek(0)
+            if decoder > 1 and (raster := _raster(file, head, stack)) is not None:
+                yield file, raster
+                return
+            with images.open(file) as image:
+                check_size(image.height, image.width)
+                yield file, image
+    # decoders raise many exceptions on damaged input: OSError, SyntaxError, ValueError, RuntimeError,
+    # struct.error, IndexError, DecompressionBombError, MemoryError ...
+    except Exception as error:
+        raise UnreadableImage(_reason(source, error)) from error
+
+
+def _raster(file: IO[bytes], head: bytes, stack: ExitStack) -> Raster | None:
+    """Open a file of a format that is not left to Pillow; None for all others."""
+    if head.startswith(arrays.MAGIC):
+        return arrays.open_npy(file)
+    if dicom.starts_as_dicom(head):  # before TIFF: its preamble may be a TIFF header
+        return dicom.open_dicom(file)
+    return stack.enter_context(tiff.open_tiff(file)) if head.startswith(tiff.MAGIC) else None
+
+
+def _turned(pixels: Pixels, orientation: object) -> Pixels:
+    # torchvision's own turning misses XMP, and EXIF behind XMP
+    if orientation == 1:
+        return pixels
+    image = torch.from_numpy(pixels)
+    return (image.mT if orientation in (5, 6, 7, 8) else image).flip(mirrored(orientation)).numpy()
+
+
+def _small_jpeg(source: str | IO[bytes]) -> tuple[bytes, tuple[int, int]] | None:
+    """Return the content of a small, complete JPEG, and its height and width. None if Pillow is needed."""
+    if not isinstance(source, str):
+        return None
+    try:
+        if os.path.getsize(source) > _SMALL:
+            return None
+        with open(source, "rb", buffering=0) as file:
+            encoded = file.readall()
+    except OSError:
+        return None
+    size = _size_of_jpeg(encoded) if encoded.startswith(b"\xff\xd8") else None
+    if size is None or not 0 < size[0] * size[1] <= _SMALL_PIXELS or max(size) > MOST_ASPECT * min(size):
+        return None
+    return encoded, size
+
+
+def _size_of_jpeg(encoded: bytes) -> tuple[int, int] | None:
+    """Return height and width of a complete JPEG, or None if its header is not enough to find them."""
+    at, end = 2, len(encoded) - 9 if encoded.endswith(b"\xff\xd9") else 0
+    while at < end and encoded[at] == 0xFF:
+        mark = encoded[at + 1]
+        if mark == 0xE1:  # EXIF, which may rotate the image
+            return None
+        if 0xC0 <= mark <= 0xCF and mark not in (0xC4, 0xC8, 0xCC):
+            return int.from_bytes(encoded[at + 5 : at + 7]), int.from_bytes(encoded[at + 7 : at + 9])
+        at += 2 + 256 * encoded[at + 2] + encoded[at + 3]
+    return None
+
+
+def _native_jpeg(encoded: bytes) -> Pixels | None:
+    """Decode an RGB or grey JPEG to uint8 (3, H, W); return None if torchvision cannot."""
+    decode = _decoder()
+    if decode is None:
+        return None
+    try:
+        pixels: Pixels = decode(torch.frombuffer(bytearray(encoded), dtype=torch.uint8)).numpy()
+    except RuntimeError:
+        return None
+    if len(pixels) == 1:
+        return np.repeat(pixels, 3, axis=0)
+    return pixels if len(pixels) == 3 else None  # CMYK has 4
+
+
+@cache
+def _decoder() -> Callable[[Tensor], Tensor] | None:
+    """Return the function that `torchvision.io.decode_jpeg` calls, or None without it.
+
+    It returns images as they are stored, with the file's own channels.
+    """
+    try:
+        vision = importlib.import_module("torchvision.io")
+    except ImportError:
+        return None
+    # it is deprecated since torchvision 0.29; without it Pillow reads the same pixels
+    decode = getattr(torch.ops.image, "decode_jpeg", None)
+    if decode is None:
+        return None
+    mode = vision.ImageReadMode.UNCHANGED.value
+    return lambda encoded: cast(Tensor, decode(encoded, mode, False))
+
+
+def _reason(source: object, error: Exception) -> str:
+    if type(error).__name__ == "UnidentifiedImageError":
+        return "not an image, or damaged at its start"
+    text = " ".join(str(error).replace(repr(source), "").split()).strip(" :")[:200]
+    return text or type(error).__name__
+
+
+def shrink_to(size: int, height: int, width: int) -> int:
+    """Return by which factor (8, 4, 2 or 1) an image may be shrunk before ``resize_square``.
+
+    It is the largest that leaves the image at least twice as large as the result. Pixels then differ on
+    average by less than 1 of 255 from those made from the full image.
+    """
+    return next(factor for factor in (8, 4, 2, 1) if factor == 1 or min(height, width) >= 2 * size * factor)

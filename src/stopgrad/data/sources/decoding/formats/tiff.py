@@ -1,0 +1,192 @@
+"""TIFF files, also GeoTIFF, OME, ImageJ and slide scans, read by tifffile.
+
+A file's image is its first series that is no preview. Of a pyramid, the largest level within the limits is
+read. Other files that the metadata name are never opened.
+"""
+
+import math
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import cached_property
+from typing import IO, Any
+
+import numpy as np
+
+from stopgrad.data.sources.decoding.formats.arrays import BANDS, arranged, guess_axes, sizes
+from stopgrad.data.sources.decoding.formats.pillow import ORIENTATION, eight_bit, pillow
+from stopgrad.data.sources.decoding.formats.raster import (
+    DOUBTFUL,
+    MOST_PIXELS,
+    OPAQUE,
+    Form,
+    Raster,
+    Values,
+    check_size,
+    library,
+    opacity,
+    type_of,
+    upright,
+    with_gaps,
+)
+
+MAGIC = (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")
+_WHITE_IS_ZERO, _GREY, _RGB, _PALETTE, _CMYK, _YCBCR = 0, 1, 2, 3, 5, 6
+_LAB = (8, 9, 10)
+_PREMULTIPLIED, _ALPHA = 1, 2
+_JPEG = (6, 7)
+_PHOTOMETRIC, _GDAL_NODATA = 262, 42113
+_ONE_FILE = {"_multifile": False, "is_mmstack": False, "is_ndtiff": False}
+
+
+@contextmanager
+def open_tiff(file: IO[bytes]) -> Iterator[Raster]:
+    """Read the header of a TIFF file."""
+    library("imagecodecs")
+    for flags in ({}, {"is_ome": False}, {"is_ome": False, "is_imagej": False}):
+        with library("tifffile").TiffFile(file, offset=0, **_ONE_FILE, **flags) as tiff:
+            main, *rest = _without_previews(tiff.series)
+            if main.kind == "ome" and any(page is None for page in main):
+                continue  # the metadata describe several files
+            if main.kind == "imagej" and len(main) * main.keyframe.size > main.size:
+                continue  # they describe only some of the pages
+            alike = [one for one in rest if _alike(one, main)]
+            raster = _together([_Series(file, one).raster() for one in (main, *alike)])
+            yield replace(raster, form=raster.form._replace(others=len(rest) - len(alike)))
+            return
+
+
+def _without_previews(series: list[Any]) -> list[Any]:
+    if not series:
+        raise ValueError("the file is truncated, or holds no image")
+    series = [one for one in series if not (one.keyframe.is_mask or one.keyframe.is_reduced)] or series
+    areas = [one.keyframe.imagelength * one.keyframe.imagewidth for one in series]
+    least = max(areas) / 16
+    return [one for one, area in zip(series, areas, strict=True) if area >= least]
+
+
+def _alike(one: Any, other: Any) -> bool:
+    return bool((one.shape, one.axes, one.dtype) == (other.shape, other.axes, other.dtype))
+
+
+def _together(series: list[Raster]) -> Raster:
+    """Join series of one shape, such as pages that were appended one by one, as frames."""
+    first = series[0]
+    series, each = [one for one in series if one.form == first.form], first.form.frames
+    if len(series) == 1:
+        return first
+    grey = first.form.bands == each == 1 and not first.form.alpha
+    form = first.form._replace(frames=each * len(series), pages=grey)
+    return Raster(first.height, first.width, form, lambda i: series[i // each].frame(i % each))
+
+
+class _Series:
+    """Pages of one size and number type that form an array."""
+
+    def __init__(self, file: IO[bytes], series: Any) -> None:
+        small = (one for one in series.levels if math.prod(sizes(one.shape, one.axes)[2:]) <= MOST_PIXELS)
+        self.file, self.series = file, next(small, series)
+        self.page = page = self.series.keyframe
+        self.shape, self.axes = self.series.shape, self.series.axes
+        if self.series.kind == "shaped" and set(self.axes) <= set("QYX"):
+            self.axes = guess_axes(self.shape)  # tifffile writes an array (H, W, 13) as H pages
+        self.frames, self.bands, self.height, self.width = sizes(self.shape, self.axes)
+        self.colours = page.photometric
+        if self.colours == _PALETTE and (self.bands > page.samplesperpixel or page.colormap is None):
+            self.colours = _GREY  # a microscope's table for display
+        self.orientation = page.tags.valueof(ORIENTATION)
+        self.bits = int(np.max(page.bitspersample))
+        self.plain = 1 if self.colours in (_WHITE_IS_ZERO, _GREY) else 3
+        self.extra = page.extrasamples[0] if page.extrasamples else _ALPHA if self.colours == _RGB else None
+
+    def raster(self) -> Raster:
+        page, kind = self.page, type_of(self.series.dtype)
+        check_size(self.height, self.width, self.bands * (self.frames if self._pages is None else 1))
+        # some writers overstate the length of the last piece, so decoding decides
+        ends = map(sum, zip(page.dataoffsets, page.databytecounts, strict=False))
+        if max(ends, default=math.inf) > page.parent.filehandle.size:
+            self.frame(0)
+        if self.colours in (_PALETTE, _CMYK) or self._for_pillow:
+            form = Form(frames=self.frames)
+        elif self.extra in (_PREMULTIPLIED, _ALPHA) and self.bands == self.plain + 1:
+            form = Form(self.plain, kind, self.frames, DOUBTFUL)
+        else:
+            unnamed = self.bands == 1 < self.frames and set(self.axes) <= set("QIYXS")
+            form = Form(self.bands, kind, self.frames, OPAQUE, unnamed and self.bits > 1)
+        sides = (self.width, self.height) if self.orientation in (5, 6, 7, 8) else (self.height, self.width)
+        return Raster(*sides, form, self.frame)
+
+    def frame(self, number: int) -> Values:
+        if self._for_pillow:
+            with suppress(OSError, EOFError):  # tifffile knows more compressions
+                return self._by_pillow(number)
+        if self._pages is None:
+            values = self._whole[number]
+        else:
+            pages = [self.series[i].asarray(maxworkers=1) for i in self._pages[number].tolist()]
+            planes = [arranged(one.reshape(self.page.shape), self.page.axes)[0] for one in pages]
+            values = planes[0] if len(planes) == 1 else np.concatenate(planes)
+        return upright(self._interpreted(values), self.orientation)
+
+    @cached_property
+    def _pages(self) -> Values | None:
+        """The pages of each frame, (frames, pages); None if only the whole series can be read."""
+        outer = len(self.axes) - len(self.page.axes)
+        count = math.prod(self.shape[:outer])
+        flat = set(self.page.axes) <= set(BANDS + "YX") and self.axes.endswith(self.page.axes)
+        if not flat or self.shape[outer:] != self.page.shape or count != len(self.series):
+            return None
+        if count > self.page.parent.filehandle.size:
+            raise ValueError("the file is truncated")
+        return arranged(np.arange(count).reshape(self.shape[:outer]), self.axes[:outer])[:, :, 0, 0]
+
+    @cached_property
+    def _whole(self) -> Values:
+        return arranged(self.series.asarray(maxworkers=1).reshape(self.shape), self.axes)
+
+    @property
+    def _for_pillow(self) -> bool:
+        """Whether this is an 8-bit picture whose colours need a conversion, which Pillow has."""
+        picture = self.bands == self.page.samplesperpixel and self.bits <= 8 and self._pages is not None
+        coded = self.colours == _RGB and (
+            (self.page.compression in _JPEG and self.bands == 3)
+            or (self.extra == _PREMULTIPLIED and self.bands == 4)
+        )
+        return picture and (coded or self.colours in (_PALETTE, _CMYK, _YCBCR, *_LAB))
+
+    def _by_pillow(self, number: int) -> Values:
+        if self.page.is_subifd or self.page.parent.pages.first.size > 3 * MOST_PIXELS:
+            raise OSError("Pillow cannot reach this page")
+        with pillow().open(self.file, formats=["TIFF"]) as image:
+            image.seek(self.series[number].index)
+            return eight_bit(image, 3)
+
+    def _interpreted(self, values: Values) -> Values:
+        """Turn stored numbers into values that grow with the brightness."""
+        top = 2**self.bits - 1 if values.dtype.kind in "ub" else 0
+        if self.colours == _PALETTE:
+            table = self.page.colormap
+            return (table >> 8 if table.max() > 255 else table).astype(np.uint8)[:, values[0].astype(int)]
+        if self.colours == _CMYK:
+            light = 1 - values / np.float32(top or 1)
+            return np.rint(255 * light[:3] * light[3]).clip(0, 255).astype(np.uint8)
+        if self.colours in _LAB or (self.colours == _YCBCR and self.page.compression not in _JPEG):
+            raise ValueError(f"{self.colours.name} colours of this kind cannot be read; save it as RGB")
+        if type_of(values.dtype):
+            values = with_gaps(values, self._nodata)
+        elif self.bits < 8 and isinstance(self.page.bitspersample, int):
+            values, top = (values.astype(np.uint16) * 255 // top).astype(np.uint8), 255
+        premultiplied = self.extra == _PREMULTIPLIED and self.bands == self.plain + 1 and self.bits > 8
+        if premultiplied and (alpha := opacity(values)) is not None:
+            values[:-1] /= np.where(alpha > 0, alpha, 1)
+        if self.colours == _WHITE_IS_ZERO and (_PHOTOMETRIC in self.page.tags or self.bits <= 8):
+            grey = 1 if self.extra in (_PREMULTIPLIED, _ALPHA) else len(values)
+            values = np.concatenate([top - values[:grey], values[grey:]])
+        return values
+
+    @property
+    def _nodata(self) -> float | None:
+        try:
+            return float(str(self.page.tags.valueof(_GDAL_NODATA)).replace(",", "."))
+        except ValueError:
+            return None

@@ -1,0 +1,1 @@
+"""Find images in folders, shards and Hugging Face data sets."""

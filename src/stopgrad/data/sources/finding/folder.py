@@ -1,0 +1,202 @@
+"""Any folder of images. Its labels, splits and groups come from its subfolders, or from a table."""
+
+import fnmatch
+import os
+import re
+from array import array
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from itertools import compress
+from pathlib import Path
+
+import numpy as np
+
+from stopgrad.data.sources.assemble import Found, grouped
+from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.decoding.decode import printable
+from stopgrad.data.sources.finding.folder_index import Index, index_folder
+from stopgrad.data.sources.labels.folder_layout import (
+    FEWEST_GROUPS,
+    Folder,
+    Layout,
+    band_files,
+    guessed_layout,
+    mask_files,
+    mask_folders,
+    stated_layout,
+)
+from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
+from stopgrad.data.sources.labels.usual_names import composed, counted, some
+from stopgrad.data.sources.parts import Skipped
+from stopgrad.data.sources.settings import NONE, RULES, DataSettings
+from stopgrad.data.sources.splits import legacy_rules
+from stopgrad.data.sources.splits.partition import PARTS
+from stopgrad.errors import UsageError
+
+Images = dict[Folder, dict[str, int]]
+"""For each folder, the row of each of its images by name."""
+Column = list[str | None]
+"""A value, or none, for each row of the index."""
+_MASKS = "masks; they are read if data.layout is set"
+
+
+def find_folder(settings: DataSettings) -> Found:
+    """Find the images below ``settings.dir``, and what the folder says about them.
+
+    Raises:
+        UsageError: if there is no such folder, or if its table or the settings do not fit it.
+    """
+    if settings.dir is None:
+        raise UsageError("data folder: needs --data-dir, the folder with your images")
+    if settings.rules_in_use < RULES:
+        return legacy_rules.read_folder(
+            index_folder(settings.dir, settings.workers, every=True), settings.rules
+        )
+    index = index_folder(settings.dir, settings.workers)
+    images, skipped, notes = _images(index, settings)
+    layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
+    if settings.group is None and (bands := band_files(images)):
+        notes.append(
+            f"read as separate images: {some(bands)}; if they are bands of one, save them in one file, or "
+            "keep them in one split with data.group"
+        )
+    rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
+    members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
+    table = _table(index, rows.tolist(), settings)
+    notes += [*layout.notes, *table.notes]
+    if "label" not in table.columns:
+        notes += layout.class_notes
+    elif settings.layout == "auto" and not _same_classes(layout, members, table):
+        folders, layout.group = {*layout.label.values(), *layout.group.values()}, {}
+        if len(folders) >= FEWEST_GROUPS and settings.group is None and "group" not in table.columns:
+            notes.append(
+                f"the images of folders like {some([min(folders)])}/ may be in several splits; for patients "
+                "or clips, add --set data.group=folder"
+            )
+    if stated := table.columns.get("split"):
+        moved = [
+            row
+            for one, own in layout.split.items()
+            if own != "train"
+            for row in members[one]
+            if stated.get(row) == "train"
+        ]
+        if moved:
+            notes.append(
+                f"{counted(len(moved))} in the folders of val or test, but in train by the table, which "
+                f"decides: {some(map(index.store.name, moved))}"
+            )
+    unread = [path for path in index.tables if path.rpartition("/")[2].lower() not in FOUND_BY_ITSELF]
+    if "label" not in table.columns and not layout.label and unread and settings.labels is None:
+        notes.append(f"if {some(unread)} has labels, name it with --labels")
+
+    def column(role: str, of_folder: dict[Folder, str]) -> Column:
+        values: Column = [None] * len(index.store)
+        for folder, value in of_folder.items() if role == "split" or role not in table.columns else ():
+            shown = composed(printable(value))
+            for row in members[folder]:
+                values[row] = shown
+        for row, value in table.columns.get(role, {}).items():
+            values[row] = value
+        return values
+
+    if settings.group is not None:
+        layout.group = {one: "/".join(one) for one in members if one and settings.group == "folder"}
+    groups = _by_pattern(index, rows.tolist(), settings, notes) or column("group", layout.group)
+    splits = column("split", layout.split)
+    of_group = {group: split for group, split in zip(groups, splits, strict=True) if group and split}
+    own = (splits[row] or of_group.get(groups[row] or "", "train") for row in rows.tolist())
+    part = np.fromiter(map(PARTS.index, own), np.int8)
+    label, names = grouped(column("label", layout.label), numbers="label" in table.columns)
+    group, group_names = grouped(groups)
+    return Found(
+        index.store, index.checks, {name: rows[part == number] for number, name in enumerate(PARTS)}, label,
+        names, (*index.skipped, *skipped), group if group_names else None, group_names,
+        table.rows_without_file, tuple(notes),
+    )  # fmt: skip
+
+
+def _same_classes(layout: Layout, members: Mapping[Folder, Iterable[int]], table: LabelTable) -> bool:
+    """Whether the labels of a table are the classes of the folders, perhaps under other names."""
+    labels = table.columns["label"]
+    pairs = {
+        (name, labels[row]) for one, name in layout.label.items() for row in members[one] if row in labels
+    }
+    return 1 < len(pairs) == len(dict(pairs)) == len({label for _, label in pairs})
+
+
+def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:
+    """Return the readable images that are neither excluded nor masks, what was left out, and notes."""
+    patterns = {text: _matcher(text) for text in settings.exclude}
+    excluded = dict.fromkeys(patterns, 0)
+    by_path: dict[str, dict[str, int]] = defaultdict(dict)
+    for row, (path, height) in enumerate(zip(index.store.paths, index.checks.height.tolist(), strict=True)):
+        if patterns and (
+            hit := next((text for text, one in patterns.items() if one.match(composed(path))), None)
+        ):
+            excluded[hit] += 1
+        elif height > 0:
+            above, _, name = path.rpartition("/")
+            by_path[above][name] = row
+    images = {tuple(path.split("/")) if path else (): own for path, own in by_path.items()}
+    skipped = [Skipped(text, "data.exclude", count) for text, count in excluded.items() if count]
+    notes = [f"data.exclude: no image is called {text}" for text, count in excluded.items() if not count]
+    if settings.layout == "auto":
+        tops, masks = set(mask_folders(images)), defaultdict[str, list[str]](list)
+        for folder, own in list(images.items()):
+            if top := next((folder[:n] for n in range(len(folder) + 1) if folder[:n] in tops), None):
+                masks[f"in {top[-1]}/"] += images.pop(folder)
+            elif names := sorted(mask_files(own)):
+                masks[""] += names
+                for name in names:
+                    del own[name]
+        skipped += [
+            Skipped(some([where or f"like {own[0]}"]), _MASKS, len(own)) for where, own in masks.items()
+        ]
+    return images, skipped, notes
+
+
+def _matcher(pattern: str) -> re.Pattern[str]:
+    """Return an expression for the paths in which a file or folder, at any depth, has this pattern."""
+    name = composed(pattern).replace("\\", "/").removeprefix("./").strip("/")
+    forms = (before + name + after for before in ("", "*/") for after in ("", "/*"))
+    return re.compile("|".join(map(fnmatch.translate, forms)), re.IGNORECASE)
+
+
+def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
+    """Read the table that the settings name, or those that lie in the folder under a usual name."""
+    root = index.store.root
+    if settings.labels is None:
+        files = [root / path for path in index.tables if path.rpartition("/")[2].lower() in FOUND_BY_ITSELF]
+    elif settings.labels == NONE:
+        files = []
+    else:
+        named = Path(os.path.expanduser(settings.labels))
+        files = [root / named if not os.path.exists(named) and os.path.exists(root / named) else named]
+    if not files or not rows:
+        if rows and settings.labels != NONE and (name := settings.label or settings.group_column):
+            raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
+        return LabelTable()
+    paths = Texts(compress(index.store.paths, np.isin(np.arange(len(index.store)), rows)))
+    table = read_tables(files, root, paths, settings)
+    for role, column in table.columns.items():
+        table.columns[role] = {rows[at]: value for at, value in column.items()}
+    return table
+
+
+def _by_pattern(index: Index, rows: Iterable[int], settings: DataSettings, notes: list[str]) -> Column | None:
+    """Return the groups that ``data.group`` finds in the paths, if it is a regular expression."""
+    if (pattern := settings.group_pattern) is None:
+        return None
+    groups: Column = [None] * len(index.store)
+    without = []
+    for row in rows:
+        if match := pattern.search(name := composed(index.store.name(row))):
+            groups[row] = "/".join(match.groups(""))
+        else:
+            without.append(name)
+    if without and not any(groups):
+        raise UsageError(f"data.group={settings.group}: matches no path, such as {some(without[:1])}")
+    if without:
+        notes.append(f"data.group does not match {counted(len(without))}: {some(without)}")
+    return groups

@@ -1,0 +1,298 @@
+"""Tar files (shards) in the format of WebDataset. The files of a sample are adjacent and share a name.
+
+    cat/0001.jpg  cat/0001.cls  cat/0001.json  cat/0002.jpg ...
+
+Each shard is indexed once. The positions of its images, which of them are readable, and the labels are kept
+in the user's cache folder, with the size and modification time of the shard. Then any sample can be read at
+any time, as in a folder, so that order, resuming and the shares of the ranks are exact.
+
+Parts: if the names of all shards contain ``train``, ``val`` or ``test`` (``imagenet-train-0001.tar``,
+``val/0001.tar``), these are the parts.
+
+Samples are named as in WebDataset: https://github.com/webdataset/webdataset, ``base_plus_ext``.
+"""
+
+import io
+import json
+import logging
+import os
+import re
+import tarfile
+from array import array
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from glob import glob, has_magic
+from pathlib import Path
+
+import numpy as np
+import torch
+
+from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped, skipped_rows
+from stopgrad.data.sources.blobs import Columns, Texts
+from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
+from stopgrad.data.sources.decoding.decode import SUFFIXES, UnreadableImage, printable
+from stopgrad.data.sources.parts import Skipped
+from stopgrad.data.sources.settings import DataSettings
+from stopgrad.errors import UsageError, require
+
+log = logging.getLogger(__name__)
+
+#: default suffix of the files that hold the labels
+LABEL = "cls"
+_NAME = re.compile(r"^((?:.*/|)[^.]+)[.]([^/]*)$")
+_REMOTE = ("pipe:", "http:", "https:", "s3:", "gs:", "hf:")
+
+
+def find_webdataset(settings: DataSettings) -> Found:
+    """Find the samples in the shards that ``settings.dir`` names: a folder, a file, or a pattern of files.
+
+    Raises:
+        UsageError: if there is no shard, or one is compressed or not a tar file.
+        MissingExtra: for a pattern with braces, if the extra ``data`` is not installed.
+    """
+    if settings.dir is None:
+        raise UsageError(
+            'data webdataset: needs the shards, such as --data-dir "FOLDER/train-{000..099}.tar"'
+        )
+    pattern = str(settings.dir)
+    paths = find_shards(pattern)
+    shards = [_shard(path, f"{i} of {len(paths)}", settings) for i, path in enumerate(paths, 1)]
+    store = Shards(pattern, shards)
+    checks, skipped = Checks.none(len(store)), []
+    for shard, start in zip(shards, store.starts.tolist(), strict=True):
+        own = np.arange(len(shard.names))
+        checks.carry(shard.checks, own, start + own)
+        if shard.broken:
+            skipped.append(Skipped(printable(shard.path), shard.broken))
+    group, names = grouped((label or None for shard in shards for label in shard.labels), numbers=True)
+    rows = checks.readable
+    _tell_of_unlabelled(store, rows[group[rows] < 0], len(rows), settings.label)
+    part = np.repeat(_parts(paths), [len(shard.names) for shard in shards])[rows]
+    by_part = {name: rows[part == name] for name in ("train", "val", "test")}
+    skipped += skipped_rows(store, checks)
+    return Found(store, checks, by_part, group, names, tuple(skipped))
+
+
+def find_shards(pattern: str) -> list[str]:
+    """Return the tar files in a folder, or the files that match a pattern with braces or wildcards.
+
+    Raises:
+        UsageError: if there is no file, or a file that the pattern names is missing.
+        MissingExtra: for braces, if the extra ``data`` is not installed.
+    """
+    if pattern.startswith(_REMOTE):
+        raise UsageError(f"data webdataset: {pattern}: only files on disk can be read; copy the shards there")
+    if os.path.isdir(pattern):
+        found = sorted(str(path) for path in Path(pattern).rglob("*.tar"))
+    else:
+        found, slashed = [], pattern.replace(os.sep, "/")  # braceexpand would remove backslashes
+        for each in require("braceexpand", "data").braceexpand(slashed) if "{" in pattern else [pattern]:
+            found += sorted(glob(each, recursive=True)) if has_magic(each) else [each]
+    missing = [path for path in found if not os.path.isfile(path)]
+    if missing or not found:
+        which = f"{missing[0]}: no such file" if missing else f"{pattern}: no shards (*.tar) found"
+        raise UsageError(f"data webdataset: {which}")
+    return list(dict.fromkeys(found))
+
+
+@dataclass(frozen=True, eq=False)
+class _Shard:
+    """The N samples of a tar file: names, offsets and sizes of their images, and labels ("" for none)."""
+
+    path: str
+    names: Texts
+    offset: Ints
+    size: Ints
+    labels: Texts
+    checks: Checks
+    broken: str = ""  # why the rest of the shard is missing
+
+
+class Shards:
+    """Store of the images in tar files. Each is read directly, without reading what comes before it."""
+
+    near = None
+
+    def __init__(self, place: str, shards: Sequence[_Shard]) -> None:
+        self.place = place
+        self._paths = [shard.path for shard in shards]
+        self._called = _below_all(self._paths)
+        self._names = [shard.names for shard in shards]
+        counts = [len(names) for names in self._names]
+        # tensors are shared with worker processes, both forked and spawned ones
+        self._starts = torch.tensor([0, *counts]).cumsum(0)
+        self._offset = torch.cat([torch.from_numpy(shard.offset) for shard in shards])
+        self._size = torch.cat([torch.from_numpy(shard.size) for shard in shards])
+
+    @property
+    def starts(self) -> Ints:
+        """The first row of each shard, int64 (shards,)."""
+        return self._starts[:-1].numpy()
+
+    def __len__(self) -> int:
+        return len(self._offset)
+
+    def name(self, row: int) -> str:
+        """The shard and the name of the file in it."""
+        shard, within = self._find(row)
+        return printable(f"{self._called[shard]}/{self._names[shard][within]}")
+
+    def open(self, row: int) -> io.BytesIO:
+        """The image's bytes; `UnreadableImage` if the sample has none, or the shard is gone."""
+        if self._offset[row] < 0:
+            raise UnreadableImage("a sample without an image")
+        try:
+            with open(self._paths[self._find(row)[0]], "rb") as file:
+                file.seek(int(self._offset[row]))
+                return io.BytesIO(file.read(int(self._size[row])))
+        except OSError as error:
+            raise UnreadableImage(error.strerror or str(error)) from error
+
+    def location(self, row: int) -> tuple[str, int]:
+        """Return the shard of an image, and where it begins in there."""
+        return self._paths[self._find(row)[0]], int(self._offset[row])
+
+    def _find(self, row: int) -> tuple[int, int]:
+        shard = int(torch.searchsorted(self._starts, row, right=True)) - 1
+        return shard, row - int(self._starts[shard])
+
+
+def _below_all(paths: Sequence[str]) -> list[str]:
+    """Return the paths relative to their common folder."""
+    common = os.path.commonpath([os.path.dirname(os.path.abspath(path)) for path in paths])
+    return [os.path.relpath(path, common).replace(os.sep, "/") for path in paths]
+
+
+def _parts(paths: Sequence[str]) -> list[str]:
+    """Return the part of each shard, from its name. All are train if not every name contains a part."""
+    named = [
+        {PART_NAMES.get(word) for word in re.split("[^a-z]+", p.lower())} - {None} for p in _below_all(paths)
+    ]
+    if any(len(names) != 1 for names in named) or {"train"} not in named:
+        return ["train"] * len(paths)
+    return [str(name) for names in named for name in names]
+
+
+def _tell_of_unlabelled(store: Shards, rows: Ints, images: int, label: str | None) -> None:
+    if not len(rows):
+        return
+    first = store.name(int(rows[0]))
+    if label is not None:
+        raise UsageError(f"data webdataset: {len(rows)} images have no label .{label}, the first is {first}")
+    if len(rows) < images:
+        log.warning("%s: %d images have no label (first: %s)", store.place, len(rows), first)
+
+
+# ---- the index of a shard
+
+
+def _shard(path: str, number: str, settings: DataSettings) -> _Shard:
+    """Return the samples of a shard, from the cache if the shard has not changed."""
+    info = os.stat(path)
+    key = "\0".join([os.path.realpath(path), settings.image or "", settings.label or ""])
+    stamp = np.array([info.st_size, info.st_mtime_ns])
+    known = read_cache("shard", key)
+    if known and np.array_equal(known["stamp_of_file"], stamp):
+        names, labels = (Texts.of_columns(known, name) for name in ("names", "labels"))
+        checks, broken = Checks.of_columns(known), str(known["broken"])
+        shard = _Shard(path, names, known["offset"], known["size"], labels, checks, broken)
+    else:
+        shard = _list_shard(path, settings)
+
+    def save() -> None:
+        columns: Columns = {
+            "stamp_of_file": stamp,
+            "offset": shard.offset,
+            "size": shard.size,
+            "broken": np.array(shard.broken),
+            **shard.names.columns("names"),
+            **shard.labels.columns("labels"),
+            **shard.checks.columns(),
+        }
+        write_cache("shard", key, columns)
+
+    title = f"Checking images, shard {number}"
+    shard.checks.complete(Shards(path, [shard]), title, settings.workers, save)
+    return shard
+
+
+@dataclass
+class _Sample:
+    key: str
+    members: dict[str, tuple[str, int, int]] = field(default_factory=dict)  # suffix -> name, offset, size
+    label: str = ""
+
+
+def _list_shard(path: str, settings: DataSettings) -> _Shard:
+    """Read the headers of all members, and the labels, but not the images."""
+    names, labels, broken = [], [], ""
+    offset, size = array("q"), array("q")
+    try:
+        with tarfile.open(path, "r:") as tar:
+            for sample in _samples(tar, settings.label or LABEL):
+                if not sample.members:
+                    continue  # the empty one before the first
+                name, at, many = _image_of(sample, settings.image)
+                names.append(name)
+                labels.append(sample.label)
+                offset.append(at)
+                size.append(many)
+    except (tarfile.TarError, OSError, EOFError) as error:
+        if not names:
+            raise UsageError(
+                f"data webdataset: {path}: not an uncompressed tar file ({error}); "
+                "if it is compressed, decompress it first, for example with gunzip"
+            ) from error
+        broken = f"cut off or damaged after {len(names)} samples: {error}"
+    starts, sizes = (np.array(column, dtype=np.int64) for column in (offset, size))
+    return _Shard(path, Texts(names), starts, sizes, Texts(labels), Checks.none(len(names)), broken)
+
+
+def _samples(tar: tarfile.TarFile, label: str) -> Iterator[_Sample]:
+    """Yield samples: adjacent members whose names agree up to the first dot after the last slash."""
+    in_json = label.lower().startswith("json.")
+    suffix_of_label, _, key_of_label = label.partition(".") if in_json else (label, "", "")
+    sample = _Sample("")
+    try:
+        for member in tar:
+            match = _NAME.match(member.name)
+            if not match or not member.isreg() or member.issparse():
+                continue
+            key, suffix = match[1], match[2].lower()
+            if key != sample.key or suffix in sample.members:
+                yield sample
+                sample = _Sample(key)
+            sample.members[suffix] = (member.name, member.offset_data, member.size)
+            if suffix == suffix_of_label.lower() and (content := tar.extractfile(member)) is not None:
+                sample.label = _label(content.read(), key_of_label)
+        _require_end(tar)
+    except tarfile.TarError:
+        yield sample
+        raise
+    yield sample
+
+
+def _require_end(tar: tarfile.TarFile) -> None:
+    # tarfile also stops at a damaged header; at the real end is a block of zeros, or the file ends
+    assert tar.fileobj is not None
+    tar.fileobj.seek(tar.offset)
+    if tar.fileobj.read(tarfile.BLOCKSIZE).strip(b"\0"):
+        raise tarfile.ReadError("damaged header of a file in it")
+
+
+def _label(content: bytes, key: str) -> str:
+    """Return a label as text: the whole content, or the value of ``key`` in a JSON object; "" if missing."""
+    try:
+        value = json.loads(content).get(key) if key else content.decode().strip()
+    except (ValueError, AttributeError):
+        return ""
+    return str(value) if isinstance(value, str | int) and not isinstance(value, bool) else ""
+
+
+def _image_of(sample: _Sample, suffix: str | None) -> tuple[str, int, int]:
+    """Name, offset and size of the sample's image; offset -1 if it has none."""
+    # an array beside a picture is usually its vector or its mask
+    for own, place in sorted(sample.members.items(), key=lambda member: member[0] == "npy"):
+        if f".{own}" in SUFFIXES if suffix is None else own == suffix.lower():
+            return place
+    return sample.key, -1, 0

@@ -1,0 +1,1 @@
+"""Read labels, groups and given splits from the names of folders and from tables."""

@@ -1,0 +1,1 @@
+"""Divide images into train, validation and test parts, and store this division."""

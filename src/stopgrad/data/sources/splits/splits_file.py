@@ -1,0 +1,201 @@
+"""``splits.json``: which image a run has in which split. Later commands on the same images follow it."""
+
+import json
+import os
+import unicodedata
+import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+
+from stopgrad.data.sources.assemble import Found
+from stopgrad.data.sources.caches.file_checks import Ints, Store
+from stopgrad.data.sources.labels.usual_names import composed, counted, some
+from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.sources.parts import Files
+from stopgrad.data.sources.splits.holdout import TRAIN, UNUSED, Split, partition_of
+from stopgrad.data.sources.splits.partition import SPLIT_NAMES, Partition, split_by_row
+from stopgrad.errors import UsageError
+from stopgrad.files import write_text
+from stopgrad.stored.formats import SPLITS
+
+CHECKED = 2**16
+"""Number of bytes from the middle of a file that its checksum covers, besides its size."""
+_COMPARED = 32
+
+
+@dataclass(frozen=True, eq=False)
+class Kept:
+    """The N images of a run, in the order of their use.
+
+    ``split`` holds indices into `SPLIT_NAMES`. ``given`` are the splits that the source named itself, and
+    ``labelled`` says whether the run measures an accuracy.
+    """
+
+    ids: list[str]
+    split: Split
+    labels: list[str | None]
+    checksums: Ints
+    labelled: bool
+    given: list[str]
+    notes: list[str]
+
+    @classmethod
+    def read(cls, path: Path) -> "Kept | None":
+        """Read the file of a run, if there is one; `UsageError` if it is damaged, or of a later release."""
+        if not path.is_file():
+            return None
+        try:
+            content = json.loads(path.read_bytes())
+            SPLITS.check(content.get("format"), path)
+            ids, splits, labels, sums = (content["images"][k] for k in ("id", "split", "label", "checksum"))
+            if len({len(ids), len(splits), len(labels), len(sums)}) > 1:
+                raise ValueError("columns of different lengths")
+            split = np.fromiter(map(SPLIT_NAMES.index, splits), np.int8)
+            about = {key: content[key] for key in ("labelled", "given", "notes")}
+            return cls(ids, split, labels, np.array(sums, np.int64), **about)
+        except UsageError:
+            raise
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise UsageError(f"{path}: damaged; restore it, or delete it to draw the splits again") from error
+
+    def lies_in(self, root: Path) -> bool:
+        """Whether a folder holds these images: most of a sample of them, under the same names."""
+        sample = range(0, len(self.ids), max(1, len(self.ids) // _COMPARED))
+
+        def is_there(i: int) -> bool:
+            names = {self.ids[i], composed(self.ids[i]), unicodedata.normalize("NFD", self.ids[i])}
+            return any(_checksum(root / name) == self.checksums[i] for name in names)
+
+        return 2 * sum(map(is_there, sample)) > len(sample)
+
+    def rows_in(self, found: Found) -> Ints:
+        """Return the row of each image among those that were found now, or -1."""
+        place = {found.store.name(row): row for rows in found.rows.values() for row in rows.tolist()}
+        rows = np.array([place.pop(name, -1) for name in self.ids], np.int64)
+        place = {composed(name): row for name, row in place.items()}  # a copy to or from macOS renames files
+        for at in np.flatnonzero(rows < 0):
+            rows[at] = place.pop(composed(self.ids[at]), -1)
+        return rows
+
+    def split_in(self, found: Found) -> Split:
+        """Return the run's split for each row of what was found now, or -1."""
+        rows, split = self.rows_in(found), np.full(len(found.store), -1, np.int8)
+        split[rows[rows >= 0]] = self.split[rows >= 0]
+        return split
+
+    def changes(self, found: Found) -> tuple[list[str], list[str]]:
+        """Describe what has changed for the images of the run, and what is new. No file is read."""
+        rows, names = self.rows_in(found), [*found.names, None]
+        there, given = rows >= 0, split_by_row(found.rows, len(found.store))
+        pairs = zip(self.labels, found.label[rows].tolist(), strict=True)
+        other = there & np.array([then != names[now] for then, now in pairs])
+        had = np.array([label is not None for label in self.labels])
+        then = np.where(
+            np.isin(self.split, [SPLIT_NAMES.index(name) for name in self.given]), self.split, TRAIN
+        )
+        moved = there & (self.split != UNUSED) & (given[rows] != then) & (given[rows] != self.split)
+        torn = np.zeros(len(rows), bool)
+        if found.group is not None:
+            group = np.where(there, found.group[rows], -1)
+            held = (group >= 0) & (self.split != TRAIN)
+            torn = held & np.isin(group, group[self.split == TRAIN])
+        added = np.setdiff1d(np.flatnonzero(given >= 0), rows).tolist()
+        return [
+            *self._told("missing or unreadable", ~there),
+            *self._told("with another label", other & had),
+            *self._told("in another split", moved),
+            *self._told("held out, but now in a group with training images", torn),
+        ], [
+            *([f"{counted(len(added))} added ({some(map(found.store.name, added))})"] if added else []),
+            *self._told("labelled", other & ~had),
+        ]
+
+    def resumed(self, found: Found, workers: int | None) -> Partition:
+        """Return the partition that the run began with; `UsageError` names what makes this impossible."""
+        (changed, new), rows = self.changes(found), self.rows_in(found)
+        other = np.zeros(len(rows), bool)
+        other[rows >= 0] = _checksums(found.store, rows[rows >= 0], workers) != self.checksums[rows >= 0]
+        if changed := [*changed, *self._told("with other content", other)]:
+            raise UsageError(
+                f"--resume: {found.store.place} has changed: {', '.join([*changed, *new])}; undo this, or "
+                "start a new run with another --out"
+            )
+        notes = [f"since the run began: {', '.join(new)}; it continues without this change"] if new else []
+        return self.restored(found, notes)
+
+    def restored(self, found: Found, notes: list[str]) -> Partition:
+        """Return the run's partition of what was found, which must hold all its images with their labels."""
+        rows, label = self.rows_in(found), np.full(len(found.store), -1)
+        label[rows] = np.where([one is None for one in self.labels], -1, found.label[rows])
+        parts = {name: rows[self.split == number] for number, name in enumerate(SPLIT_NAMES)}
+        return partition_of(
+            replace(found, label=label, notes=()), parts, self.labelled, [*self.notes, *notes]
+        )
+
+    def _told(self, what: str, which: np.ndarray) -> list[str]:
+        names = sorted(self.ids[i] for i in np.flatnonzero(which))
+        return [f"{counted(len(names))} {what} ({some(names)})"] if names else []
+
+
+def keep_splits(path: Path, partition: Partition | None, workers: int | None = None) -> None:
+    """Write the splits of a run. Named data sets, which have no partition, never change and need no file."""
+    if partition is None:
+        return
+    rows, names = np.concatenate(list(partition.rows.values())), [*partition.names, None]
+    content = {
+        "labelled": partition.classes is not None,
+        "given": partition.given,
+        "notes": partition.notes,
+        "images": {
+            "id": [partition.store.name(row) for row in rows.tolist()],
+            "split": [name for name, own in partition.rows.items() for _ in range(len(own))],
+            "label": [names[label] for label in partition.label[rows].tolist()],
+            "checksum": _checksums(partition.store, rows, workers).tolist(),
+        },
+    }
+    write_text(path, json.dumps(SPLITS.stamped(content)) + "\n")
+
+
+followed: ContextVar[tuple[Kept | None, bool]] = ContextVar("followed", default=(None, False))
+"""The arguments of the innermost `following`."""
+
+
+@contextmanager
+def following(kept: Kept | None, exactly: bool = False) -> Iterator[None]:
+    """Context in which data are loaded with the splits of a run; new images get a split too.
+
+    With ``exactly``, as for resuming, new images and labels are left out, and any other change is an error.
+    """
+    token = followed.set((kept, exactly))
+    try:
+        yield
+    finally:
+        followed.reset(token)
+
+
+def _checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
+    """Return the checksums of files. Those of other images are 0: they would have to be read whole."""
+    if not isinstance(store, Files):
+        return np.zeros(len(rows), np.int64)
+    sums = in_parallel(partial(_of_row, store), rows.tolist(), "Computing checksums", workers)
+    return np.fromiter(sums, np.int64)
+
+
+def _of_row(store: Files, row: int) -> int:
+    return _checksum(store.open(row))
+
+
+def _checksum(path: str | Path) -> int:
+    try:
+        with open(path, "rb", buffering=0) as file:
+            size = os.fstat(file.fileno()).st_size
+            file.seek(max(0, size - CHECKED) // 2)
+            return zlib.crc32(file.read(CHECKED), size % 2**32)
+    except OSError:
+        return -1
