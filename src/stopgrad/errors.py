@@ -18,6 +18,10 @@ class PeerLost(RuntimeError):
     """Another process of a distributed run has ended. The command line prints one line and exits with 1."""
 
 
+class ReadFailure(UsageError):
+    """The machine could not read an image: its disk failed, its folder is gone, or memory ran out."""
+
+
 class MissingExtra(UsageError):
     """An optional dependency is not installed."""
 

@@ -134,3 +134,13 @@ def test_a_copy_with_names_in_another_normal_form_is_the_same_folder(tmp_path):
     assert kept.lies_in(tmp_path)
     with following(kept, exactly=True):
         assert load_dataset(at(tmp_path)).test.images.equal(before.test.images)
+
+
+@pytest.mark.parametrize("in_memory", [True, False])
+def test_parts_know_the_group_of_each_image(in_memory, tmp_path):
+    write(tmp_path, "x.jpg", "y.jpg", *(f"P{i % 8}_{i}.jpg" for i in range(32)))
+    data = load_dataset(at(tmp_path, group=r"(P\d)_"), in_memory=in_memory)
+    parts = (data.train.take(data.train.readable.flip(0)), data.val, data.test)
+    pairs = {(name[:2], int(group)) for one in parts for name, group in zip(one.ids, one.groups, strict=True)}
+    assert len(pairs) == len(dict(pairs)) == len({group for _, group in pairs}) == 10
+    assert load_dataset(at(tmp_path), in_memory=in_memory).train.groups is None

@@ -53,6 +53,12 @@ class Found:
     notes: tuple[str, ...] = ()
     contents: Contents = field(default_factory=Contents)
 
+    @property
+    def units(self) -> Ints:
+        """For each row of the store a number that it shares only with the other images of its group."""
+        own = np.arange(len(self.store))
+        return own if self.group is None else np.where(self.group < 0, own, len(own) + self.group)
+
     def settled(self, settings: DataSettings) -> "Found":
         """Decide how the images are read, see `settle`, and skip those that cannot be read so."""
         contents = settle(self.store, self.checks, np.concatenate(list(self.rows.values())), settings)
@@ -143,10 +149,11 @@ def never_kept(found: Found, rows: Ints, settings: DataSettings) -> FilePart:
 def _files(
     found: Found, rows: Ints, label: Ints | None, settings: DataSettings, cache: Shrunk | None
 ) -> FilePart:
+    groups = None if found.group is None else torch.from_numpy(found.units[rows])
     return FilePart(
         found.store, None if label is None else torch.from_numpy(label[rows]), settings.reading,
         settings.image_size, torch.from_numpy(rows), legacy_resize=settings.rules == 1,
-        workers=settings.workers, cache=cache,
+        workers=settings.workers, cache=cache, groups=groups,
     )  # fmt: skip
 
 

@@ -29,6 +29,9 @@ from stopgrad.data.sources.decoding.decode import (
     reading_of,
     shrink_to,
 )
+from stopgrad.data.sources.decoding.failures import (
+    FileGone,
+)
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.splits.partition import Partition
@@ -39,6 +42,8 @@ log = logging.getLogger(__name__)
 
 HELD = 2500
 """Maximum number of images that are set aside for each of validation and test."""
+MOST_GONE = 0.01
+"""Once this share of the images has been replaced, a deleted file is an error."""
 ENOUGH = 256
 """Number of images that are enough to measure the spread and the quality of their vectors."""
 
@@ -70,7 +75,9 @@ class Skipped:
 
 
 NO_IMAGES = "no images"
-_INTACT = re.compile("data.bands|data.decoder|exceeds limit|an array|not installed|without an image")
+_INTACT = re.compile(
+    "data.bands|data.decoder|exceeds limit|an array|not installed|not accessible|without an image"
+)
 """Words in the reasons for skipping a file that is not damaged."""
 
 
@@ -101,12 +108,14 @@ class ArrayPart:
     """Images of one size in memory: ``images`` uint8 (N,C,H,W), ``labels`` int64 (N,) or None.
 
     ``damaged`` lists the images that were left out because they could not be decoded or differ in size.
+    ``groups`` is as for `FilePart`.
     """
 
     images: Tensor
     labels: Tensor | None
     ids: Sequence[str]
     damaged: tuple[Skipped, ...] = ()
+    groups: Tensor | None = None
 
     def __len__(self) -> int:
         return len(self.images)
@@ -127,7 +136,10 @@ class ArrayPart:
     def take(self, rows: Tensor) -> "ArrayPart":
         """Return a part with only the images ``rows`` (int64), in that order."""
         labels = None if self.labels is None else self.labels[rows]
-        return ArrayPart(self.images[rows], labels, [self.ids[i] for i in rows.tolist()], self.damaged)
+        groups = None if self.groups is None else self.groups[rows]
+        return ArrayPart(
+            self.images[rows], labels, [self.ids[i] for i in rows.tolist()], self.damaged, groups
+        )
 
 
 def hold_out(part: ArrayPart, capped: bool = True) -> tuple[ArrayPart, ArrayPart]:
@@ -185,7 +197,8 @@ class FilePart:
     """Images of any size, decoded on access.
 
     An image that cannot be decoded is replaced by the next one that can (with the same label, if there are
-    labels). The replacement is always the same image. The first time, a warning is logged.
+    labels). The replacement is always the same image. The first time, a warning is logged. A few deleted
+    files are replaced too, so that they do not end a training. Any other `ReadFailure` is raised.
 
     Args:
         store: where the encoded images are.
@@ -197,6 +210,8 @@ class FilePart:
         legacy_resize: whether images are resized to ``size`` as in version 0.1.
         workers: how many threads or processes may read it, see ``DataSettings.workers``.
         cache: holds images that have been decoded and resized before.
+        groups: int64 (N,), the same number for the images of one patient or clip, in all parts. An image
+            without a group has a number of its own. None if there are no groups.
     """
 
     def __init__(
@@ -210,8 +225,9 @@ class FilePart:
         legacy_resize: bool = False,
         workers: int | None = None,
         cache: Shrunk | None = None,
+        groups: Tensor | None = None,
     ) -> None:
-        self.cache = cache
+        self.cache, self.groups = cache, groups
         self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
         self.channels, self.legacy_resize, self.workers = self.reading.count, legacy_resize, workers
         self._rows = torch.arange(len(store)) if rows is None else rows
@@ -241,7 +257,7 @@ class FilePart:
         labels = None if self.labels is None else self.labels[rows]
         return FilePart(
             self.store, labels, self.reading, self.size, self._rows[rows], self._bad, self.legacy_resize,
-            self.workers, self.cache,
+            self.workers, self.cache, None if self.groups is None else self.groups[rows],
         )  # fmt: skip
 
     def __getitem__(self, i: int) -> Tensor:
@@ -252,9 +268,11 @@ class FilePart:
         for candidate in self._stand_ins(range(len(self))[i]):
             try:
                 return torch.from_numpy(self.decode(candidate, shrink))
-            except UnreadableImage as error:
+            except (UnreadableImage, FileGone) as error:
                 row = self._rows[candidate]
                 if not self._bad[row]:
+                    if isinstance(error, FileGone) and self._bad.sum() > MOST_GONE * len(self._bad):
+                        raise
                     self._bad[row] = True
                     log.warning(
                         "%s: %s cannot be read (%s); it is replaced by another image",
@@ -285,7 +303,7 @@ class FilePart:
                 images[i] = image
             else:
                 reasons[i] = f"{image.shape[2]}x{image.shape[1]} pixels, but the others have {width}x{height}"
-        loaded = ArrayPart(torch.from_numpy(images), self.labels, self.ids)
+        loaded = ArrayPart(torch.from_numpy(images), self.labels, self.ids, groups=self.groups)
         if not reasons:
             return loaded
         damaged = tuple(Skipped(loaded.ids[i], reasons[i]) for i in sorted(reasons))

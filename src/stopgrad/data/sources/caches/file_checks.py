@@ -20,6 +20,10 @@ from numpy.typing import NDArray
 
 from stopgrad.data.sources.blobs import Columns, Texts
 from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image
+from stopgrad.data.sources.decoding.failures import (
+    FileForbidden,
+    FileGone,
+)
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
 from stopgrad.data.sources.decoding.formats.raster import Form
 from stopgrad.data.sources.parallel import in_parallel
@@ -28,10 +32,12 @@ from stopgrad.files import whole_file
 
 log = logging.getLogger(__name__)
 
-_VERSION = 4
+_VERSION = 5
 #: images checked between two writes of the cache: a killed process loses at most these results
 _AT_ONCE = 1 << 17
 _UNKNOWN = -1
+_GONE, _FORBIDDEN = "not accessible: no such file", "not accessible: permission denied"
+"""Reasons that can end while the file stays the same. Such files are checked every time."""
 
 Ints = NDArray[np.int64]
 
@@ -56,7 +62,7 @@ class Store(Protocol):
         ...
 
     def open(self, row: int) -> str | IO[bytes]:
-        """The path of the encoded image, or its bytes; `UnreadableImage` if it does not exist any more."""
+        """The path of the encoded image, or its bytes; `UnreadableImage` if the row has none."""
         ...
 
 
@@ -100,6 +106,9 @@ class Checks:
 
     def complete(self, store: Store, title: str, workers: int | None, save: Callable[[], None]) -> None:
         """Check all rows that have not been checked. Call ``save`` from time to time and at the end."""
+        for row in [row for row, reason in self.reasons.items() if reason in (_GONE, _FORBIDDEN)]:
+            self.height[row] = _UNKNOWN
+            del self.reasons[row]
         fresh = np.flatnonzero(self.height == _UNKNOWN)
         for start in range(0, len(fresh), _AT_ONCE):
             rows = fresh[start : start + _AT_ONCE].tolist()
@@ -137,6 +146,10 @@ def _look(store: Store, row: int) -> tuple[int, int, Form] | str:
         return inspect_image(store.open(row))
     except UnreadableImage as error:
         return str(error)
+    except FileGone:
+        return _GONE
+    except FileForbidden:
+        return _FORBIDDEN
 
 
 def cache_folder() -> Path:

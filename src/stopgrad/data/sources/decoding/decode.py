@@ -26,6 +26,10 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.data.sources.decoding.failures import (
+    raise_if_machine,
+    watched,
+)
 from stopgrad.data.sources.decoding.formats import arrays, dicom, tiff
 from stopgrad.data.sources.decoding.formats.pillow import (
     COLOUR,
@@ -80,7 +84,10 @@ def is_dicom(path: str) -> bool:
     try:
         with open(path, "rb") as file:
             return file.read(dicom.HEAD)[128:] == b"DICM"
-    except OSError:
+    except (PermissionError, FileNotFoundError):
+        return False
+    except OSError as error:
+        raise_if_machine(error, path)
         return False
 
 
@@ -105,6 +112,7 @@ def read_image(source: str | IO[bytes], channels: int | Reading, shrink: Shrink 
     Raises:
         UnreadableImage: if it is empty, truncated, damaged, over the limits, of an unknown kind, or has too
             few bands.
+        ReadFailure: if the file is gone, its disk fails, or memory runs out.
     """
     reading = reading_of(channels)
     colour = reading.bands is None and reading.channels in (3, None)
@@ -163,7 +171,7 @@ def inspect_image(source: str | IO[bytes], decoder: int = 2) -> tuple[int, int, 
 
 @contextmanager
 def open_raster(source: str | IO[bytes]) -> Iterator[Raster]:
-    """Open a file to read its values. Any exception in this context becomes `UnreadableImage`."""
+    """Open a file to read its values. Exceptions in this context become those of `read_image`."""
     with _opened(source) as (_, image):
         if not isinstance(image, Raster):
             mend_ppm(image)
@@ -172,10 +180,10 @@ def open_raster(source: str | IO[bytes]) -> Iterator[Raster]:
 
 @contextmanager
 def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[bytes], "Image | Raster"]]:
-    """Open an image and yield its file and the image. Any exception becomes ``UnreadableImage``."""
+    """Open an image and yield its file and the image. Exceptions become those of `read_image`."""
     images = pillow()
     try:
-        with open(source, "rb") if isinstance(source, str) else source as file, ExitStack() as stack:
+        with watched(source) if isinstance(source, str) else source as file, ExitStack() as stack:
             if not (head := file.read(dicom.HEAD)):
                 raise ValueError("empty file")
             file.seek(0)
@@ -186,8 +194,9 @@ def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[byte
                 check_size(image.height, image.width)
                 yield file, image
     # decoders raise many exceptions on damaged input: OSError, SyntaxError, ValueError, RuntimeError,
-    # struct.error, IndexError, DecompressionBombError, MemoryError ...
+    # struct.error, IndexError, DecompressionBombError ...
     except Exception as error:
+        raise_if_machine(error, source)
         raise UnreadableImage(_reason(source, error)) from error
 
 
@@ -217,7 +226,7 @@ def _small_jpeg(source: str | IO[bytes]) -> tuple[bytes, tuple[int, int]] | None
             return None
         with open(source, "rb", buffering=0) as file:
             encoded = file.readall()
-    except OSError:
+    except (OSError, MemoryError):  # the second attempt reports it
         return None
     size = _size_of_jpeg(encoded) if encoded.startswith(b"\xff\xd8") else None
     if size is None or not 0 < size[0] * size[1] <= _SMALL_PIXELS or max(size) > MOST_ASPECT * min(size):

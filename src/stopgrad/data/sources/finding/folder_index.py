@@ -6,6 +6,7 @@ folder and calls ``stat`` on each file, which takes some seconds for a million f
 rewritten with the same size and modification time is not noticed.
 """
 
+import errno
 import os
 import stat
 from array import array
@@ -22,6 +23,10 @@ import numpy as np
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
 from stopgrad.data.sources.decoding.decode import SUFFIXES, is_dicom, printable, reads_heic
+from stopgrad.data.sources.decoding.failures import (
+    is_deleted,
+    raise_if_machine,
+)
 from stopgrad.data.sources.parts import NO_IMAGES, Files, Skipped
 from stopgrad.errors import UsageError, install
 
@@ -158,6 +163,8 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
             # real folders come before links to them
             entries = sorted(os.scandir(os.path.join(root, folder)), key=lambda e: (e.is_symlink(), e.name))
         except OSError as error:
+            if not isinstance(error, PermissionError):
+                raise_if_machine(error, root / folder)
             skipped.append(Skipped(printable(folder) or ".", error.strerror or str(error)))
             continue
         if sum(entry.name in ("config.yaml", "train.log") for entry in entries) == 2:  # a run
@@ -173,6 +180,8 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
             try:
                 info = os.stat(entry.path)
             except OSError as error:
+                if not _is_of_entry(error, entry.path):
+                    raise_if_machine(error, entry.path)
                 if is_image or entry.is_symlink():  # it may have been a whole class
                     skipped.append(Skipped(printable(path), f"broken link: {error.strerror}"))
                 continue
@@ -199,6 +208,13 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
     order = np.array(sorted(range(len(paths)), key=paths.__getitem__), dtype=np.int64)
     sizes, times = (np.array(column, dtype=np.int64)[order] for column in (size, changed))
     return _Listing(Texts(paths[row] for row in order.tolist()), sizes, times), skipped, tuple(sorted(tables))
+
+
+def _is_of_entry(error: OSError, path: str) -> bool:
+    """Whether ``stat`` failed for a broken link, or for a single file that is deleted or forbidden."""
+    if error.errno == errno.ENOENT:
+        return is_deleted(path)
+    return error.errno in (errno.EACCES, errno.EPERM, errno.ELOOP, errno.ENOTDIR)
 
 
 def _identity(path: str, info: os.stat_result) -> tuple[int, int | str]:

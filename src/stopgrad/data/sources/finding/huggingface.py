@@ -27,6 +27,9 @@ from stopgrad.data.sources.assemble import FEWEST, PART_NAMES, Found, grouped, s
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
 from stopgrad.data.sources.decoding.choose_reading import settle
 from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image
+from stopgrad.data.sources.decoding.failures import (
+    raise_if_machine,
+)
 from stopgrad.data.sources.parts import FilePart, Held, Loaded, Skipped, held_out_count
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.errors import UsageError, require, unknown
@@ -128,6 +131,8 @@ def _fetched(url: str) -> io.BytesIO:
             return io.BytesIO(file.read())
     # each kind of remote storage raises its own exceptions
     except Exception as error:
+        dead_link = isinstance(error, FileNotFoundError | PermissionError)
+        raise_if_machine(error.__cause__ if dead_link else error, url)
         raise UnreadableImage(" ".join(str(error).split()) or type(error).__name__) from error
 
 
@@ -364,7 +369,7 @@ def _held(
             source = _encoded(cell.get(column))
             data = Path(source).read_bytes() if isinstance(source, str) else source.read()
             check_image(io.BytesIO(data))
-        except (UnreadableImage, OSError) as error:
+        except (UnreadableImage, FileNotFoundError, PermissionError, IsADirectoryError) as error:
             skipped.append(Skipped(name, str(error)))
             continue
         names.append(name)

@@ -31,9 +31,12 @@ from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped, skipped_r
 from stopgrad.data.sources.blobs import Columns, Texts
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
 from stopgrad.data.sources.decoding.decode import SUFFIXES, UnreadableImage, printable
+from stopgrad.data.sources.decoding.failures import (
+    raise_if_machine,
+)
 from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import DataSettings
-from stopgrad.errors import UsageError, require
+from stopgrad.errors import ReadFailure, UsageError, require
 
 log = logging.getLogger(__name__)
 
@@ -138,15 +141,16 @@ class Shards:
         return printable(f"{self._called[shard]}/{self._names[shard][within]}")
 
     def open(self, row: int) -> io.BytesIO:
-        """The image's bytes; `UnreadableImage` if the sample has none, or the shard is gone."""
+        """The image's bytes; `UnreadableImage` if the sample has none, or `ReadFailure`."""
         if self._offset[row] < 0:
             raise UnreadableImage("a sample without an image")
+        path = self._paths[self._find(row)[0]]
         try:
-            with open(self._paths[self._find(row)[0]], "rb") as file:
+            with open(path, "rb") as file:
                 file.seek(int(self._offset[row]))
                 return io.BytesIO(file.read(int(self._size[row])))
         except OSError as error:
-            raise UnreadableImage(error.strerror or str(error)) from error
+            raise ReadFailure(f"cannot read {path}: {error.strerror or error}") from error
 
     def location(self, row: int) -> tuple[str, int]:
         """Return the shard of an image, and where it begins in there."""
@@ -238,6 +242,7 @@ def _list_shard(path: str, settings: DataSettings) -> _Shard:
                 offset.append(at)
                 size.append(many)
     except (tarfile.TarError, OSError, EOFError) as error:
+        raise_if_machine(error, path)
         if not names:
             raise UsageError(
                 f"data webdataset: {path}: not an uncompressed tar file ({error}); "

@@ -90,9 +90,8 @@ def _divide(found: Found, settings: DataSettings, kept: Split | None, labelled: 
     count, notes = len(found.store), list[str]()
     split = split_by_row(found.rows, count)
     # a unit is a group, or an image without one
-    unit = np.arange(count)
+    unit = found.units
     if found.group is not None:
-        unit = np.where(found.group < 0, unit, count + found.group)
         _check_groups(found, split)
     usable = found.label >= 0 if labelled else np.ones(count, bool)
     if labelled:

@@ -15,12 +15,15 @@ import numpy as np
 
 from stopgrad.data.sources.assemble import Found
 from stopgrad.data.sources.caches.file_checks import Ints, Store
+from stopgrad.data.sources.decoding.failures import (
+    raise_if_machine,
+)
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.splits.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, Partition, split_by_row
-from stopgrad.errors import UsageError
+from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.files import write_text
 from stopgrad.stored.formats import SPLITS
 
@@ -188,14 +191,19 @@ def _checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
 
 
 def _of_row(store: Files, row: int) -> int:
-    return _checksum(store.open(row))
+    if (checksum := _checksum(store.open(row))) < 0:
+        raise ReadFailure(f"cannot read {store.open(row)} any more; has it been moved?")
+    return checksum
 
 
 def _checksum(path: str | Path) -> int:
+    """Return -1 for a file that is missing or forbidden; `ReadFailure` if its disk fails."""
     try:
         with open(path, "rb", buffering=0) as file:
             size = os.fstat(file.fileno()).st_size
             file.seek(max(0, size - CHECKED) // 2)
             return zlib.crc32(file.read(CHECKED), size % 2**32)
-    except OSError:
+    except OSError as error:
+        if not isinstance(error, FileNotFoundError | NotADirectoryError | PermissionError):
+            raise_if_machine(error, path)
         return -1

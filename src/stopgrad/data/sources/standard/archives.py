@@ -8,6 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from stopgrad.data.sources.decoding.failures import (
+    raise_if_machine,
+)
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.errors import MissingExtra, UsageError, require
 
@@ -69,6 +72,8 @@ def damage_is_usage(official: Official, path: Path) -> Iterator[None]:
         raise UsageError(f"data {official.name}: {path}: {error}") from error
     # damaged tar, gzip, zip, pickle and text files raise exceptions of many kinds
     except Exception as error:
+        if not isinstance(error, FileNotFoundError):  # an unpacked archive may lack a file
+            raise_if_machine(error, path)
         raise UsageError(
             f"data {official.name}: {path} is damaged or not readable ({_first_line(error)}); "
             f"download it again from {official.url}"

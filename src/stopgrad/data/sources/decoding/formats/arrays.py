@@ -57,14 +57,16 @@ def open_npy(file: IO[bytes]) -> Raster:
     """Read the header of a ``.npy`` file. Pickled objects are refused."""
     npy = np.lib.format
     header = npy.read_array_header_1_0 if npy.read_magic(file) == (1, 0) else npy.read_array_header_2_0
-    shape, _, dtype = header(file)
+    shape, fortran, dtype = header(file)
+    start = file.tell()
 
     def load() -> Values:
-        file.seek(0)
-        return npy.read_array(file, allow_pickle=False)
+        file.seek(start)  # NumPy's own reader takes an error of the disk for the end of the file
+        values = np.frombuffer(file.read(math.prod(shape) * dtype.itemsize), dtype)
+        return values.reshape(shape, order="F" if fortran else "C")
 
     raster = _raster(shape, guess_axes(shape), type_of(dtype), load)
-    if file.tell() + math.prod(shape) * dtype.itemsize > file.seek(0, io.SEEK_END):
+    if start + math.prod(shape) * dtype.itemsize > file.seek(0, io.SEEK_END):
         raise ValueError("the file is truncated")
     return raster
 
