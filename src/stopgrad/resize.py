@@ -3,16 +3,23 @@
 Shapes: B batch, C channels, H W an image, S side of the square.
 """
 
-from typing import Literal
+from collections.abc import Iterable
+from typing import Annotated, Any, Literal
 
 import numpy as np
 import torch
-from pydantic import Field
+from pydantic import Field, field_validator
 from torch import Tensor
 from torch.nn.functional import interpolate
 
 from stopgrad.errors import require
 from stopgrad.frozen import Frozen
+
+Fit = Literal["crop", "pad", "squeeze"]
+Percent = Annotated[int, Field(ge=0, lt=100)]
+Border = tuple[Percent, Percent, Percent, Percent]
+"""Top, bottom, left and right, in percent of the height or the width."""
+NO_BORDER: Border = (0, 0, 0, 0)
 
 
 class Resize(Frozen):
@@ -23,7 +30,30 @@ class Resize(Frozen):
     """How the new pixels are computed. Runs of version 0.1 keep legacy: bilinear without rounding, and small
     images are not enlarged for the crop."""
     crop: float = Field(1.0, ge=0.5, le=1)
-    """Share of the shorter side that is kept, in the middle of the image. timm calls it crop_pct."""
+    """Share of the shorter side that is kept, in the middle of the image. timm calls it crop_pct. It
+    applies only if fit is crop."""
+    fit: Fit = "crop"
+    """How an image becomes square. crop keeps its middle. pad keeps all of it and repeats the pixels of its
+    edges. squeeze keeps all of it and changes its proportions."""
+    trim: Border = NO_BORDER
+    """Percent of the image that is cut off first: at the top, the bottom, the left and the right."""
+
+    @field_validator("trim")
+    @classmethod
+    def _leaves_something(cls, trim: Border) -> Border:
+        if max(trim[0] + trim[1], trim[2] + trim[3]) >= 100:
+            raise ValueError("leaves nothing of the image")
+        return trim
+
+    def __repr_args__(self) -> Iterable[tuple[str | None, Any]]:
+        # the keys of saved vectors are made from this text, and those of release 0.3 must stay valid
+        unused = (("fit", "crop"), ("trim", NO_BORDER))
+        return [field for field in super().__repr_args__() if field not in unused]
+
+    def before_trim(self, size: int) -> int:
+        """Return the side in pixels of an image of which ``size`` pixels are left after trimming."""
+        top, bottom, left, right = self.trim
+        return size * 100 // (100 - max(top + bottom, left + right))
 
     def before_crop(self, size: int) -> int:
         """Return the shorter side in pixels of an image from which a square of ``size`` is cut out.
@@ -46,25 +76,61 @@ PLAIN = Resize()
 
 
 def resize_square(images: Tensor, size: int, how: Resize = PLAIN) -> Tensor:
-    """Resize the shorter side and cut out the middle: uint8 (B, C, H, W) -> (B, C, S, S), with S = ``size``.
+    """Make squares of whole images: uint8 (B, C, H, W) -> (B, C, S, S), with S = ``size``.
 
-    The result is that of torchvision's ``Resize`` and ``CenterCrop``, with anti-aliasing. `PLAIN` is computed
+    A crop is that of torchvision's ``Resize`` and ``CenterCrop``, with anti-aliasing. `PLAIN` is computed
     by torch, for all images at once. All others are computed by Pillow, as timm does it: torch rounds some
     pixels differently, so a pretrained network would not give exactly its published features.
     The interpolation "legacy" returns float32 from 0 to 255.
     """
+    images = trimmed(images, how.trim)
+    if how.fit == "crop":
+        return _cropped(images, size, how)
+    if how.fit == "squeeze":
+        return _resized(images, size, size, how)
+    longer = max(images.shape[-2:])
+    height, width = (max(1, side * size // longer) for side in images.shape[-2:])
+    return padded(_resized(images, height, width, how), size)
+
+
+def trimmed(images: Tensor, border: Border) -> Tensor:
+    """Return images (..., H, W) without a border. Its widths in pixels are rounded down."""
+    (height, width), (top, bottom, left, right) = images.shape[-2:], border
+    rows = slice(height * top // 100, height - height * bottom // 100)
+    columns = slice(width * left // 100, width - width * right // 100)
+    return images[..., rows, columns]
+
+
+def padded(images: Tensor, size: int) -> Tensor:
+    """Put images (B, C, H, W) into the middle of a square, and fill it with the pixels of their edges."""
+    for axis in (2, 3):
+        side = images.shape[axis]
+        places = torch.arange(size, device=images.device) - (size - side) // 2
+        images = images.index_select(axis, places.clamp(0, side - 1))
+    return images
+
+
+def _resized(images: Tensor, height: int, width: int, how: Resize) -> Tensor:
+    if how.interpolation == "legacy":
+        return _unrounded(images, height, width)
+    if how.interpolation == "bilinear" and how.crop == 1:
+        return _by_torch(images, height, width)
+    return _by_pillow(images, height, width, how)
+
+
+def _cropped(images: Tensor, size: int, how: Resize) -> Tensor:
     height, width = images.shape[-2:]
     short, wanted = min(height, width), how.before_crop(size)
     if len(images) > 1 and short < wanted and max(height, width) > 8 * short:
         # enlarged strips are long: a whole batch of them may not fit into memory
-        return torch.cat([resize_square(image[None], size, how).clone() for image in images])
+        return torch.cat([_cropped(image[None], size, how).clone() for image in images])
     if how.interpolation == "legacy":
         wanted = max(size, min(short, wanted))
         height, width = height * wanted // short, width * wanted // short
         images = _unrounded(images, height, width)
     elif short != wanted:
         height, width = height * wanted // short, width * wanted // short
-        images = _by_torch(images, height, width) if how == PLAIN else _by_pillow(images, height, width, how)
+        images = _resized(images, height, width, how)
     # rounded as torchvision does
     top, left = round((height - size) / 2), round((width - size) / 2)
     return images[..., top : top + size, left : left + size]
