@@ -153,9 +153,8 @@ def open_teacher(settings: RunSettings, request: Request) -> Teacher | None:
         return None
     if settings.has_start and teacher.name is None and teacher.weights is None:
         return teacher.but(name=settings.encoder.name, weights=settings.encoder.weights)
-    whole = (
-        None not in (teacher.name, teacher.size) and _resize(settings, request) == teacher.resize.model_dump()
-    )
+    given = _resize(settings, request).keys() >= {"interpolation", "crop"}
+    whole = None not in (teacher.name, teacher.size) and given
     return None if whole and request.chose_width else teacher
 
 

@@ -36,7 +36,8 @@ def given_settings(
     if isinstance(given["data"], Mapping):
         given["data"] = resumed_data(stored["data"], given["data"])
     # version 0.1 did not store where its first weights came from, and ignored them if it had a checkpoint
-    if encoder["resize"] == FIRST_RESIZE and encoder["weights"] is None and folder.checkpoint.is_file():
+    is_first = encoder["resize"].items() >= FIRST_RESIZE.items()
+    if is_first and encoder["weights"] is None and folder.checkpoint.is_file():
         given["encoder"] = {**section(given, "encoder"), "weights": None}
     return given
 

@@ -1,0 +1,72 @@
+"""Where images have content, and which border of them is empty.
+
+A pixel is content if it differs from the background, the median of the image's outermost pixels.
+
+Shapes: N images, C channels, H W pixels, S side.
+"""
+
+import torch
+from torch import Tensor
+
+from stopgrad.resize import NO_BORDER, Border
+
+NOISE, NOISE_SHARE = 8, 1 / 16
+"""Differences from the background that are not content: at most so many levels of 255, and at most this share
+of the image's largest difference. The second bound keeps the content of dim images."""
+BLANK: Border = (99, 99, 99, 99)
+"""The `empty_border` of an image without content."""
+SPARSE = 0.02
+"""Share of the content of the fullest row, below which a row counts as outskirts. The same for columns."""
+WORTHWHILE = 0.7
+"""A border counts only if it leaves less than this share of the area."""
+
+
+def content(image: Tensor) -> Tensor:
+    """Return which pixels (H, W) of a uint8 image (C, H, W) are content."""
+    rim = torch.cat([image[:, 0], image[:, -1], image[:, :, 0], image[:, :, -1]], dim=1)
+    background = rim.median(1).values[:, None, None]
+    difference = (image.to(torch.int16) - background).abs_().amax(0)
+    return difference > min(NOISE, int(NOISE_SHARE * int(difference.max())))
+
+
+def empty_border(image: Tensor) -> Border:
+    """Return the widest border of a uint8 image (C, H, W) that has no content."""
+    filled = content(image)
+    if not filled.any():
+        return BLANK
+    return (*_empty_ends(filled.any(1)), *_empty_ends(filled.any(0)))
+
+
+def loses_content(image: Tensor, trim: Border) -> bool:
+    """Return whether a uint8 image (C, H, W) has content in the border ``trim``."""
+    return any(trim) and any(empty < cut for empty, cut in zip(empty_border(image), trim, strict=True))
+
+
+def outskirts(images: Tensor) -> Border:
+    """Return the border in which uint8 images (N, C, S, S) have hardly any content, if it is `WORTHWHILE`.
+
+    What it leaves is twice as high and as wide as the place where the content gathers.
+    """
+    counts = torch.stack([content(image) for image in images]).sum(0)
+    if not counts.any():
+        return NO_BORDER
+
+    def ends(profile: Tensor) -> tuple[int, int]:
+        before, after = _empty_ends(profile > SPARSE * profile.max())
+        room = (100 - before - after) // 2
+        return max(0, before - room), max(0, after - room)
+
+    border = (*ends(counts.sum(1)), *ends(counts.sum(0)))
+    return border if is_worthwhile(border) else NO_BORDER
+
+
+def is_worthwhile(border: Border) -> bool:
+    """Return whether the content is much larger without this border."""
+    top, bottom, left, right = border
+    return max(0, 100 - top - bottom) * max(0, 100 - left - right) < WORTHWHILE * 100**2
+
+
+def _empty_ends(filled: Tensor) -> tuple[int, int]:
+    """Return the percent of a row of booleans before its first and after its last True, rounded down."""
+    places, length = filled.nonzero()[:, 0], len(filled)
+    return 100 * int(places[0]) // length, 100 * (length - 1 - int(places[-1])) // length
