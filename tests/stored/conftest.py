@@ -1,7 +1,15 @@
+import io
+import lzma
 import tarfile
+from functools import cache
 from pathlib import Path
 
 import pytest
+
+
+@cache
+def decompressed(commit):
+    return lzma.decompress(Path(__file__).with_name(f"{commit}.tar.xz").read_bytes())
 
 
 @pytest.fixture
@@ -10,7 +18,7 @@ def written_by(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def unpack(commit, *names, to="."):
-        with tarfile.open(Path(__file__).with_name(f"{commit}.tar.xz"), "r|xz") as archive:
+        with tarfile.open(fileobj=io.BytesIO(decompressed(commit))) as archive:
             for file in archive:
                 if file.name.startswith(("images", *names)):
                     archive.extract(file, to, filter="data")

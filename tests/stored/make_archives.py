@@ -6,6 +6,7 @@
 For each run NAME the archive holds the finished run, ``NAME-stopped`` (the same run after a SIGTERM in its
 second epoch), and in ``NAME-results`` what `embed` and `probe` gave. Reports, logs for TensorBoard and the
 thumbnails of the digits are left out. Only the initial weights are not the commit's own, see `thinned`.
+`adapt` says where adaptations are stopped, and `stop_embedding` what an interrupted `embed` leaves.
 """
 
 import contextlib
@@ -15,11 +16,13 @@ import shutil
 import signal
 import sys
 import tarfile
+from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 import numpy as np
+import timm
 import torch
 from PIL import Image
 
@@ -48,6 +51,12 @@ RUNS = {
     "folder": {"data": FOLDER, "method": "byol", "predictor": {"hidden": 8}},
     "shrunk": {"data": {**FOLDER, "image_size": 12}, "method": "simclr"},
 }
+VIT = {"img_size": 16, "patch_size": 4, "embed_dim": 8, "depth": 4, "num_heads": 2, "mlp_ratio": 1}
+SOURCES = [
+    {"weights": "vit", "size": 16},
+    {"weights": "shrunk", "size": 8},
+    {"weights": "patches", "size": 8},
+]
 COMMITS = {
     "405c27a0": {**RUNS, "folder": {**RUNS["folder"], "recipe": "folder"}},
     # Checkpoint format 2, never released. At smaller sizes it decoded JPEGs below 8 kB in a way of its own.
@@ -65,6 +74,13 @@ COMMITS = {
     "abf9c3e0": {
         "shrunk": RUNS["shrunk"],
         "adapted": {"data": FOLDER, "sources": [{"weights": "shrunk", "size": 8}], "width": 8},
+    },
+    "abccd364": {
+        "folder": RUNS["folder"],
+        "shrunk": RUNS["shrunk"],
+        "adapted": {"data": FOLDER, "sources": SOURCES, "width": 8, "choose_by": "rule"},
+        "chosen": {"data": FOLDER, "sources": SOURCES[:1], "width": 8},
+        "patches": {"data": FOLDER, "sources": SOURCES[2:], "width": 8, "choose_by": "rule"},
     },
 }
 
@@ -99,6 +115,16 @@ def write_images(root):
     (root / "a/02.png").write_bytes(whole[:43] + b"\xff" * 20 + whole[63:])
 
 
+def write_vit(folder):
+    """Write a tiny transformer with random weights, as timm publishes one."""
+    torch.manual_seed(0)
+    network = timm.create_model("vit_tiny_patch16_224", num_classes=0, **VIT)
+    for weight in network.blocks.parameters():
+        weight.data += 0.3 * torch.randn_like(weight)
+    network.pretrained_cfg["input_size"] = (3, 16, 16)
+    timm.models._hub.save_for_hf(network, folder, model_args=VIT, safe_serialization=True)
+
+
 def train(name, settings):
     settings = SMALL | settings
     sg.pretrain(out=name, **settings)
@@ -115,13 +141,37 @@ def train(name, settings):
 
 
 def adapt(name, settings):
-    """The stopped run has cached its features, but has written no results."""
+    """``NAME-stopped`` lacks only its results. ``NAME-early`` has features, but has chosen nothing yet."""
     settings = settings | {"views": 1, "images": 16, "device": "cpu"}
     sg.adapt(out=name, **settings)
-    stop = patch("stopgrad.adaptation.results._save", side_effect=KeyboardInterrupt)
-    with stop, contextlib.suppress(KeyboardInterrupt):
-        sg.adapt(out=f"{name}-stopped", **settings)
+    for suffix, function in (("stopped", "results._save"), ("early", "fit.usual")):
+        stop = patch(f"stopgrad.adaptation.{function}", side_effect=KeyboardInterrupt)
+        with stop, contextlib.suppress(KeyboardInterrupt):
+            sg.adapt(out=f"{name}-{suffix}", **settings)
     return settings
+
+
+def write_exact_vectors(name):
+    """Write the vectors of all images in float64, in which processors differ by much less than 1e-6."""
+    encoder, ids = sg.load_encoder(name).double(), np.load(f"{name}-results/images.npz")["ids"]
+    images = torch.stack([encoder.transform(f"images/{file}") for file in ids])
+    np.savez(f"{name}-results/float64.npz", ids=ids, vectors=encoder(images.double()).detach())
+
+
+def stop_embedding(name):
+    """Stop `embed` into ``NAME-results/stopped.npz`` after it has saved its first 8 vectors."""
+    from stopgrad.embedding import compute, saved
+
+    add = saved.Saved.add
+
+    def adding(self, keys, vectors):
+        add(self, keys, vectors)
+        if len(keys):
+            signal.raise_signal(signal.SIGINT)
+
+    short_rounds = patch.multiple(compute, SECONDS=0, batch_size=lambda _: 8)
+    with short_rounds, patch.object(saved.Saved, "add", adding), contextlib.suppress(KeyboardInterrupt):
+        sg.embed(name, f"{name}-results/stopped.npz", "images")
 
 
 def write_run(name, settings):
@@ -155,8 +205,12 @@ def main(commit):
     thin = patch.object(encoders, "_convnet_s", thinned(encoders._convnet_s))
     with TemporaryDirectory() as scratch, contextlib.chdir(scratch), thin:
         write_images(Path("images"))
+        write_vit("vit")
         for name, settings in COMMITS[commit].items():
             write_run(name, settings)
+            if find_spec("stopgrad.embedding"):
+                write_exact_vectors(name)
+                stop_embedding(name)
         pack(archive)
 
 

@@ -1,5 +1,6 @@
 """Files that earlier commits wrote give what they gave then."""
 
+import copy
 import json
 import shutil
 from pathlib import Path
@@ -20,16 +21,25 @@ from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
 from stopgrad.report import write_report
 from stopgrad.run import Run
+from stopgrad.training.state import TrainState
 
 FIRST, BETWEEN, SECOND, ADAPT = "405c27a0", "6d9ab097", "4063960f", "abf9c3e0"
+THIRD = "abccd364"
 RELEASES = (FIRST, SECOND)
 TRAININGS = [
     *((commit, name) for commit in RELEASES for name in ("digits", "memory", "folder", "shrunk")),
     (BETWEEN, "memory"),
     (SECOND, "distilled"),
     (SECOND, "taught"),
+    (THIRD, "folder"),
+    (THIRD, "shrunk"),
 ]
-RUNS = [*TRAININGS, (ADAPT, "adapted")]
+ADAPTED = ("adapted", "chosen", "patches")
+ADAPTATIONS = [(ADAPT, "adapted"), *((THIRD, name) for name in ADAPTED)]
+RUNS = [*TRAININGS, *ADAPTATIONS]
+MOVED_BY_ROUNDING = ("projector.3.bias", "target.network.1.3.bias", "predictor.layers.1.running_mean")
+"""In BYOL, the predictor's batch normalisation cancels the projector's last bias. So its gradient is rounding
+alone, which Adam enlarges to steps that differ between processors. The other two follow this bias."""
 
 
 @pytest.fixture
@@ -40,9 +50,22 @@ def quick(monkeypatch):
     monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 2)
 
 
+@pytest.fixture
+def restored(monkeypatch):
+    """The state of a training just after it has read its checkpoint."""
+    found, load = {}, TrainState.load_state_dict
+
+    def loading(state, content):
+        load(state, content)
+        found.update(copy.deepcopy(state.state_dict()))
+
+    monkeypatch.setattr(TrainState, "load_state_dict", loading)
+    return found
+
+
 def assert_same(now, then, name=""):
     """The head of an adapted encoder enlarges the rounding, which differs between processors."""
-    tolerance = 2e-4 if name == "adapted" else 1e-6
+    tolerance = 2e-4 if name in ADAPTED else 1e-6
     np.testing.assert_allclose(now, then, rtol=0, atol=tolerance * max(1, np.abs(then).max()))
 
 
@@ -53,8 +76,20 @@ def result(name, file):
 def assert_same_weights(run, whole):
     now, then = (torch.load(Path(name, "checkpoints/last.ckpt")) for name in (run, whole))
     assert now["step"] == then["step"]
-    weights = {key: now["learner"][key] for key in then["learner"]}
-    torch.testing.assert_close(weights, dict(then["learner"]), rtol=1e-4, atol=1e-4)
+    by_adam = any("exp_avg_sq" in moments for moments in then["optimizer"]["state"].values())
+    arbitrary = MOVED_BY_ROUNDING if by_adam and then["settings"]["method"] == "byol" else ()
+    expected = {key: weight for key, weight in then["learner"].items() if key not in arbitrary}
+    torch.testing.assert_close({key: now["learner"][key] for key in expected}, expected, rtol=1e-4, atol=1e-4)
+
+
+def assert_same_state(now, then):
+    """Restoring computes nothing, so it is exact on any processor."""
+
+    def numbers(state):
+        weights = {key: state["learner"][key] for key in then["learner"]}
+        return weights, state["optimizer"]["state"], state["step"], state["loss_sum"], state["rng"]
+
+    torch.testing.assert_close(numbers(now), numbers(then), rtol=0, atol=0)
 
 
 def assert_encodes(path, name):
@@ -76,7 +111,11 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
         known = np.isin(now["ids"], then["ids"]) | ("data" not in arguments)
         assert now["ids"][known].tolist() == then["ids"].tolist()
         assert now["classes"][now["labels"][known]].tolist() == then["classes"][then["labels"]].tolist()
-        assert_same(now["vectors"][known], then["vectors"], name)
+        if (commit, name) == (FIRST, "shrunk") and "AVX" not in torch.backends.cpu.get_cpu_capability():
+            # this run rounds resized pixels, and other processors round a few halves to the other grey level
+            np.testing.assert_allclose(now["vectors"][known], then["vectors"], rtol=0, atol=1e-3)
+        else:
+            assert_same(now["vectors"][known], then["vectors"], name)
     sg.export(name, out="again")
     for path in (name, f"{name}/exported", "again"):
         assert_encodes(path, name)
@@ -84,22 +123,61 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
 
 
 @pytest.mark.parametrize(("commit", "name"), TRAININGS)
-def test_a_stopped_run_ends_with_the_weights_of_the_whole_one(commit, name, written_by, quick):
+def test_a_stopped_run_ends_with_the_weights_of_the_whole_one(commit, name, written_by, quick, restored):
     written_by(commit, name, "folder/")
     stopped = Path(f"{name}-stopped")
     before, logged = validate(read_yaml(stopped / "config.yaml")), Run(stopped).steps
+    saved = torch.load(stopped / "checkpoints/last.ckpt")
     sg.pretrain(out=stopped, resume=True, quiet=True)
+    assert_same_state(restored, saved)
     assert_same_weights(stopped, name)
     assert Run(stopped).steps[: len(logged)] == logged  # with their speed: it did not start again
     assert validate(read_yaml(stopped / "config.yaml")) == before
 
 
-def test_a_stopped_adaptation_uses_its_cache(written_by, quick, embedding):
-    written_by(ADAPT, "adapted", "shrunk/")
-    sg.adapt(out="adapted-stopped", resume=True, quiet=True)
-    sg.embed("adapted-stopped", "now.npz", quiet=True)
-    now, then = (embedding(Path(file))["vectors"] for file in ("now.npz", "adapted-results/test.npz"))
-    assert_same(now @ now.T, then @ then.T, "adapted")  # the signs of the modes are arbitrary
+def test_both_comparisons_find_a_lost_optimiser_state(written_by, quick, restored, monkeypatch):
+    written_by(SECOND, "folder")
+    saved = torch.load("folder-stopped/checkpoints/last.ckpt")
+    monkeypatch.setattr(torch.optim.Optimizer, "load_state_dict", lambda *_: None)
+    sg.pretrain(out="folder-stopped", resume=True, quiet=True)
+    with pytest.raises(AssertionError, match="keys of the mappings"):
+        assert_same_state(restored, saved)
+    with pytest.raises(AssertionError, match="not close"):
+        assert_same_weights("folder-stopped", "folder")
+
+
+@pytest.mark.parametrize("name", ADAPTED)
+def test_an_adapted_encoder_gives_its_vectors_to_six_digits_in_float64(name, written_by, embedding):
+    written_by(THIRD, name)
+    then = embedding(Path(f"{name}-results/float64.npz"))
+    for path in (name, f"{name}/exported"):
+        encoder = sg.load_encoder(path).double()
+        images = torch.stack([encoder.transform(f"images/{file}") for file in then["ids"]])
+        assert_same(encoder(images.double()).detach(), then["vectors"])
+
+
+@pytest.mark.parametrize(
+    ("commit", "name", "stop"),
+    [*((*run, "stopped") for run in ADAPTATIONS), *((THIRD, name, "early") for name in ADAPTED)],
+)
+def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_by, quick, embedding):
+    written_by(commit, name, "shrunk/", "vit/")
+    sg.adapt(out=f"{name}-{stop}", resume=True, quiet=True)
+    sg.embed(f"{name}-{stop}", "now.npz", quiet=True)
+    now, then = (embedding(Path(file))["vectors"] for file in ("now.npz", f"{name}-results/test.npz"))
+    assert_same(now @ now.T, then @ then.T, name)  # the signs of the modes are arbitrary
+
+
+@pytest.mark.parametrize("name", ["folder", "adapted"])
+def test_a_stopped_embedding_is_completed(name, written_by, embedding):
+    written_by(THIRD, name)
+    results = Path(f"{name}-results")
+    (piece,) = results.glob(".stopped.npz.stopgrad/*.piece")
+    sg.embed(name, results / "stopped.npz", "images", quiet=True)
+    now, then = (embedding(results / file) for file in ("stopped.npz", "images.npz"))
+    assert now["ids"].tolist() == then["ids"].tolist()
+    assert_same(now["vectors"], then["vectors"], name)
+    assert not piece.exists()
 
 
 @pytest.mark.parametrize(("commit", "in_a_file"), [(FIRST, True), (SECOND, False)])
@@ -166,7 +244,7 @@ def test_a_traced_export_resizes_as_the_first_release(format, written_by, embedd
         assert_same(now[0], vector)
 
 
-@pytest.mark.parametrize(("commit", "name"), [(FIRST, "folder"), (SECOND, "folder"), (ADAPT, "adapted")])
+@pytest.mark.parametrize(("commit", "name"), [(FIRST, "folder"), (SECOND, "folder"), *ADAPTATIONS[:2]])
 def test_probe_diagnose_report_and_explorer(commit, name, written_by, quick, tmp_path):
     written_by(commit, name)
     knn = result(name, "probe.json")["knn"]
