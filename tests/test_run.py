@@ -15,6 +15,7 @@ from stopgrad.files import to_json
 from stopgrad.postmortem.diagnose import diagnose
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.processes import make_fabric
+from stopgrad.stored.summary import RunSummary
 from stopgrad.training import results
 from stopgrad.training.finish import finish
 from stopgrad.training.session import Session
@@ -231,6 +232,7 @@ def test_the_summary_says_what_the_doctor_says_of_every_failure(verdict, session
     summary = finish(session, RunFolder(tmp_path), loss=readings[-1].loss, diverged_at=None, compiled=None)
     written, found = json.loads((tmp_path / "summary.json").read_text()), diagnose(tmp_path)
     assert summary["verdict"] == written["verdict"] == found["verdict"] == verdict
+    assert written.keys() <= RunSummary.__optional_keys__
     for key in ("first_bad_step", "cause", "evidence", "fixes"):
         assert written[key] == json.loads(to_json(found[key]))
 

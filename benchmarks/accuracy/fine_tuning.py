@@ -29,7 +29,7 @@ from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import Part
 from stopgrad.evaluation.intervals import gain
 from stopgrad.evaluation.measures import materialise
-from stopgrad.evaluation.probes import probe_learners
+from stopgrad.evaluation.probes import probe_encoders
 from stopgrad.networks.teacher import TeacherEncoder
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch
@@ -144,7 +144,7 @@ def run(data: Path, network: str, images: int, change: Change) -> str:
             )
         for _ in trainer.steps():
             pass
-    found = probe_learners([session.learner], session.embedder, dataset, settings.evaluation)[0]
+    found = probe_encoders([session.learner.encoder], session.embedder, dataset, settings.evaluation)[0]
     assert found is not None
     hits = torch.cat([found.val_hits(dataset, settings.evaluation), found.hits])
     return "".join(map(str, hits.int().tolist()))

@@ -24,7 +24,6 @@ from stopgrad.data.sources import (
 )
 from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.embedding import pipeline as embedding
-from stopgrad.embedding.compute import Layer
 from stopgrad.embedding.images import Images, PartName
 from stopgrad.errors import MissingExtra, UsageError, names_checked
 from stopgrad.evaluation.probes import probe_with_copies
@@ -36,7 +35,7 @@ from stopgrad.report.answer import student_command
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data, what_was_read, with_changes
-from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.runs.loading import Layer, LoadedRun, load_run
 from stopgrad.runs.processes import connect, restartable, started_by_torchrun
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.shell import WINDOWS
@@ -255,7 +254,7 @@ def probe(
             f"probe: {settings.name} has no labels{why}; sort its images into one folder per class, or add "
             "--labels FILE"
         )
-    figures = probe_with_copies(loaded.learner, loaded.embedder, dataset, loaded.settings.evaluation)
+    figures = probe_with_copies(loaded.encoder, loaded.embedder, dataset, loaded.settings.evaluation)
     about = {"run": str(run), "data": settings.name, "step": loaded.step}
     return {**about, **figures, "read": read, "skipped": skipped}
 
@@ -329,7 +328,7 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
         UsageError: if the format cannot hold the architecture.
     """
     loaded = load_run(Path(run), "cpu")
-    if format == "timm" and loaded.learner.encoder.settings.name.startswith(ADAPTED):
+    if format == "timm" and loaded.encoder.settings.name.startswith(ADAPTED):
         command = student_command(Run(loaded.folder.path), str(loaded.folder.path))
         raise UsageError(
             "export format 'timm': timm cannot build an adapted encoder; choose safetensors, torch or onnx, "
@@ -342,7 +341,7 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
         "reading": loaded.reading,
     }
     folder = Path(out) if out is not None else loaded.folder.exported
-    written = export_encoder(loaded.learner.encoder, folder, format, info)
+    written = export_encoder(loaded.encoder, folder, format, info)
     return {
         "run": str(run),
         "format": format,
@@ -374,7 +373,7 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
             f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
         )
     loaded = load_run(path, "cpu")
-    encoder, facts = loaded.learner.encoder, loaded.facts
+    encoder, facts = loaded.encoder, loaded.facts
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     return PretrainedEncoder(encoder, transform)
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,6 +21,7 @@ from stopgrad.files import JsonObject, json_lines
 from stopgrad.stored.formats import KEY, METRICS, SUMMARY, check_npz
 from stopgrad.stored.metrics import unlogged_facts
 from stopgrad.stored.settings import migrate_settings
+from stopgrad.stored.summary import RunSummary
 
 ADAPT = "adapt"
 """The method in the settings of a run of `stopgrad adapt`."""
@@ -120,7 +121,7 @@ class Run:
         return migrate_settings(content, self.folder.config) if isinstance(content, dict) else {}
 
     @cached_property
-    def summary(self) -> JsonObject:
+    def summary(self) -> RunSummary:
         """`summary.json`, empty while the run has not ended."""
         file = self.folder.summary
         if not file.is_file():
@@ -132,7 +133,7 @@ class Run:
         if not isinstance(summary, dict):
             raise UsageError(f"{file}: not a JSON object; resume the run to write it again")
         SUMMARY.check(summary.get(KEY), file)
-        return summary
+        return cast(RunSummary, summary)
 
     @property
     def adapted(self) -> bool:

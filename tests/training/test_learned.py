@@ -11,7 +11,7 @@ from stopgrad.training.results import SURE, _learned
 def test_only_a_gain_in_quality_that_is_large_for_sure_counts(gain, better):
     before, noise = torch.randn(2, 400, generator=torch.Generator().manual_seed(0), dtype=torch.float64)
     after = before + gain + 0.5 * (noise - noise.mean())
-    found = _learned(None, None, after, before)
+    found = _learned(None, None, after, before, 2.0)
     assert found["better"] is better
     assert found["knn_gain"] is None
     assert found["quality_gain"] == pytest.approx(gain)
@@ -20,4 +20,5 @@ def test_only_a_gain_in_quality_that_is_large_for_sure_counts(gain, better):
 
 
 def test_without_a_measured_start_nothing_is_claimed():
-    assert set(_learned(None, None, torch.ones(5), None).values()) == {None}
+    found = _learned(None, None, torch.ones(5), None, 2.0)
+    assert (found.pop("minutes"), set(found.values())) == (2.0, {None})

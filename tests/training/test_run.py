@@ -181,7 +181,7 @@ def test_the_first_evaluation_is_of_the_calibrated_control_and_the_training_stay
         settings = complete(tiny(evaluation={"calibrated": calibrated}))
         session = Session.open(settings, make_fabric("cpu", settings.precision))
         val = materialise(session.dataset.val, settings.evaluation.images, settings.view_size)
-        control = view_quality(session.untrained(), session.embedder, val, session.views)
+        control = view_quality(session.untrained().encoder, session.embedder, val, session.views)
         build_trainer(session, RunFolder(tmp_path / str(calibrated)), None).fit()
         runs.append(Run(tmp_path / str(calibrated)).epochs)
         assert runs[-1][0]["quality"] == pytest.approx(float(control.mean()), abs=1e-4)

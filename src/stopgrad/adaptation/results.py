@@ -2,8 +2,9 @@
 
 import math
 import time
-from dataclasses import asdict, replace
-from typing import Any
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor
@@ -15,27 +16,43 @@ from stopgrad.config.adapt import RESIZE, AdaptSettings, checkpoint_settings
 from stopgrad.data.sample import Sample, in_colour
 from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
-from stopgrad.evaluation.measures import Embedding, measure
+from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.evaluation.measures import measure
 from stopgrad.evaluation.passes import drawn, whole
 from stopgrad.evaluation.probes import Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published, compare_with_published
-from stopgrad.exports import export_encoder
 from stopgrad.files import to_json, write_text
 from stopgrad.networks.adapted import Source
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import DataFacts
-from stopgrad.runs.images import size_facts, what_was_read
-from stopgrad.runs.loading import SolvedLearner
-from stopgrad.runs.results import THUMBNAIL, save_embedding
+from stopgrad.runs.images import size_facts
+from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.checkpoint import save_checkpoint
-from stopgrad.stored.formats import METRICS, SUMMARY
-from stopgrad.version import VERSION
+from stopgrad.stored.formats import METRICS
+from stopgrad.stored.summary import Figures, Learned, Measures, Outcome, learned
 
+LAYERS = ("h", "z", "z_train")
+"""The names under which the files of a run hold the measures of the vectors."""
 LAST = 4.0
 """Seconds to write the report of a few images, and to end the process."""
+
+
+class Vectors(NamedTuple):
+    """The vectors (N, D) of `drawn` images of a part: of the encoder, and of its first network alone."""
+
+    adapted: Tensor
+    unchanged: Tensor
+
+
+class Scores(NamedTuple):
+    """The accuracies of the encoder and of its first network alone, and the copies among test images."""
+
+    figures: Figures
+    start: Figures | None = None
+    copies: dict[str, int] | None = None
 
 
 def finish(
@@ -48,101 +65,133 @@ def finish(
     dictionary. The comparison with ``published`` gets the time that is left of ``limit`` since ``started``.
     """
     settings, dataset, passes = features.settings, features.dataset, features.passes
-    labelled = None if dataset.test.labels is None else fitted.labelled
-    val, test, viewed = held_out(
-        settings.images or 0, len(dataset.val), len(dataset.test), labelled is not None
-    )
-
-    def embedded(part: str, count: int) -> list[Tensor]:
-        both = [(fitted.head(x[:, 0]), fitted.unchanged(x[:, 0])) for x in features.blocks(part, count)]
-        return [torch.cat(vectors) for vectors in zip(*both, strict=True)]
-
-    with phase("Embedding the held-out images", val + test):
-        parts = [embedded(part, count) for part, count in (("val", val), ("test", test)) if count]
+    parts = _embed_parts(features, fitted)
     if not features.cache.fabric.is_global_zero:
         return {}
-    h = parts[-1][0]
+    h = parts["test"].adapted
     with phase("Saving the encoder"):
         result = _save(fitted, sources, settings, dataset, folder)
         _save_pictures(features, h, folder)
-        mild, _ = make_views(settings.view_size, settings.ignore, ())
-        sample = Sample.of(dataset, mild, RESIZE, settings.seed)
-        sample.show(folder.sheet)
+        facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
-        judged, plain = dataset.without_labels(dataset.test), h
-        if judged is not dataset.test:
-            viewed = held_out(settings.images or 0, 0, len(judged), labelled=True)[2]
-            network = result.on(passes.device)
-            plain = passes(network, judged, drawn(judged, viewed), result.size, result.unchanged)[:, 0]
-        known = views = result.two_views(passes, replace(dataset, test=judged), viewed)
-        nodes = dict.fromkeys(("h", "z", "z_train"), measure(plain, *views))
-    after = before = None
-    if labelled is not None:
-        parts.insert(0, [fitted.head(labelled), fitted.unchanged(labelled)])
-        counts = {"probe": len(labelled), "val": val, "test": test}
-        taken = {k: getattr(dataset, k).take(drawn(getattr(dataset, k), n)) for k, n in counts.items()}
-        dataset, known = replace(dataset, **taken), (parts[0][0], h)
-        after, before = (Probed.of(own, dataset, settings.evaluation) for own in zip(*parts, strict=True))
-    (figures,) = figures_of([after], dataset, settings.evaluation, passes.device)
-    figures["quality"] = quality(*views) if viewed > 1 else math.nan
-    copies, compared = before and before.copies(dataset), None
-    if published is None:
-        speed = 1 / passes.pace(result.on(passes.device), dataset.train, result.size, result.unchanged)[0]
-    else:
-        left = (
-            comparison_time(None)
-            if limit is None
-            else started + 0.97 * limit - time.monotonic() - test * REPORT - LAST
-        )
+        spread, views = _measure(features, result, h, labelled="probe" in parts)
+    scores = _score(features, parts)
+    figures = scores.figures | {"quality": quality(*views) if len(views[0]) > 1 else math.nan}
+    compared = None
+    if published is not None:
+        known = (parts["probe"].adapted, h) if "probe" in parts else views
+        left = _time_to_compare(started, limit, len(h))
         compared = compare_with_published(
-            result, published, features.dataset, settings.evaluation, passes, left, known
+            result, published, dataset, settings.evaluation, passes, left, known
         )
-        speed = compared["result"]["images_per_second"]
-    row: dict[str, Any] = {
-        "kind": "epoch",
-        "step": 0,
-        "epoch": 0,
-        "knn": figures["knn"],
-        "quality": figures["quality"],
-        **nodes,
-    }
-    facts = sample.facts | size_facts(dataset)
-    start: list[dict[str, Any]] = [{"kind": "start", "step": 0, "epoch": 0, "facts": facts}] if facts else []
-    write_text(folder.metrics, "".join(to_json(METRICS.stamped(one)) + "\n" for one in (*start, row)))
+    nodes = dict.fromkeys(LAYERS, spread)
+    diagnosis = _diagnose(folder, facts, figures, nodes)
+    outcome = Outcome(
+        images_per_second=_speed(features, result, compared),
+        learned=_learned(compared, (time.monotonic() - started) / 60),
+        published=compared,
+        start=scores.start,
+        exported="adapted" if fitted.about["chosen"] else "frozen",
+        adapted=_about(features, fitted, result, parts),
+        copies=scores.copies,
+    )
+    return write_summary(
+        folder, settings, dataset, figures=figures, nodes=nodes, diagnosis=diagnosis, outcome=outcome
+    )
+
+
+def _embed_parts(features: Features, fitted: Fitted) -> dict[str, Vectors]:
+    """Return the vectors of the part "test", and with labels also of "probe" and "val"."""
+    dataset, parts = features.dataset, {}
+    labelled = None if dataset.test.labels is None else fitted.labelled
+    if labelled is not None:
+        parts["probe"] = Vectors(fitted.head(labelled), fitted.unchanged(labelled))
+    val, test, _ = held_out(
+        features.settings.images or 0, len(dataset.val), len(dataset.test), labelled is not None
+    )
+    with phase("Embedding the held-out images", val + test):
+        for name, count in (("val", val), ("test", test)):
+            if count:
+                blocks = [
+                    (fitted.head(x[:, 0]), fitted.unchanged(x[:, 0])) for x in features.blocks(name, count)
+                ]
+                adapted, unchanged = zip(*blocks, strict=True)
+                parts[name] = Vectors(torch.cat(adapted), torch.cat(unchanged))
+    return parts
+
+
+def _measure(
+    features: Features, result: Prepared, h: Tensor, labelled: bool
+) -> tuple[Measures, Sequence[Tensor]]:
+    """Return the spread of the test vectors ``h``, and the vectors of two views. Labels are not used."""
+    dataset, passes, images = features.dataset, features.passes, features.settings.images or 0
+    judged = dataset.without_labels(dataset.test)
+    if judged is dataset.test:
+        count = held_out(images, len(dataset.val), len(judged), labelled)[2]
+    else:
+        count = held_out(images, 0, len(judged), labelled=True)[2]
+        h = passes(result.on(passes.device), judged, drawn(judged, count), result.size, result.unchanged)[
+            :, 0
+        ]
+    views = result.two_views(passes, replace(dataset, test=judged), count)
+    return measure(h, *views), views
+
+
+def _score(features: Features, parts: dict[str, Vectors]) -> Scores:
+    """Run kNN and the linear probes. Without labels, all accuracies are None."""
+    dataset, settings = features.dataset, features.settings.evaluation
+    after = before = None
+    if "probe" in parts:
+        for name, vectors in parts.items():
+            part = getattr(dataset, name)
+            dataset = replace(dataset, **{name: part.take(drawn(part, len(vectors.adapted)))})
+        after = Probed.of([one.adapted for one in parts.values()], dataset, settings)
+        before = Probed.of([one.unchanged for one in parts.values()], dataset, settings)
+    (figures,) = figures_of([after], dataset, settings, features.passes.device)
+    if before is None:
+        return Scores(figures)
+    return Scores(figures, {"knn": before.knn}, before.copies(dataset))
+
+
+def _time_to_compare(started: float, limit: float | None, tested: int) -> float:
+    """Return the seconds that are left before the report of ``tested`` images must be written."""
+    if limit is None:
+        return comparison_time(None)
+    return started + 0.97 * limit - time.monotonic() - tested * REPORT - LAST
+
+
+def _speed(features: Features, result: Prepared, compared: dict[str, Any] | None) -> float:
+    """Return the encoder's images per second, which a comparison has measured already."""
+    if compared is not None:
+        return float(compared["result"]["images_per_second"])
+    passes = features.passes
+    return 1 / passes.pace(result.on(passes.device), features.dataset.train, result.size, result.unchanged)[0]
+
+
+def _diagnose(
+    folder: RunFolder, facts: dict[str, Any], figures: Figures, nodes: dict[str, Measures]
+) -> Diagnosis:
+    """Write `metrics.jsonl` and return the doctor's verdict. That file calls any evaluation an epoch."""
+    rows: list[dict[str, Any]] = [{"kind": "start", "step": 0, "epoch": 0, "facts": facts}] if facts else []
+    scores = {name: figures[name] for name in ("knn", "quality")}
+    rows.append({"kind": "epoch", "step": 0, "epoch": 0, **scores, **nodes})
+    write_text(folder.metrics, "".join(to_json(METRICS.stamped(row)) + "\n" for row in rows))
     run = Run(folder.path)
-    found, seconds = run.examined(run.readings_with(nodes)).to_dict(), time.monotonic() - started
+    return run.examined(run.readings_with(nodes))
+
+
+def _about(features: Features, fitted: Fitted, result: Prepared, parts: dict[str, Vectors]) -> dict[str, Any]:
+    """Return the entry ``adapted`` of the summary."""
     chosen = fitted.about["chosen"]
     guessed = features.guessed if chosen and chosen["views"] != "mild" else ()
-    summary = {
-        "method": settings.method,
-        "data": settings.data.name,
-        "seed": settings.seed,
-        "images_per_second": speed,
-        **{name: nodes["z"][name] for name in ("std", "effective_rank", "alignment", "uniformity")},
-        **figures,
-        "learned": _learned(compared) | {"minutes": seconds / 60},
-        "published": compared,
-        "start": None if before is None else {"knn": before.knn},
-        "exported": "adapted" if chosen else "frozen",
-        "adapted": {
-            "encoder": result.encoder.settings.name,
-            "labelled_images": 0 if labelled is None else len(labelled),
-            "test_images": test,
-            "ignored": [*(settings.ignore or ()), *guessed],
-            "forward_seconds": passes.seconds,
-            **fitted.about,
-        },
-        **{key: found[key] for key in ("verdict", "first_bad_step", "cause", "evidence", "fixes")},
-        **nodes,
-        "copies": copies,
-        "read": what_was_read(dataset),
-        "skipped": [asdict(file) for file in features.dataset.skipped],
-        "run": str(folder.path),
-        "stopgrad": VERSION,
+    return {
+        "encoder": result.encoder.settings.name,
+        "labelled_images": len(parts["probe"].adapted) if "probe" in parts else 0,
+        "test_images": len(parts["test"].adapted),
+        "ignored": [*(features.settings.ignore or ()), *guessed],
+        "forward_seconds": features.passes.seconds,
+        **fitted.about,
     }
-    summary = SUMMARY.stamped(summary)
-    write_text(folder.summary, to_json(summary, indent=2) + "\n")
-    return summary
 
 
 def _save(
@@ -154,10 +203,17 @@ def _save(
     encoder = Encoder(network, own, channels, settings.view_size, network.head.out_features).eval()
     facts = DataFacts.of(dataset)._replace(mean=(0.0,) * channels, std=(1.0,) * channels)
     content = {"settings": checkpoint_settings(settings, own), "data": list(facts), "step": 0}
-    save_checkpoint(folder.checkpoint, content | {"learner": SolvedLearner(encoder).state_dict()})
-    info = {"mean": facts.mean, "std": facts.std, "method": settings.method, "reading": settings.data.reading}
-    export_encoder(encoder, folder.exported, "safetensors", info)
-    return Prepared(encoder, facts.mean, facts.std)
+    save_checkpoint(folder.checkpoint, content | {"learner": encoder.state_dict(prefix="encoder.")})
+    result = Prepared(encoder, facts.mean, facts.std)
+    save_export(folder, result, settings)
+    return result
+
+
+def _save_views(settings: AdaptSettings, dataset: Dataset, folder: RunFolder) -> Sample:
+    mild, _ = make_views(settings.view_size, settings.ignore, ())
+    sample = Sample.of(dataset, mild, RESIZE, settings.seed)
+    sample.show(folder.sheet)
+    return sample
 
 
 def _save_pictures(features: Features, h: Tensor, folder: RunFolder) -> None:
@@ -166,14 +222,13 @@ def _save_pictures(features: Features, h: Tensor, folder: RunFolder) -> None:
     pixels = features.passes(in_colour, part, rows, THUMBNAIL, whole(THUMBNAIL, RESIZE))[:, 0]
     shown = part.take(rows)
     pictures = ArrayPart(pixels.mul(255).round().to(torch.uint8), shown.labels, shown.ids)
-    save_embedding(folder, pictures, Embedding(h, h, h), THUMBNAIL, features.dataset)
+    save_embedding(folder, pictures, THUMBNAIL, features.dataset, h)
 
 
-def _learned(compared: dict[str, Any] | None) -> dict[str, Any]:
+def _learned(compared: dict[str, Any] | None, minutes: float) -> Learned:
     """Return the gain over the published network. Only accuracy can say whether it is ``better``."""
-    known: dict[str, Any] = dict.fromkeys(("knn_gain", "quality_gain", "interval", "better"))
     if compared is None:
-        return known
-    better = compared["interval"][0] > 0 if compared["measure"] == "knn" else None
-    gain = {f"{compared['measure']}_gain": compared["gain"]}
-    return known | gain | {"interval": compared["interval"], "better": better}
+        return learned(minutes)
+    low, high = compared["interval"]
+    better = low > 0 if compared["measure"] == "knn" else None
+    return learned(minutes, compared["measure"], (compared["gain"], low, high), better)

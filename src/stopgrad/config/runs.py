@@ -22,7 +22,7 @@ def checkpoint_of(folder: RunFolder, file: Path | None = None) -> Checkpoint:
     """
     earlier = {"start": folder.start, "best": folder.best}
     if file is None:
-        file = earlier.get(Run(folder.path).summary.get("exported", ""), folder.checkpoint)
+        file = earlier.get(Run(folder.path).summary.get("exported") or "", folder.checkpoint)
     if file not in earlier.values():
         return load_checkpoint(file)
     content = load_checkpoint(folder.checkpoint)

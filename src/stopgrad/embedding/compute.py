@@ -6,7 +6,7 @@ Shapes: N images, C channels, S side of the network's input, D width of the vect
 import time
 from collections.abc import Generator, Iterator, Sized
 from functools import partial
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import torch
@@ -18,13 +18,11 @@ from stopgrad.data.sources import ArrayPart, FilePart, Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage, shrink_to
 from stopgrad.data.views import scaled
-from stopgrad.devices import SmallerBatches, send
+from stopgrad.devices import send
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
 from stopgrad.resize import Resize, resize_square
-from stopgrad.runs.loading import LoadedRun
-
-Layer = Literal["h", "z"]
+from stopgrad.runs.loading import Layer, LoadedRun
 
 SECONDS = 10.0
 """Length of a round, after which its vectors are saved."""
@@ -44,8 +42,8 @@ class Rounds:
     """Embeds the images ``rows`` of a part. With ``fast``, large JPEGs are decoded at a smaller size."""
 
     def __init__(self, loaded: LoadedRun, part: Part, rows: Ints, layer: Layer, fast: bool) -> None:
-        self._learner, self._embedder, self._layer = loaded.learner, loaded.embedder, layer
-        self._smaller, self._unreadable = SmallerBatches(), dict[int, str]()
+        self._network, self._embedder = loaded.network(layer), loaded.embedder
+        self._unreadable: dict[int, str] = {}
         self._read = _read(part, rows, loaded.embedder, fast)
         self._batches = self._batched(rows)
 
@@ -55,7 +53,7 @@ class Rounds:
         for own, pixels in self._batches:
             if own:
                 rows += own
-                vectors += self._smaller(self._embed, pixels)
+                vectors.append(self._embed(pixels))
                 progress.advance(len(own) * self._embedder.shares.world)
             if (
                 len(stops)
@@ -88,14 +86,9 @@ class Rounds:
                 waiting, held = waiting[size:], [joined[size:]]
             yield [], pixels[:0]
 
-    @torch.no_grad()
     def _embed(self, pixels: Tensor) -> Floats:
-        images = self._embedder.normalise(scaled(send(pixels, self._embedder.device)))
-        with self._embedder.autocast():
-            vectors: Tensor = (
-                self._learner.encoder(images) if self._layer == "h" else self._learner.embed(images)[1]
-            )
-        return vectors.float().cpu().numpy().copy()  # a class token is a view that would keep all tokens
+        images = scaled(send(pixels, self._embedder.device))
+        return self._embedder.forward(self._network, images).numpy()
 
 
 def batch_size(embedder: Embedder) -> int:

@@ -16,14 +16,14 @@ from stopgrad.version import VERSION
 
 def fingerprint(loaded: LoadedRun, part: Part, *options: object) -> bytes:
     """Return a hash of all that turns an image into a vector: decoding, resizing, network and ``options``."""
-    learner, embedder, facts = loaded.learner, loaded.embedder, loaded.facts
+    model, embedder, facts = loaded.learner or loaded.encoder, loaded.embedder, loaded.facts
     decoding = (
         (part.reading, part.size, part.legacy_resize) if isinstance(part, FilePart) else part.images.shape[1:]
     )
-    network = (learner.encoder.settings, [type(module).__name__ for module in learner.modules()])
+    network = (loaded.encoder.settings, [type(module).__name__ for module in model.modules()])
     described = (VERSION, decoding, embedder.size, embedder.resize, facts.mean, facts.std, network, options)
     digest = hashlib.sha256(repr(described).encode())
-    for weights in (*learner.parameters(), *learner.buffers()):
+    for weights in (*model.parameters(), *model.buffers()):
         digest.update(weights.detach().cpu().contiguous().flatten().view(torch.uint8).numpy().data)
     return digest.digest()
 

@@ -15,7 +15,7 @@ import numpy as np
 
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.embedding.compute import Layer, Round, Rounds
+from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import fingerprint, keys_of
 from stopgrad.embedding.saved import AGAIN, Saved
@@ -24,7 +24,7 @@ from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
 from stopgrad.progress import note, phase
 from stopgrad.runs.fabric import Fabric
-from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import make_fabric, of_all, on_first, peers
 from stopgrad.runs.signals import noted_signals

@@ -22,12 +22,14 @@ from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.devices import SmallerBatches
 from stopgrad.diagnostics.submodules import mode
+from stopgrad.evaluation.forward import Forward
 from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.method import Learner
 from stopgrad.networks.adapted import Adapted
 from stopgrad.networks.encoders import Encoder
 from stopgrad.resize import PLAIN, Resize
+from stopgrad.stored.summary import Measures
 
 SPECTRUM_KEPT = 128
 PIXELS = 16
@@ -74,6 +76,11 @@ class Embedder:
     resize: Resize = PLAIN
     smaller: SmallerBatches = field(default_factory=SmallerBatches, compare=False)
 
+    @property
+    def forward(self) -> Forward:
+        """The pass of one batch."""
+        return Forward(self.device, self.normalise, self.autocast, self.smaller)
+
     def for_encoder(self, encoder: Encoder) -> "Embedder":
         """Return an embedder that resizes images for another network, such as a teacher."""
         return replace(self, size=encoder.image_size, resize=encoder.settings.resize).for_batches_of(encoder)
@@ -88,20 +95,20 @@ class Embedder:
         return Embedding(*self._collect(learner.embed, self._shown(part), len(part), 3))
 
     @torch.no_grad()
-    def features(self, learners: Sequence[Learner], part: Part) -> list[Tensor]:
-        """Return the features h (N, Dh) of every image from each learner in evaluation mode, and its pixels.
+    def features(self, encoders: Sequence[Encoder], part: Part) -> list[Tensor]:
+        """Return the features h (N, Dh) of every image from each encoder in evaluation mode, and its pixels.
 
         The last entry holds the normalised pixels (N, C * side * side), with at most `PIXELS` per side. All
         are computed in one pass, so that files are decoded only once.
         """
 
         def embed(images: Tensor) -> list[Tensor]:
-            return [*(learner.encoder(images) for learner in learners), _shrunk(images)]
+            return [*(encoder(images) for encoder in encoders), _shrunk(images)]
 
         with ExitStack() as evaluating:
-            for learner in learners:
-                evaluating.enter_context(mode(learner, training=False))
-            return self._collect(embed, self._shown(part), len(part), len(learners) + 1)
+            for encoder in encoders:
+                evaluating.enter_context(mode(encoder, training=False))
+            return self._collect(embed, self._shown(part), len(part), len(encoders) + 1)
 
     def pixels(self, part: Part) -> Tensor:
         """Return all normalised images of a part, as input of a network, (N, C, S, S), in every process."""
@@ -111,8 +118,7 @@ class Embedder:
     @torch.no_grad()
     def outputs(self, network: nn.Module, part: Part) -> Tensor:
         """Return the outputs (N, D) of a network in evaluation mode for every image of a part, in order."""
-        with mode(network, training=False):
-            return self._collect(lambda images: [network(images)], self._shown(part), len(part), 1)[0]
+        return self._outputs(network, self._shown(part), len(part))
 
     @torch.no_grad()
     def view_outputs(self, network: nn.Module, part: ArrayPart, views: Views, number: int) -> Tensor:
@@ -122,8 +128,11 @@ class Embedder:
             for rows in self._own(len(part)).split(self.batch_size)
             if len(rows)
         )
-        with mode(network, training=False):
-            return self._collect(lambda images: [network(images)], batches, len(part), 1)[0]
+        return self._outputs(network, batches, len(part))
+
+    def pair_outputs(self, network: nn.Module, views: TwoViews) -> list[Tensor]:
+        """Return `outputs` for both views of every image."""
+        return [self._outputs(network, (pair[view] for pair in views.pairs), views.images) for view in (0, 1)]
 
     def embed_evaluating(self, learner: Learner, part: Part) -> Embedding:
         """`embed` with the learner in evaluation mode."""
@@ -180,6 +189,10 @@ class Embedder:
         """Row numbers of this process's share."""
         return torch.arange(count)[self.shares.of(count, self.batch_size)]
 
+    def _outputs(self, network: nn.Module, batches: Iterable[Tensor], count: int) -> Tensor:
+        with mode(network, training=False):
+            return self._collect(lambda images: [network(images)], batches, count, 1)[0]
+
     def _collect(
         self,
         embed: Callable[[Tensor], Sequence[Tensor]],
@@ -187,14 +200,8 @@ class Embedder:
         count: int,
         nodes: int,
     ) -> list[Tensor]:
-        """Return the first ``nodes`` outputs of ``embed``, for the images of all processes."""
-
-        def computed(images: Tensor) -> list[Tensor]:
-            with self.autocast():
-                made = embed(self.normalise(images.to(self.device)))[:nodes]
-            return [x.float().cpu() for x in made]
-
-        rows = [row for images in batches for row in self.smaller(computed, images)]
+        """Return the ``nodes`` outputs of ``embed``, for the images of all processes."""
+        rows = [self.forward.several(embed, images) for images in batches]
         columns = [torch.cat(column) for column in zip(*rows, strict=True)] or [torch.empty(0, 0)] * nodes
         return [self.shares.gather(column, count, self.batch_size) for column in columns]
 
@@ -225,9 +232,6 @@ def materialise(part: Part, count: int, size: int) -> ArrayPart:
     chosen = part.take(rows)
     images = torch.cat([images for _, images in evaluation_batches(chosen, size)])
     return ArrayPart(images.mul(255).round().to(torch.uint8), chosen.labels, chosen.ids)
-
-
-Measures = dict[str, float | list[float]]
 
 
 def measure(vectors: Tensor, first: Tensor, second: Tensor) -> Measures:
@@ -306,11 +310,10 @@ def same_in_both_modes(learner: Learner, embedder: Embedder, part: ArrayPart) ->
     return torch.equal(trained, embedder.embed_evaluating(learner, two).h)
 
 
-def view_quality(learner: Learner, embedder: Embedder, part: ArrayPart, views: Views) -> Tensor:
+def view_quality(encoder: Encoder, embedder: Embedder, part: ArrayPart, views: Views) -> Tensor:
     """Return `stopgrad.diagnostics.quality_by_image` (N,) of the features h of two views, on the CPU.
 
     The views are the same at every call. All processes must call it together.
     """
-    with mode(learner, training=False):
-        first, second = embedder.embed_views(learner, embedder.two_views(part, views))
-    return diagnostics.quality_by_image(first.h, second.h)
+    first, second = embedder.pair_outputs(encoder, embedder.two_views(part, views))
+    return diagnostics.quality_by_image(first, second)

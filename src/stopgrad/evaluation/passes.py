@@ -18,7 +18,7 @@ from stopgrad.data.sources import FilePart, Part
 from stopgrad.data.sources.decoding.decode import shrink_to
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
-from stopgrad.devices import SmallerBatches
+from stopgrad.evaluation.forward import Forward
 from stopgrad.resize import Resize
 
 MOST_THREADS = 8
@@ -65,7 +65,7 @@ class Passes:
 
     def __init__(self, device: torch.device, workers: int | None = None) -> None:
         self.device, self.seconds, self._cpu = device, 0.0, device.type == "cpu"
-        self._smaller = SmallerBatches()
+        self._forward = Forward(device)
         self.batch = 8 if self._cpu else 32
         self.threads = min(MOST_THREADS, torch.get_num_threads()) if workers is None else max(1, workers)
 
@@ -78,15 +78,13 @@ class Passes:
         threads = 1 if _is_stream(part) else min(self.threads, len(batches))
         spent: list[float] = []
 
-        @torch.no_grad()
         def embed(index: Tensor) -> Tensor:
             images, features = read(part, index, size), []
             for version in versions:
                 pixels = version(images, index).contiguous(memory_format=torch.channels_last)
                 with one_at_a_time:
                     began = time.perf_counter()
-                    parts = self._smaller(lambda x: network(x.to(self.device)).float().cpu(), pixels)
-                    features.append(torch.cat(parts))
+                    features.append(self._forward(network, pixels))
                     spent.append(time.perf_counter() - began)
             return torch.stack(features, dim=1)
 

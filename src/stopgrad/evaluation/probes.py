@@ -22,7 +22,6 @@ from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.linear import ProbeResult, few_labels, linear_probe
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import ALONE, Shares
-from stopgrad.method import Learner
 from stopgrad.networks.encoders import Encoder
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
@@ -117,22 +116,22 @@ class Probed:
         return linear_probe(fit, labels, self.test, truth, chosen_on, standardise, device=device)
 
 
-def probe_learners(
-    learners: Sequence[Learner], embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
+def probe_encoders(
+    encoders: Sequence[Encoder], embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
 ) -> list[Probed | None]:
-    """Run kNN on the features of each learner's encoder, and last on the pixels; all None without labels.
+    """Run kNN on the features of each encoder, and last on the pixels; all None without labels.
 
     All processes must call it together.
     """
     if dataset.probe.labels is None or dataset.test.labels is None:
-        return [None] * (len(learners) + 1)
+        return [None] * (len(encoders) + 1)
     parts = (dataset.probe, dataset.val, dataset.test)
     with phase("Embedding all images", sum(map(len, parts))):
-        vectors = [embedder.features(learners, part) for part in parts]
+        vectors = [embedder.features(encoders, part) for part in parts]
     with phase("Finding neighbours"):
-        *encoders, pixels = zip(*vectors, strict=True)
+        *features, pixels = zip(*vectors, strict=True)
         given = (dataset, settings, embedder.device, embedder.shares)
-        return [*(Probed.of(own, *given) for own in encoders), Probed.of(pixels, *given, PIXELS_TRIED)]
+        return [*(Probed.of(own, *given) for own in features), Probed.of(pixels, *given, PIXELS_TRIED)]
 
 
 def probe_teacher(
@@ -155,7 +154,7 @@ def probe_teacher(
 
 
 def probe_features(
-    learner: Learner, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
+    encoder: Encoder, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
 ) -> dict[str, float | None]:
     """Return accuracies of kNN and linear probes on the encoder's features h, in [0, 1], on the test part.
 
@@ -165,15 +164,15 @@ def probe_features(
     ``linear_probe``. All values are None if there are no labels or the features are not finite. See also
     `BALANCED`.
     """
-    found = probe_learners([learner], embedder, dataset, settings)[:1]
+    found = probe_encoders([encoder], embedder, dataset, settings)[:1]
     return figures_of(found, dataset, settings, embedder.device)[0]
 
 
 def probe_with_copies(
-    learner: Learner, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
+    encoder: Encoder, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
 ) -> dict[str, Any]:
     """Return the accuracies of `probe_features`, and `Probed.copies` as the entry ``copies``."""
-    found, pixels = probe_learners([learner], embedder, dataset, settings)
+    found, pixels = probe_encoders([encoder], embedder, dataset, settings)
     figures = figures_of([found], dataset, settings, embedder.device)[0]
     return {**figures, "copies": pixels and pixels.copies(dataset)}
 

@@ -192,10 +192,10 @@ def _of_runs(
     with phase("Comparing", len(paths)) as comparing, listed_once():
         for path in paths:
             loaded = load_run(path, device, "fp32")
-            learner, embedder = loaded.learner, loaded.embedder
+            encoder, embedder = loaded.encoder, loaded.embedder
             seen = images(loaded.reading)
-            check_size(source.name, len(seen), learner.encoder.width)
-            quality = view_quality(learner, embedder, seen, preset(VIEWS, embedder.size))
+            check_size(source.name, len(seen), encoder.width)
+            quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
             run = Run(loaded.folder.path)
             diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
             found.append(Compared(path, quality, None if diagnosis is None else diagnosis.verdict))

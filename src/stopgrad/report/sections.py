@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.errors import require
+from stopgrad.files import JsonObject
 from stopgrad.report import answer
 from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
@@ -133,12 +134,13 @@ def fact_list(facts: Sequence[tuple[str, str]]) -> str:
 
 def final_measures(run: Run) -> str:
     """Return a table of all measures of the test images at the end of the run."""
-    nodes = [(key, name) for key, (name, _, _) in NODES.items() if isinstance(run.summary.get(key), Mapping)]
+    summary: JsonObject = run.summary
+    nodes = [(key, name) for key, (name, _, _) in NODES.items() if isinstance(summary.get(key), Mapping)]
     if not nodes:
         return ""
     measures = {key: one.heading for key, one in MEASURES.items()} | {"m_o": "m_o", "m_r": "m_r"}
     final = [
-        [escape(heading), *(number(run.summary[node].get(key)) for node, _ in nodes)]
+        [escape(heading), *(number(summary[node].get(key)) for node, _ in nodes)]
         for key, heading in measures.items()
     ]
     return "<h3>At the end of the run</h3>" + table(

@@ -80,12 +80,13 @@ def _fresh_learner(settings: RunSettings, facts: DataFacts) -> Learner:
 
 
 def build_embedder(
-    settings: RunSettings | AdaptSettings, facts: DataFacts, fabric: Fabric, learner: Learner
+    settings: RunSettings | AdaptSettings, facts: DataFacts, fabric: Fabric, model: Learner | Encoder
 ) -> Embedder:
-    """Build the embedder, which prepares images for the learner. Training uses its ``normalise`` too."""
+    """Build the embedder, which prepares images for the model. Training uses its ``normalise`` too."""
     mean = torch.tensor(facts.mean, device=fabric.device)[:, None, None]
     std = torch.tensor(facts.std, device=fabric.device)[:, None, None]
-    channels_last = uses_channels_last(learner, fabric.device)
+    encoder = model.encoder if isinstance(model, Learner) else model
+    channels_last = uses_channels_last(model, fabric.device)
 
     def normalise(images: Tensor) -> Tensor:
         images = images.sub(mean).div_(std)
@@ -94,8 +95,8 @@ def build_embedder(
     return Embedder(
         settings.view_size, fabric.device, normalise, fabric.autocast,
         shares=Shares(fabric.global_rank, fabric.world_size, fabric.device),
-        resize=learner.encoder.settings.resize,
-    ).for_batches_of(learner.encoder)  # fmt: skip
+        resize=encoder.settings.resize,
+    ).for_batches_of(encoder)  # fmt: skip
 
 
 def uses_channels_last(learner: nn.Module, device: torch.device) -> bool:

@@ -1,10 +1,10 @@
 """Load a run from disk, ready to embed images."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
-from torch import Tensor, nn
+from torch import nn
 
 from stopgrad.config.adapt import AdaptSettings, stored_settings
 from stopgrad.config.auto import Precision
@@ -13,7 +13,7 @@ from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.evaluation.measures import Embedder
-from stopgrad.method import Branch, Learner, Nodes
+from stopgrad.method import Learner
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.run import RunFolder
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner
@@ -21,34 +21,21 @@ from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import restore_weights
 
-
-class SolvedLearner(Learner):
-    """An encoder that is not trained by gradients: h, z and p are all its vectors."""
-
-    def __init__(self, encoder: Encoder) -> None:
-        super().__init__()
-        self.encoder, self.projector, self.predictor = encoder, nn.Identity(), nn.Identity()
-
-    def branch(self, x: Tensor) -> Branch:
-        """Compute the encoder's vectors, which are used for all nodes."""
-        return Branch(*[self.encoder(x)] * len(Branch._fields))
-
-    def join(
-        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
-    ) -> Nodes:
-        """Compute the mean squared difference of two views' vectors."""
-        h = tuple(branch.h for branch in branches)
-        return Nodes(nn.functional.mse_loss(h[0], h[1]), h, h, h, h, indices)
+Layer = Literal["h", "z"]
 
 
 @dataclass(frozen=True)
 class LoadedRun:
-    """A run loaded from disk, ready to embed images: settings, facts of its data, learner with weights."""
+    """A run loaded from disk, ready to embed images: settings, facts of its data, networks with weights.
+
+    ``learner`` holds the encoder and the other networks of a training. A run of `adapt` has none.
+    """
 
     folder: RunFolder
     settings: RunSettings | AdaptSettings
     facts: DataFacts
-    learner: Learner
+    encoder: Encoder
+    learner: Learner | None
     embedder: Embedder
     step: int
 
@@ -56,6 +43,12 @@ class LoadedRun:
     def reading(self) -> Reading:
         """How the run has read its files, and reads all others."""
         return self.settings.data.reading.but(channels=self.facts.channels)
+
+    def network(self, layer: Layer) -> nn.Module:
+        """Return the network that ends in a layer. Without a projector, z is the same as h."""
+        if layer == "h" or self.learner is None:
+            return self.encoder
+        return nn.Sequential(self.encoder, self.learner.projector)
 
 
 def load_run(
@@ -80,15 +73,17 @@ def load_run(
     channels, mean, std, classes, images = content["data"]
     facts = DataFacts(channels, tuple(mean), tuple(std), classes and tuple(classes), images)
     if isinstance(settings, AdaptSettings):
-        encoder = EncoderSettings.model_validate(content["settings"]["encoder"])
-        learner: Learner = SolvedLearner(build_encoder(encoder, channels, settings.view_size))
+        own = EncoderSettings.model_validate(content["settings"]["encoder"])
+        learner, encoder = None, build_encoder(own, channels, settings.view_size)
     else:
         learner = build_learner(settings, facts)
-    restore_weights(learner, content["learner"], path)
+        encoder = learner.encoder
+    networks = nn.ModuleDict({"encoder": encoder}) if learner is None else learner
+    restore_weights(networks, content["learner"], path)
     numbers: str = precision or settings.precision
     if numbers == "fp16" and resolve_device(device) != "cuda":
         numbers = "fp32"
     fabric = fabric or make_fabric(device, numbers)
-    fabric.to_device(learner.eval())
-    embedder = build_embedder(settings, facts, fabric, learner)
-    return LoadedRun(folder, settings, facts, learner, embedder, int(content["step"]))
+    fabric.to_device(networks.eval())
+    embedder = build_embedder(settings, facts, fabric, encoder if learner is None else learner)
+    return LoadedRun(folder, settings, facts, encoder, learner, embedder, int(content["step"]))

@@ -1,27 +1,39 @@
 """Write the files that every finished run has."""
 
+from collections.abc import Mapping
+from dataclasses import asdict
+from typing import Any
+
 import numpy as np
 import torch
+from torch import Tensor
 
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import ArrayPart, Dataset
-from stopgrad.evaluation.measures import Embedding
-from stopgrad.files import whole_file
+from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.evaluation.published import Prepared
+from stopgrad.exports import export_encoder
+from stopgrad.files import to_json, whole_file, write_text
 from stopgrad.run import RunFolder
-from stopgrad.stored.formats import stamp_npz
+from stopgrad.runs.images import what_was_read
+from stopgrad.stored.formats import SUMMARY, stamp_npz
+from stopgrad.stored.summary import Figures, Measures, Outcome, RunSummary
+from stopgrad.version import VERSION
 
 THUMBNAIL = 48
 
 
 def save_embedding(
-    folder: RunFolder, part: ArrayPart, embedding: Embedding, size: int, dataset: Dataset
+    folder: RunFolder, part: ArrayPart, size: int, dataset: Dataset, h: Tensor, z: Tensor | None = None
 ) -> None:
-    """Save test images for the report: features, projections, labels and small pictures."""
+    """Save test images for the report: features, any projections, labels and small pictures."""
     thumbnails = [in_colour(images) for _, images in evaluation_batches(part, min(size, THUMBNAIL))]
     arrays: dict[str, np.ndarray] = {
-        "h": embedding.h.numpy(),
-        "z": embedding.z.numpy(),
+        "h": h.numpy(),
+        "z": (h if z is None else z).numpy(),
         "thumbnails": torch.cat(thumbnails).mul(255).round().to(torch.uint8).numpy(),
         "ids": np.array(list(part.ids), dtype=str),
     }
@@ -30,3 +42,43 @@ def save_embedding(
     with whole_file(folder.evaluation) as temporary:
         np.savez(temporary, allow_pickle=False, **arrays)  # photographs hardly shrink
         stamp_npz(temporary)
+
+
+def save_export(folder: RunFolder, result: Prepared, settings: RunSettings | AdaptSettings) -> None:
+    """Write the encoder that the run has chosen."""
+    info = {
+        "mean": result.mean,
+        "std": result.std,
+        "method": settings.method,
+        "reading": settings.data.reading,
+    }
+    export_encoder(result.encoder, folder.exported, "safetensors", info)
+
+
+def write_summary(
+    folder: RunFolder, settings: RunSettings | AdaptSettings, dataset: Dataset, *,
+    figures: Figures, nodes: Mapping[str, Measures], diagnosis: Diagnosis, outcome: Outcome,
+) -> dict[str, Any]:  # fmt: skip
+    """Write `summary.json`, which marks the run as ended, and return its content.
+
+    Args:
+        folder, settings, dataset: of the run.
+        figures: those of the exported encoder.
+        nodes: the measures of each layer, with "z" among them.
+        diagnosis: the doctor's verdict.
+        outcome: all other results.
+    """
+    found = diagnosis.to_dict()
+    summary = {
+        **RunSummary(method=settings.method, data=settings.data.name, seed=settings.seed),
+        **{name: nodes["z"][name] for name in ("std", "effective_rank", "alignment", "uniformity")},
+        **figures,
+        **outcome,
+        **{name: found[name] for name in ("verdict", "first_bad_step", "cause", "evidence", "fixes")},
+        **nodes,
+        **RunSummary(read=what_was_read(dataset), skipped=[asdict(file) for file in dataset.skipped]),
+        **RunSummary(run=str(folder.path), stopgrad=VERSION),
+    }
+    summary = SUMMARY.stamped(summary)
+    write_text(folder.summary, to_json(summary, indent=2) + "\n")
+    return summary

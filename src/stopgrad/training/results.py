@@ -20,28 +20,23 @@ from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.diagnostics.diagnosis import COMPARABLE
-from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.intervals import gain, interval_of_mean
 from stopgrad.evaluation.measures import Embedder, Embedding, materialise, measure_learner, view_quality
 from stopgrad.evaluation.passes import Passes
-from stopgrad.evaluation.probes import ACCURACIES, BALANCED, Probed, figures_of, probe_learners, probe_teacher
+from stopgrad.evaluation.probes import ACCURACIES, BALANCED, Probed, figures_of, probe_encoders, probe_teacher
 from stopgrad.evaluation.published import Prepared, compare_with_published, published_start
 from stopgrad.evaluation.shares import ALONE
-from stopgrad.exports import export_encoder
-from stopgrad.files import to_json, write_text
 from stopgrad.method import Learner
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
-from stopgrad.runs.images import what_was_read
-from stopgrad.runs.results import save_embedding
+from stopgrad.runs.results import save_embedding, save_export, write_summary
 from stopgrad.runs.time_limit import comparison_time
-from stopgrad.stored.formats import SUMMARY
+from stopgrad.stored.summary import Learned, Outcome, learned
 from stopgrad.training.plan import SHOWN
 from stopgrad.training.rescue import read_rescues
-from stopgrad.version import VERSION
 
 log = logging.getLogger(__name__)
 
@@ -96,15 +91,15 @@ def evaluate_run(
             chosen_on = materialise(dataset.val, own.images, embedder.size)
             judged = _qualities(learners, embedder, chosen_on, views)
         spread = _spread(embedder.embed_evaluating(learners[bare], shown).z) if bare in learners else {}
-    *vectors, pixels = probe_learners(list(learners.values()), embedder, dataset, own)
+    *vectors, pixels = probe_encoders([one.encoder for one in learners.values()], embedder, dataset, own)
     probed = dict(zip(learners, vectors, strict=True))
     taught = [] if teacher is None else [probe_teacher(teacher, embedder, dataset, own)]
     if embedder.shares.rank != 0:
         return {}
-    z, run = nodes["z"], Run(folder.path)
+    run = Run(folder.path)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **nodes}
-    found = examine(run.readings_with(ended), run.facts).to_dict()
-    exported = _best(probed, judged, found["verdict"], dataset, own, device)
+    diagnosis = run.examined(run.readings_with(ended))
+    exported = _best(probed, judged, diagnosis.verdict, dataset, own, device)
     pictures = materialise(dataset.test, SHOWN, embedder.size)
     embedding = _embedding(learners[exported], probed[exported], replace(embedder, shares=ALONE), pictures)
     finite = bool(torch.isfinite(embedding.h).all())
@@ -115,49 +110,33 @@ def evaluate_run(
     if bare in figures:
         figures[bare] |= spread
     result = Prepared(learners[exported].encoder, dataset.mean, dataset.std)
-    summary: dict[str, Any] = {
-        "method": settings.method,
-        "data": settings.data.name,
-        "seed": settings.seed,
-        "epochs": run.epochs[-1]["epoch"] if run.epochs else 0,
-        "compiled": compiled,
-        "images_per_second": _throughput(run),
-        "loss": loss,
-        **{name: z[name] for name in ("std", "effective_rank", "alignment", "uniformity")},
-        **{name: figures[exported][name] for name in (*ACCURACIES, "quality")},
-        **{name: value for name, value in figures[exported].items() if name in BALANCED},
-        "copies": pixels and pixels.copies(dataset),
-        "learned": {
-            **_learned(probed[exported], probed.get(bare), qualities[exported], qualities.get(bare)),
-            "minutes": _minutes(run, settings.batch_size),
-        },
-        "exported": exported if finite else None,
-        **{key: found[key] for key in ("verdict", "first_bad_step", "cause", "evidence", "fixes")},
-        "diverged_at_step": diverged_at,
-        **nodes,
-        "rescues": [asdict(rescue) for rescue in read_rescues(folder)[0]],
-        "trained": figures["trained"],
-        "start": figures.get("start", figures.get("teacher")),
-        "published": _published(result, settings, device, comparison) if finite else None,
-        "teacher": figures.get("teacher"),
-        "untrained": figures.get("untrained"),
-        "raw_pixels": None if pixels is None else {"knn": pixels.knn},
-        "read": what_was_read(dataset),
-        "skipped": [asdict(file) for file in dataset.skipped],
-        "run": str(folder.path),
-        "stopgrad": VERSION,
-    }
-    summary = SUMMARY.stamped(summary)
-    write_text(folder.summary, to_json(summary, indent=2) + "\n")
-    save_embedding(folder, pictures, embedding, embedder.size, dataset)
+    minutes = _minutes(run, settings.batch_size)
+    outcome = Outcome(
+        epochs=run.epochs[-1]["epoch"] if run.epochs else 0,
+        compiled=compiled,
+        images_per_second=_throughput(run),
+        loss=loss,
+        copies=None if pixels is None else pixels.copies(dataset),
+        learned=_learned(
+            probed[exported], probed.get(bare), qualities[exported], qualities.get(bare), minutes
+        ),
+        exported=exported if finite else None,
+        diverged_at_step=diverged_at,
+        rescues=[asdict(rescue) for rescue in read_rescues(folder)[0]],
+        trained=figures["trained"],
+        start=figures.get("start", figures.get("teacher")),
+        published=_published(result, settings, device, comparison) if finite else None,
+        teacher=figures.get("teacher"),
+        untrained=figures.get("untrained"),
+        raw_pixels=None if pixels is None else {"knn": pixels.knn},
+    )
+    scores = {k: value for k, value in figures[exported].items() if k in (*ACCURACIES, *BALANCED, "quality")}
+    summary = write_summary(
+        folder, settings, dataset, figures=scores, nodes=nodes, diagnosis=diagnosis, outcome=outcome
+    )
+    save_embedding(folder, pictures, embedder.size, dataset, embedding.h, embedding.z)
     if finite:
-        info = {
-            "mean": dataset.mean,
-            "std": dataset.std,
-            "method": settings.method,
-            "reading": settings.data.reading,
-        }
-        export_encoder(learners[exported].encoder, folder.exported, "safetensors", info)
+        save_export(folder, result, settings)
     return summary
 
 
@@ -180,7 +159,7 @@ def _qualities(
     learners: Mapping[Candidate, Learner], embedder: Embedder, part: ArrayPart, views: Views
 ) -> dict[Candidate, Tensor]:
     """Return the quality of each learner's features by image (N,), computed by all processes together."""
-    return {name: view_quality(one, embedder, part, views) for name, one in learners.items()}
+    return {name: view_quality(one.encoder, embedder, part, views) for name, one in learners.items()}
 
 
 def _embedding(learner: Learner, probed: Probed | None, embedder: Embedder, pictures: ArrayPart) -> Embedding:
@@ -223,28 +202,26 @@ def _throughput(run: Run) -> float:
 
 
 def _learned(
-    after: Probed | None, before: Probed | None, quality: Tensor, quality_before: Tensor | None
-) -> dict[str, Any]:
+    after: Probed | None,
+    before: Probed | None,
+    quality: Tensor,
+    quality_before: Tensor | None,
+    minutes: float,
+) -> Learned:
     """Return the gain from training, its 95 % interval, and whether the encoder is better than before.
 
     With labels this is the gain in kNN accuracy, and ``better`` says whether the whole interval lies above 0.
     Without labels it is the gain in quality. ``better`` is True for a large gain and False for a loss. It is
     None in between, where encoders have been both better and worse than before.
     """
-    known: dict[str, Any] = {"knn_gain": None, "quality_gain": None, "interval": None, "better": None}
     if after is not None and before is not None:
         found = gain(before.hits, after.hits)
-        return {
-            **known,
-            "knn_gain": found.value,
-            "interval": [found.low, found.high],
-            "better": found.low > 0,
-        }
+        return learned(minutes, "knn", found, found.low > 0)
     if after is None and quality_before is not None:
         rise = interval_of_mean(quality - quality_before)
         sure = True if rise.low > SURE else False if rise.high < 0 else None
-        return {**known, "quality_gain": rise.value, "interval": [rise.low, rise.high], "better": sure}
-    return known
+        return learned(minutes, "quality", rise, sure)
+    return learned(minutes)
 
 
 def _minutes(run: Run, batch_size: int) -> float:

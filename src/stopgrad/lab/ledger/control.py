@@ -52,7 +52,9 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     run = complete(run)
     session = Session.open(run, launch(run))
     with threads_of_an_operation(run.threads):
-        probes = probe_features(session.untrained(), session.embedder, session.dataset, run.evaluation)
+        probes = probe_features(
+            session.untrained().encoder, session.embedder, session.dataset, run.evaluation
+        )
     return Result({name: value for name, value in probes.items() if value is not None})
 
 
