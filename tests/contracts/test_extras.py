@@ -1,35 +1,31 @@
-"""The base install trains, and what needs more says in one line which extra brings it."""
+"""The base install adapts and trains, and what needs more says in one line which extra brings it."""
 
 import json
 import os
 import re
 import subprocess
 import sys
+import tomllib
+from importlib.metadata import packages_distributions, requires
+from pathlib import Path
 
 import pytest
+import timm
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+from PIL import Image
 
 from stopgrad.errors import install
 
-EXTRAS = (
-    "torchvision",
-    "timm",
-    "PIL",
-    "plotly",
-    "tensorboard",
-    "pyarrow",
-    "onnx",
-    "onnxscript",
-    "onnxruntime",
-)
-WITHOUT_EXTRAS = f"""
+WITHOUT_EXTRAS = """
 import io, json, sys
 from contextlib import redirect_stderr, redirect_stdout
 from functools import cache
 from importlib.machinery import PathFinder
 from pathlib import Path
-find = PathFinder.find_spec
+find, absent = PathFinder.find_spec, set(sys.argv[2:])
 def find_spec(cls, name, path=None, target=None):
-    return None if name.split(".")[0] in {EXTRAS!r} else find(name, path, target)
+    return None if name in absent else find(name, path, target)
 PathFinder.find_spec = classmethod(find_spec)
 from stopgrad.cli import main
 from stopgrad.data import sources
@@ -49,26 +45,55 @@ TRAINED = [
     *("pretrain", "--recipe", "digits-smoke", "--epochs", "1", "--out", "run", "--quiet"),
     *("--set", "data.limit=128", "--set", "evaluation.control=false", "--set", "evaluation.raw=false"),
 ]
+ADAPTED = [
+    *("adapt", "--data", "images", "--time", "5m", "--out", "first"),
+    *("--weights", "hf:some/network,patches", "--set", "views=1"),
+]
+"""The first command of the README, with a tiny network in the cache of the hub."""
 MISSING = {
-    "vision": ["pretrain", "--model", "resnet18"],
-    "vision, for images": ["pretrain", "--data", "images"],
     "data": ["embed", "run", "--out", "v.parquet"],
     "onnx": ["export", "run", "--format", "onnx"],
 }
 """The extra that is missing -> a command that needs it."""
 
 
+def absent_modules():
+    """The modules here that `pip install .` would not bring."""
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    waiting, seen = [Requirement(line) for line in project["dependencies"]], set()
+    while waiting:
+        seen.add(package := waiting.pop())
+        for needed in map(Requirement, requires(package.name) or ()):
+            extras = ({"extra": extra} for extra in ("", *package.extras))
+            if needed not in seen and (not needed.marker or any(map(needed.marker.evaluate, extras))):
+                waiting.append(needed)
+    base = {"stopgrad", *(canonicalize_name(package.name) for package in seen)}
+    homes = packages_distributions()
+    return [module for module in homes if base.isdisjoint(map(canonicalize_name, homes[module]))]
+
+
+def put_into_hub_cache(cache):
+    model, revision = cache / "models--some--network", "0" * 40
+    network = timm.create_model("test_resnet")
+    timm.models._hub.save_for_hf(network, model / "snapshots" / revision, safe_serialization=True)
+    (model / "refs").mkdir()
+    (model / "refs/main").write_text(revision)
+
+
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory):
+def folder(tmp_path_factory, draw):
     """Where one process without any extra has run all commands, since most of the time goes into imports."""
     folder = tmp_path_factory.mktemp("base")
     (folder / "images").mkdir()
     for i in range(16):
-        (folder / "images" / f"{i}.png").touch()
+        Image.fromarray(draw(24, 30, i)).save(folder / "images" / f"{i}.{('jpg', 'png', 'tif')[i % 3]}")
+    put_into_hub_cache(folder / "hub")
+    offline = {"HF_HUB_CACHE": str(folder / "hub"), "HF_HUB_OFFLINE": "1"}
+    commands = json.dumps([TRAINED, ADAPTED, *MISSING.values()])
     done = subprocess.run(
-        [sys.executable, "-c", WITHOUT_EXTRAS, json.dumps([TRAINED, *MISSING.values()])], cwd=folder,
+        [sys.executable, "-c", WITHOUT_EXTRAS, commands, *absent_modules()], cwd=folder,
         capture_output=True, text=True, check=False,
-        env={**os.environ, "OMP_NUM_THREADS": "1", "XDG_CACHE_HOME": str(folder)},
+        env={**os.environ, **offline, "OMP_NUM_THREADS": "1", "XDG_CACHE_HOME": str(folder)},
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
     assert done.stdout == ""
@@ -78,17 +103,23 @@ def folder(tmp_path_factory):
 @pytest.fixture(scope="module")
 def ended(folder):
     """Exit status, stdout and stderr of each command."""
-    return dict(zip(["", *MISSING], json.loads((folder / "ended.json").read_text()), strict=True))
+    return dict(zip(["pretrain", "adapt", *MISSING], json.loads((folder / "ended.json").read_text()), strict=True))
 
 
 def test_the_base_install_trains_probes_and_exports(folder, ended):
-    status, _, errors = ended[""]
+    status, _, errors = ended["pretrain"]
     assert status == 0, errors
     run = folder / "run"
     assert (run / "summary.json").is_file()
     assert (run / "exported" / "model.safetensors").is_file()
-    assert not (run / "report.html").exists()
-    assert install("report") in (run / "train.log").read_text()
+    assert (run / "report.html").is_file()
+
+
+def test_the_base_install_adapts_and_writes_the_report(folder, ended):
+    status, _, errors = ended["adapt"]
+    assert status == 0, errors
+    assert json.loads((folder / "first/summary.json").read_text())["skipped"] == []
+    assert "some/network" in (folder / "first/report.html").read_text()
 
 
 @pytest.mark.parametrize("extra", MISSING)
@@ -99,4 +130,4 @@ def test_a_missing_extra_is_one_line(extra, ended):
     *before, last = errors.splitlines()
     assert last.startswith("stopgrad: ")
     assert all(re.search(r"  \d+:\d\d", line) for line in before)  # where the work was, and for how long
-    assert f"is not installed: {install(extra.partition(',')[0])}" in last
+    assert f"is not installed: {install(extra)}" in last
