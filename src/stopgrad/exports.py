@@ -125,6 +125,12 @@ class Transform:
     def __post_init__(self) -> None:
         object.__setattr__(self, "reading", self.reading.but(channels=len(self.mean)))
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Restore a pickled transform. That of version 0.2 has no ``reading``."""
+        vars(self).update(state)
+        if "reading" not in state:
+            vars(self)["reading"] = Reading(channels=len(self.mean), decoder=1)
+
     def __call__(self, picture: "str | Path | Image | Values | Tensor") -> Tensor:
         """Return the middle of a picture, resized and normalised: float32 (C, S, S).
 

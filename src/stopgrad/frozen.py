@@ -14,6 +14,11 @@ class Frozen(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False, use_attribute_docstrings=True)
 
+    def __setstate__(self, state: dict[Any, Any]) -> None:
+        """Give settings that an earlier version pickled the defaults of newer fields."""
+        values = vars(type(self).model_construct(**state["__dict__"]))
+        super().__setstate__({**state, "__dict__": values})
+
     def but(self, **changes: Any) -> Self:
         """Return a copy with some fields changed; all fields are validated again.
 

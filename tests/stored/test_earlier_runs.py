@@ -1,7 +1,9 @@
 """Files that earlier commits wrote give what they gave then."""
 
 import copy
+import io
 import json
+import lzma
 import shutil
 from pathlib import Path
 
@@ -92,8 +94,7 @@ def assert_same_state(now, then):
     torch.testing.assert_close(numbers(now), numbers(then), rtol=0, atol=0)
 
 
-def assert_encodes(path, name):
-    encoder = sg.load_encoder(path)
+def assert_encodes(encoder, name):
     with np.load(f"{name}-results/images.npz") as then, torch.no_grad():
         now = encoder(torch.stack([encoder.transform(f"images/{file}") for file in then["ids"]]))
         assert_same(now, then["vectors"], name)
@@ -118,7 +119,7 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
             assert_same(now["vectors"][known], then["vectors"], name)
     sg.export(name, out="again")
     for path in (name, f"{name}/exported", "again"):
-        assert_encodes(path, name)
+        assert_encodes(sg.load_encoder(path), name)
     assert files == {file: file.read_bytes() for file in Path(name).rglob("*") if file.is_file()}
 
 
@@ -222,11 +223,21 @@ def test_an_export_describes_itself_as_starting_weights(commit, written_by):
         assert (settings.encoder.resize, settings.data.mean) == (own.resize, own.mean)
 
 
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+@pytest.mark.parametrize(("commit", "name"), [(SECOND, "folder"), (THIRD, "folder"), (THIRD, "adapted")])
+def test_a_pickled_encoder_gives_its_vectors(commit, name, written_by):
+    written_by(commit, name)
+    pickled = lzma.decompress(Path(__file__).with_name(f"{commit}.pt.xz").read_bytes())
+    encoder = torch.load(io.BytesIO(pickled), weights_only=False)[name]
+    assert_encodes(encoder, name)
+    assert encoder.settings.model_dump() == sg.load_encoder(name).settings.model_dump()
+
+
 def test_the_two_files_of_a_first_export_may_be_renamed(written_by):
     written_by(FIRST, "folder")
     for suffix in ("safetensors", "json"):
         shutil.move(f"folder/exported/encoder.{suffix}", f"cells.{suffix}")
-    assert_encodes("cells.safetensors", "folder")
+    assert_encodes(sg.load_encoder("cells.safetensors"), "folder")
 
 
 @pytest.mark.slow

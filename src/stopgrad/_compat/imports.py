@@ -12,6 +12,8 @@ from stopgrad._compat.table import CALLS, MEMBERS, NAMES, RESTORED, RESULTS
 from stopgrad._compat.warning import deprecated
 
 CHANGED = {address.partition(":")[0] for address in (*NAMES, *MEMBERS, *CALLS, *RESULTS)}
+PACKAGES = {module.rpartition(".")[0] for module in NAMES} - {""}
+"""The packages of old modules. A program that imported only the package could use these as its attributes."""
 
 
 def install() -> None:
@@ -36,7 +38,7 @@ class _Finder:
         cls, name: str, path: Sequence[str] | None, target: ModuleType | None = None, /
     ) -> ModuleSpec | None:
         package, _, module = name.partition(".")
-        if package != "stopgrad" or module not in CHANGED:
+        if package != "stopgrad" or not (module in CHANGED or module in PACKAGES):
             return None
         loader: Any
         for finder in sys.meta_path[sys.meta_path.index(cls) + 1 :]:
@@ -46,6 +48,8 @@ class _Finder:
                 loader = _Present(spec.loader, module)
                 spec.loader = loader
                 return spec
+        if module not in NAMES:
+            return None
         loader = _Gone(module)
         return ModuleSpec(name, loader, is_package=any(old.startswith(f"{module}.") for old in NAMES))
 
@@ -68,13 +72,13 @@ class _Present:
         def lookup(name: str) -> Any:
             if name in names:
                 return _forward(self._name, name, names[name])
-            if "()" in listed(f"{self._name}.{name}"):
+            if f"{self._name}.{name}" in NAMES and name not in vars(module).get("__all__", ()):
                 return import_module(f"{module.__name__}.{name}")
             if own is None:
                 raise _missing(module, name)
             return own(name)
 
-        if names:
+        if names or self._name in PACKAGES:
             module.__getattr__ = lookup
         if "()" in names:
             module.__class__ = _Callable
@@ -124,7 +128,14 @@ class _Gone:
         return compile(source, name, "exec")
 
 
-class _Callable(ModuleType):
+class _PickledByName(ModuleType):
+    """cloudpickle and Ray send ordinary modules by their names, but do not know subclasses."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return import_module, (self.__name__,)
+
+
+class _Callable(_PickledByName):
     """A module that has taken the name of a function."""
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
@@ -132,7 +143,7 @@ class _Callable(ModuleType):
         return _forward(package, f"{name}()", listed(f"{package}.{name}")["()"])(*args, **kwargs)
 
 
-class _KeepsFunctions(ModuleType):
+class _KeepsFunctions(_PickledByName):
     """A package with a function that the import of an old module of the same name must not replace."""
 
     def __setattr__(self, name: str, value: Any) -> None:

@@ -1,0 +1,27 @@
+"""Modules that keep old names behave as ordinary ones."""
+
+import sys
+from importlib import import_module
+
+import pytest
+from ray import cloudpickle
+
+from stopgrad._compat.table import NAMES
+
+
+@pytest.mark.parametrize("name", ["diagnostics", "report.figures.eigenvalues", "data.sources.reading"])
+def test_a_function_that_uses_a_module_can_be_sent_to_another_process(name):
+    module = import_module(f"stopgrad.{name}")
+    assert cloudpickle.loads(cloudpickle.dumps(lambda: module))() is module
+
+
+def test_a_moved_module_is_still_an_attribute_of_its_package(monkeypatch):
+    from stopgrad.data import sources
+    from stopgrad.data.sources.decoding.reading import Reading
+
+    assert "data.sources.reading" in NAMES
+    monkeypatch.delitem(vars(sources), "reading", raising=False)
+    monkeypatch.delitem(sys.modules, "stopgrad.data.sources.reading", raising=False)
+    with pytest.warns(DeprecationWarning, match="Reading"):
+        assert sources.reading.Reading is Reading
+    assert not hasattr(sources, "writing")
