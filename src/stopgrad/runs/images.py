@@ -12,6 +12,7 @@ from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings
 from stopgrad.data.sources.describe import describe
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
+from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
@@ -90,5 +91,7 @@ def run_data(
     settings = (
         settings.read_as(own.reading) if same and folder_of(own) else settings
     )  # added files may differ
+    if kept is not None and (changes or {}).get("labels") not in (None, settings.labels):
+        settings = settings.but(rules=RULES)  # a new table is read as in a new run
     with following(kept if same else None):
         yield with_changes(settings, changes or {})

@@ -43,7 +43,7 @@ class Format(NamedTuple):
         return found
 
 
-SETTINGS = Format("settings", 3)
+SETTINGS = Format("settings", 4)
 CHECKPOINT = Format("checkpoint", 4)
 EXPORT = Format("export", 3)
 SUMMARY = Format("summary", 1)

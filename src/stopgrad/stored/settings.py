@@ -22,7 +22,10 @@ ADDED_IN_2: dict[str, Any] = {
 ADDED_IN_3: dict[str, Any] = {
     "data": {"rules": 2, "decoder": 1},
 }
-ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3}
+ADDED_IN_4: dict[str, Any] = {
+    "data": {"rules": 3},
+}
+ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
 
 # Versions 1 and 2 had no number. Unlike a file written by hand, theirs have all of these entries.
 _OF_ALL = {"method", "data", "seed", "device"}

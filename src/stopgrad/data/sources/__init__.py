@@ -14,6 +14,7 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
+from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.decoding.formats.raster import luma
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.folder import find_folder
@@ -21,10 +22,11 @@ from stopgrad.data.sources.finding.folder_index import has_images, listed_once, 
 from stopgrad.data.sources.finding.huggingface import find_huggingface
 from stopgrad.data.sources.finding.webdataset import find_webdataset
 from stopgrad.data.sources.parts import ArrayPart, Dataset, FilePart, Loaded, Part, Skipped
-from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.settings import NONE, TABLE_RULES, DataSettings
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.holdout import divide, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, Partition
+from stopgrad.data.sources.splits.patients import with_patients
 from stopgrad.data.sources.splits.splits_file import followed
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.standard.digits import load_digits
@@ -260,7 +262,7 @@ def _divide(found: Found, settings: DataSettings) -> Partition:
     if kept is None:
         return (
             legacy_rules.divide(found, settings.rules)
-            if settings.rules_in_use < RULES
+            if settings.rules_in_use < TABLE_RULES
             else divide(found, settings)
         )
     if exactly:
@@ -299,11 +301,13 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         log.warning("data %s: this is the data set; for the folder of that name, write ./%s", kind, kind)
     if settings.dir is not None:
         settings = settings.model_copy(update={"dir": Path(os.path.expanduser(settings.dir))})
-    if settings.name != "folder" and settings.for_folders:
-        raise UsageError(f"data.{settings.for_folders[0]}: needs --data FOLDER, not the data set {kind}")
+    by_header = settings.group in (NONE, *GROUP_TAGS)
+    for_folders = [name for name in settings.for_folders if not (name == "group" and by_header)]
+    if settings.name != "folder" and for_folders:
+        raise UsageError(f"data.{for_folders[0]}: needs --data FOLDER, not the data set {kind}")
     found = DATASETS[settings.name](settings)
     if isinstance(found, Found):
-        found = found.settled(settings)
+        found = with_patients(found.settled(settings), settings)
         if settings.rules_in_use == 1:
             found = legacy_rules.without_damaged(found, settings)
     return settings.model_copy(update=_decided(found, settings)), found

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, Store
 from stopgrad.data.sources.caches.resized_images import OnDisk, Shrunk, limit
@@ -38,7 +39,7 @@ class Found:
 
     ``rows`` are the readable rows of the store for each part, in order. ``label`` (int64) gives the index in
     ``names`` of the label of each row of the store, or -1 without a label. ``group`` and ``group_names``
-    do the same for groups, such as patients. For the next two fields see `Partition`.
+    do the same for groups, such as patients. For the fields after these see `Partition`.
     """
 
     store: Store
@@ -52,6 +53,7 @@ class Found:
     rows_without_file: int = 0
     notes: tuple[str, ...] = ()
     contents: Contents = field(default_factory=Contents)
+    measurements: NDArray[np.float64] | None = None
 
     @property
     def units(self) -> Ints:

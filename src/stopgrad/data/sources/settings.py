@@ -8,7 +8,9 @@ from pydantic import Field, field_validator
 
 from stopgrad.data.sources.decoding.reading import Reading
 
-RULES = 3
+RULES = 4
+TABLE_RULES = 3
+"""The first rules that know tables, layouts and groups."""
 NONE = "none"
 
 
@@ -39,6 +41,8 @@ class DataSettings(Reading):
     label: str | None = None
     """The column that holds the labels (table of labels, Hugging Face), or their file ending (WebDataset).
     null finds it automatically, if there is one."""
+    label_kind: Literal["auto", "classes", "measurements"] = "auto"
+    """What the labels of a table are. auto recognises measurements, and cells with several labels."""
     labels: str | None = None
     """Folders: a table with a file name and a label in each row, and perhaps a split and a group. null uses
     metadata.csv if the folder has one, and none does not."""
@@ -47,16 +51,17 @@ class DataSettings(Reading):
     gives them no meaning. auto goes by their names, and leaves out masks."""
     group: str | None = None
     """Folders: what must stay in one split, such as a patient or a clip. A column of the table; folder for
-    the folder that an image lies in; a regular expression whose parentheses find it in the path; or none.
-    null uses a column with a usual name, or the subfolders of the classes."""
+    the folder that an image lies in; a regular expression whose parentheses find it in the path; the DICOM
+    tag PatientID, StudyInstanceUID or SeriesInstanceUID; or none. null uses a column with a usual name or the
+    subfolders of the classes, and PatientID."""
     exclude: tuple[str, ...] = ()
     """Folders: names of files or subfolders to leave out. They may have wildcards."""
     held_out: float | None = Field(default=None, gt=0, le=0.35)
     """Share of the training images that is set aside for a missing validation or test part, each. With
     labels, only labelled images count. null is a tenth, or about 2,500 images if that is fewer."""
-    rules: Literal[1, 2, 3] = 3
-    """Version of the rules that find labels and splits. Runs of releases 0.1 and 0.2 have 1 and 2, so that
-    they keep theirs. Any of the five settings above brings the present rules."""
+    rules: Literal[1, 2, 3, 4] = 4
+    """Version of the rules that find labels and splits. Runs of releases 0.1 to 0.3 have 1 to 3, so that
+    they keep theirs. Any of the five settings above brings at least 3."""
     split: str = "train"
     """Hugging Face: the split to train on."""
     subset: str | None = None
@@ -114,8 +119,8 @@ class DataSettings(Reading):
 
     @property
     def rules_in_use(self) -> int:
-        """``rules``, unless a setting needs the present ones."""
-        return RULES if self.for_folders or self.held_out else self.rules
+        """``rules``, unless a setting needs later ones."""
+        return max(self.rules, TABLE_RULES) if self.for_folders or self.held_out else self.rules
 
     @property
     def reading(self) -> Reading:

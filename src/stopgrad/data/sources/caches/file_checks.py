@@ -19,20 +19,20 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.data.sources.blobs import Columns, Texts
-from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image
+from stopgrad.data.sources.decoding.decode import Header, UnreadableImage, read_header
 from stopgrad.data.sources.decoding.failures import (
     FileForbidden,
     FileGone,
 )
+from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
-from stopgrad.data.sources.decoding.formats.raster import Form
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.errors import require
 from stopgrad.files import whole_file
 
 log = logging.getLogger(__name__)
 
-_VERSION = 5
+_VERSION = 6
 #: images checked between two writes of the cache: a killed process loses at most these results
 _AT_ONCE = 1 << 17
 _UNKNOWN = -1
@@ -71,16 +71,18 @@ class Checks:
     """Results for N rows: ``height`` and ``width`` when upright, int64 (N,), and why a row is not readable.
 
     The height is 0 if a row is not readable, and -1 if it has not been checked. ``forms`` (N, 6) holds the
-    `Form` of each row.
+    `Form` of each row, and ``groups`` (N, 3) its `Raster.groups` or zeros.
     """
 
     height: Ints
     width: Ints
     reasons: dict[int, str] = field(default_factory=dict)
     forms: NDArray[np.int32] = field(init=False)
+    groups: Ints = field(init=False)
 
     def __post_init__(self) -> None:
         self.forms = np.tile(np.array(COLOUR, np.int32), (len(self.height), 1))
+        self.groups = np.zeros((len(self.height), len(GROUP_TAGS)), np.int64)
 
     @classmethod
     def none(cls, count: int) -> "Checks":
@@ -101,6 +103,8 @@ class Checks:
         """Copy the results for rows ``old`` of ``known`` to rows ``new`` here."""
         self.height[new], self.width[new] = known.height[old], known.width[old]
         self.forms[new] = known.forms[old]
+        if known.groups.any():  # untouched zeros take no memory
+            self.groups[new] = known.groups[old]
         place = dict(zip(old.tolist(), new.tolist(), strict=True)) if known.reasons else {}
         self.reasons |= {place[row]: reason for row, reason in known.reasons.items() if row in place}
 
@@ -120,7 +124,9 @@ class Checks:
                 if isinstance(size, str):
                     self.unreadable(row, size)
                 else:
-                    self.height[row], self.width[row], form = size
+                    self.height[row], self.width[row], form, groups = size
+                    if groups:
+                        self.groups[row] = groups
                     if form != COLOUR:
                         self.forms[row] = form
             save()
@@ -129,6 +135,8 @@ class Checks:
         """Return the results as arrays, for :meth:`of_columns`."""
         rows, texts = np.array(list(self.reasons), np.int64), Texts(self.reasons.values())
         shapes: Columns = {"height": self.height, "width": self.width, "forms": self.forms}
+        if self.groups.any():
+            shapes["groups"] = self.groups
         return {**shapes, "bad": rows, **texts.columns("reasons")}
 
     @classmethod
@@ -137,13 +145,14 @@ class Checks:
         reasons = zip(columns["bad"].tolist(), Texts.of_columns(columns, "reasons"), strict=True)
         checks = cls(columns["height"], columns["width"], dict(reasons))
         checks.forms = columns["forms"]
+        checks.groups = columns.get("groups", checks.groups)
         return checks
 
 
-def _look(store: Store, row: int) -> tuple[int, int, Form] | str:
-    """Return height, width and form of an image, or why it cannot be read."""
+def _look(store: Store, row: int) -> Header | str:
+    """Return the header of an image, or why it cannot be read."""
     try:
-        return inspect_image(store.open(row))
+        return read_header(store.open(row))
     except UnreadableImage as error:
         return str(error)
     except FileGone:

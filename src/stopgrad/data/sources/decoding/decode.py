@@ -17,6 +17,7 @@ half, a quarter or an eighth of its size with a fraction of the work.
 
 import importlib
 import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache
@@ -53,6 +54,7 @@ from stopgrad.data.sources.decoding.formats.raster import (
     mirrored,
 )
 from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.errors import MissingExtra
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -66,6 +68,7 @@ SUFFIXES = frozenset(
 )  # fmt: skip
 #: (height, width) of an upright image -> the factor (1, 2, 4 or 8) by which its sides may be divided
 Shrink = Callable[[int, int], int]
+Header = tuple[int, int, Form, tuple[int, ...]]
 _SMALL = 1 << 16  # for files up to this many bytes, Pillow's header takes about as long as the decoding
 _SMALL_PIXELS = 1 << 22  # a small file that claims more pixels is left to Pillow, which limits their number
 
@@ -157,16 +160,21 @@ def inspect_image(source: str | IO[bytes], decoder: int = 2) -> tuple[int, int, 
     Raises:
         UnreadableImage: as ``read_image``.
     """
+    return read_header(source, decoder)[:3]
+
+
+def read_header(source: str | IO[bytes], decoder: int = 2) -> Header:
+    """Do `inspect_image`, and also return `Raster.groups`."""
     if (small := _small_jpeg(source)) is not None:
-        return *small[1], COLOUR
+        return *small[1], COLOUR, ()
     with _opened(source, decoder) as (file, image):
         if isinstance(image, Raster):
-            return image.height, image.width, image.form
+            return image.height, image.width, image.form, image.groups
         form = form_of(image)
         if is_whole(file, image.format):
-            return *upright_size(image), form
+            return *upright_size(image), form, ()
         height, width = to_pixels(image, 3).shape[1:]
-        return height, width, form
+        return height, width, form, ()
 
 
 @contextmanager
@@ -181,7 +189,7 @@ def open_raster(source: str | IO[bytes]) -> Iterator[Raster]:
 @contextmanager
 def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[bytes], "Image | Raster"]]:
     """Open an image and yield its file and the image. Exceptions become those of `read_image`."""
-    images = pillow()
+    images, head = pillow(), b""
     try:
         with watched(source) if isinstance(source, str) else source as file, ExitStack() as stack:
             if not (head := file.read(dicom.HEAD)):
@@ -197,7 +205,11 @@ def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[byte
     # struct.error, IndexError, DecompressionBombError ...
     except Exception as error:
         raise_if_machine(error, source)
-        raise UnreadableImage(_reason(source, error)) from error
+        reason = _reason(source, error)
+        if dicom.starts_as_dicom(head) and not isinstance(error, MissingExtra):
+            # pydicom quotes damaged elements, which may reach into the patient's name
+            reason = re.split("b?['\"]", reason)[0].strip(" :") or "a damaged DICOM header"
+        raise UnreadableImage(reason) from error
 
 
 def _raster(file: IO[bytes], head: bytes, stack: ExitStack) -> Raster | None:

@@ -14,6 +14,7 @@ import numpy as np
 from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.decode import printable
+from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding.folder_index import Index, index_folder
 from stopgrad.data.sources.labels.folder_layout import (
     FEWEST_GROUPS,
@@ -28,7 +29,7 @@ from stopgrad.data.sources.labels.folder_layout import (
 from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
 from stopgrad.data.sources.parts import Skipped
-from stopgrad.data.sources.settings import NONE, RULES, DataSettings
+from stopgrad.data.sources.settings import NONE, TABLE_RULES, DataSettings
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.errors import UsageError
@@ -48,7 +49,7 @@ def find_folder(settings: DataSettings) -> Found:
     """
     if settings.dir is None:
         raise UsageError("data folder: needs --data-dir, the folder with your images")
-    if settings.rules_in_use < RULES:
+    if settings.rules_in_use < TABLE_RULES:
         return legacy_rules.read_folder(
             index_folder(settings.dir, settings.workers, every=True), settings.rules
         )
@@ -109,10 +110,14 @@ def find_folder(settings: DataSettings) -> Found:
     part = np.fromiter(map(PARTS.index, own), np.int8)
     label, names = grouped(column("label", layout.label), numbers="label" in table.columns)
     group, group_names = grouped(groups)
+    measurements = None
+    if table.measurements:
+        measurements = np.full(len(index.store), np.nan)
+        measurements[list(table.measurements)] = list(table.measurements.values())
     return Found(
         index.store, index.checks, {name: rows[part == number] for number, name in enumerate(PARTS)}, label,
         names, (*index.skipped, *skipped), group if group_names else None, group_names,
-        table.rows_without_file, tuple(notes),
+        table.rows_without_file, tuple(notes), measurements=measurements,
     )  # fmt: skip
 
 
@@ -174,14 +179,12 @@ def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
         named = Path(os.path.expanduser(settings.labels))
         files = [root / named if not os.path.exists(named) and os.path.exists(root / named) else named]
     if not files or not rows:
-        if rows and settings.labels != NONE and (name := settings.label or settings.group_column):
+        group = None if settings.group in GROUP_TAGS else settings.group_column
+        if rows and settings.labels != NONE and (name := settings.label or group):
             raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
         return LabelTable()
     paths = Texts(compress(index.store.paths, np.isin(np.arange(len(index.store)), rows)))
-    table = read_tables(files, root, paths, settings)
-    for role, column in table.columns.items():
-        table.columns[role] = {rows[at]: value for at, value in column.items()}
-    return table
+    return read_tables(files, root, paths, settings, rows)
 
 
 def _by_pattern(index: Index, rows: Iterable[int], settings: DataSettings, notes: list[str]) -> Column | None:

@@ -27,6 +27,7 @@ from stopgrad.data.sources.decoding.failures import (
     is_deleted,
     raise_if_machine,
 )
+from stopgrad.data.sources.labels import workbook
 from stopgrad.data.sources.parts import NO_IMAGES, Files, Skipped
 from stopgrad.errors import UsageError, install
 
@@ -40,7 +41,7 @@ SYSTEM = frozenset(
         "network trash folder", "temporary items", "_vti_cnf",
     }
 )  # fmt: skip
-_TABLES = frozenset({".csv", ".tsv", ".jsonl", ".xlsx"})
+_TABLES = frozenset({".csv", ".tsv", ".jsonl", *workbook.SUFFIXES})
 
 
 @dataclass(frozen=True, eq=False)

@@ -1,71 +1,74 @@
 """Tables that give images a label, and perhaps a split and a group."""
 
 import os
-import re
 import sys
 from array import array
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain, islice
 from pathlib import Path
 
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.decoding.decode import SUFFIXES, printable
+from stopgrad.data.sources.labels.label_kinds import are_many_numbers, are_measurements, labels_in, measured
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
 from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, rows_of
-from stopgrad.data.sources.labels.usual_names import GROUPS, UNLABELLED, counted, some, splits_among
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.labels.table_columns import Unusable, find_columns, find_header, meanings, same
+from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.sources.labels.workbook import read_sheets
+from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.errors import UsageError
 
 FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
-_SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$")
-HEADINGS = {
-    "image": (
-        "filepath", "imagepath", "imgpath", "path", "filename", "filenames", "file", "files", "fname",
-        "imagename", "imagefile", "image", "images", "img", "imageid", "photo", "name", "id",
-    ),
-    "label": (
-        "label", "labels", "labelname", "class", "classes", "classname", "classlabel", "category", "target",
-        "classid", "labelid", "categoryid", "diagnosis", "dx", "species", "breed",
-    ),
-    "split": ("split", "splits", "set", "subset", "partition", "part", "dataset", "usage", "phase", "fold"),
-    "group": tuple(name + end for name in ("group", *GROUPS) for end in ("", "s", "id", "name", "number")),
-}  # fmt: skip
-"""The usual headings of each column, the most certain first, without case, spaces and punctuation."""
-EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—"}
-"""Cells that stand for no value. "none" and "unknown" are often classes."""
+FEW_LISTS = 0.1
+"""Up to this share of the images may have several labels. The labels of the others are then classes."""
 
 
 @dataclass
 class LabelTable:
-    """What tables say: for "label", "split" and "group", if there is such a column, its value by image."""
+    """What tables say.
+
+    Attributes:
+        columns: for "label", "split" and "group", if there is such a column, its value by image.
+        rows_without_file: how many rows name no image.
+        notes: what was guessed or left out.
+        measurements: the value by image, if the labels are measurements. Their column is empty then.
+        title: the heading of the labels.
+        minus_one: the images with the label -1, which is no class, but may be a measurement.
+    """
 
     columns: dict[str, dict[int, str]] = field(default_factory=dict)
     rows_without_file: int = 0
     notes: list[str] = field(default_factory=list)
+    measurements: dict[int, float] = field(default_factory=dict)
+    title: str = ""
+    minus_one: list[int] = field(default_factory=list)
 
 
-class _Unusable(UsageError):
-    """A table that says nothing about these images. That is no error if nobody asked for it."""
-
-
-def read_tables(files: Sequence[Path], root: Path, paths: Texts, settings: DataSettings) -> LabelTable:
-    """Read what some tables say about the images ``paths`` below ``root``.
+def read_tables(
+    files: Sequence[Path],
+    root: Path,
+    paths: Texts,
+    settings: DataSettings,
+    owners: Sequence[int] | None = None,
+) -> LabelTable:
+    """Read what some tables say about the images ``paths`` below ``root``, which ``owners`` may number.
 
     Raises:
         UsageError: if a table cannot be read, is ambiguous or contradicts itself; the line is named.
     """
-    table, names = LabelTable(), FileNames(root, paths)
+    table, names = LabelTable(), FileNames(root, paths, owners)
     for file in files:
         folder, top = (Path(os.path.abspath(path)) for path in (file.parent, root))
         below = "/".join(folder.relative_to(top).parts) if folder.is_relative_to(top) else ""
+        reader = _Reader(root, paths, owners or range(len(paths)), names.seen_from(below), settings)
         try:
-            text, guessed = read_text(file, (Path(path).stem for path in paths))
-            notes = _read(table, rows_of(text), names.seen_from(below), settings)
-            if guessed:
-                notes.append(f"read as {guessed}; if names look wrong, save it as UTF-8")
+            notes = reader.add_file(table, file)
         except UsageError as error:
-            if settings.labels is not None or not isinstance(error, _Unusable):
+            if settings.labels is not None or not isinstance(error, Unusable):
                 way_out = (
                     "" if settings.labels and os.path.exists(file) else " (--labels none reads no table)"
                 )
@@ -78,20 +81,106 @@ def read_tables(files: Sequence[Path], root: Path, paths: Texts, settings: DataS
             table.notes.append(f"the table's column of {role}s is empty")
         elif role in table.columns:
             table.columns[role] = _one_spelling(role, table.columns[role], table.notes)
+    if "label" in table.columns and (settings.rules >= RULES or settings.label_kind != "auto"):
+        try:
+            _take_measurements(table, settings.label_kind)
+        except UsageError as error:
+            raise UsageError(f"{some(map(str, files))}: {error}") from error
+        _resolve_lists(table, as_classes=settings.label_kind == "classes")
+    if table.minus_one and not table.measurements:
+        table.notes.append("read as no label: -1")
     return table
+
+
+class _NoMatch(Unusable):
+    """A table whose rows name no image."""
+
+
+class _Ambiguous(UsageError):
+    """A table with a row that fits several images."""
+
+
+@dataclass(frozen=True)
+class _Reader:
+    """Adds a file to a `LabelTable`. Its methods return notes."""
+
+    root: Path
+    paths: Texts
+    owners: Sequence[int]
+    names: FileNames
+    settings: DataSettings
+
+    def add_file(self, table: LabelTable, file: Path) -> list[str]:
+        if (sheets := read_sheets(file)) is not None:
+            return self._add_workbook(table, sheets)
+        text, guessed = read_text(file, (Path(path).stem for path in self.paths))
+        notes = self._add_rows(table, partial(rows_of, text))
+        return [*notes, f"read as {guessed}; if names look wrong, save it as UTF-8"] if guessed else notes
+
+    def _add_workbook(self, table: LabelTable, sheets: dict[str, list[Row]]) -> list[str]:
+        """Add the first sheet that is about these images."""
+        refusal: UsageError = Unusable("has no rows")
+        for name, rows in sheets.items():
+            try:
+                notes = self._add_rows(table, rows.__iter__)
+            except UsageError as error:
+                refusal = type(error)(f"sheet {some([name])}: {error}")
+                cells = (cell for _, own in rows[:LOOKED_AT] for cell in own if not cell.isdecimal())
+                if table.columns or any(map(self.names.knows, cells)):
+                    break
+            else:
+                others = some(other for other in sheets if other != name)
+                return [*notes, f"only the sheet {some([name])} is read, not {others}"] if others else notes
+        raise refusal
+
+    def _add_rows(self, table: LabelTable, rows: Callable[[], Iterator[Row]]) -> list[str]:
+        """Add rows that name images, or else folders."""
+        try:
+            return _read(table, rows(), self.names, self.settings)
+        except (Unusable, _Ambiguous):
+            cells = (cell.lower() for _, own in islice(rows(), LOOKED_AT) for cell in own)
+            if self.settings.labels is not None and not any(cell.endswith(tuple(SUFFIXES)) for cell in cells):
+                with suppress(_NoMatch):
+                    return self._add_folders(table, rows())
+            raise
+
+    def _add_folders(self, table: LabelTable, rows: Iterator[Row]) -> list[str]:
+        """Give each image the values of the innermost folder around it that a row names."""
+        members = defaultdict(list)
+        for path, image in zip(self.paths, self.owners, strict=True):
+            while path := path.rpartition("/")[0]:
+                members[path].append(image)
+        folders, own = sorted(members), LabelTable()
+        # with a suffix, as files have, so that a dot in a folder's name is not taken for one
+        notes = _read(own, rows, FileNames(self.root, Texts(f"{one}.d" for one in folders)), self.settings)
+        notes.append("its rows name folders, and apply to all images in them")
+        labels = own.columns.get("label", {})
+        renames_classes = len(labels) == len(set(labels.values())) and not are_measurements(
+            labels.values(), own.title
+        )
+        if self.settings.group is None and "group" not in own.columns and not renames_classes:
+            own.columns["group"] = {at: printable(folders[at]) for at in (*labels, *own.minus_one)}
+            notes.append("each of these folders stays in one split (see data.group)")
+        for role, column in own.columns.items():
+            table.columns[role] = {
+                image: column[at] for at in sorted(column) for image in members[folders[at]]
+            }
+        table.minus_one = [image for at in own.minus_one for image in members[folders[at]]]
+        table.title, table.rows_without_file = own.title, own.rows_without_file
+        return notes
 
 
 def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: DataSettings) -> list[str]:
     """Add the rows of one file to ``table``, and return notes about them."""
     first = list(islice(rows, LOOKED_AT))
-    header, first = _header(first, files, settings)
-    places, notes = _columns(header, [cells for _, cells in first], files, settings)
-    lines = array("q")
-    values: dict[str, list[str]] = {role: [] for role in places}
+    header, first = find_header(first, files, settings)
+    columns = find_columns(header, [cells for _, cells in first], files, settings)
+    lines, notes = array("q"), columns.notes
+    values: dict[str, list[str]] = {role: [] for role in (*columns.places, *columns.marks)}
     for line, cells in chain(first, rows):
         if cells == header:  # of tables that were joined
             continue
-        own = {role: cells[at] if at < len(cells) else "" for role, at in places.items()}
+        own = columns.read(line, cells, files)
         if header and any(cells[len(header) :]) and any(map(files.knows, cells)):
             raise UsageError(f"line {line}: more cells than headings; put text with a separator in quotes")
         lines.append(line)
@@ -99,175 +188,86 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
             if "\n" in cell or "\r" in cell:
                 raise UsageError(f"line {line}: the {role} has a line break; is a quotation mark missing?")
             values[role].append(cell if role == "image" else sys.intern(cell))
-    names = values.pop("image")
-    images = files.rows(names, lines)
+    names, folders = values.pop("image"), values.pop("folder", [])
+    if folders and (
+        (columns.names_folders and settings.rules >= RULES) or any(map(files.is_ambiguous, names))
+    ):
+        names = [f"{folder}/{name}" if folder else name for folder, name in zip(folders, names, strict=True)]
+    try:
+        images = files.rows(names, lines)
+    except UsageError as error:
+        raise _Ambiguous(str(error)) from None
     lost = [f"{name} (line {n})" for name, n, row in zip(names, lines, images, strict=True) if row == MISSING]
     if len(lost) == len(names):
-        raise _Unusable(f"no row names an image of the folder: {some(lost) or 'there are no rows'}")
+        raise _NoMatch(f"no row names an image of the folder: {some(lost) or 'there are no rows'}")
     if lost:
         table.rows_without_file += len(lost)
         notes.append(f"{counted(len(lost), 'row')} without a file: {some(lost)}")
     for role, cells in values.items():
-        column, meant = table.columns.setdefault(role, {}), _meanings(role, set(cells))
+        column, meant = table.columns.setdefault(role, {}), meanings(role, set(cells))
         for row, name, line, cell in zip(images, names, lines, cells, strict=True):
             if row == MISSING or (value := meant.get(cell)) == "":
                 continue
             if value is None:
                 raise UsageError(f"line {line}: the split '{some([cell])}' is not train, val, test or empty")
-            if _same(column.setdefault(row, value)) != _same(value):
+            if same(column.setdefault(row, value)) != same(value):
                 raise UsageError(
                     f"line {line}: {some([name])} has the {role} '{some([value])}', but "
                     f"'{some([column[row]])}' in an earlier row; keep one row for each image"
                 )
-        if role == "label" and (blank := sorted(cell for cell, value in meant.items() if cell and not value)):
-            notes.append(f"read as no label: {some(blank)}")
+        if role == "label":
+            blank = {cell for cell, value in meant.items() if cell and not value}
+            numbers = {cell for cell in blank if cell.startswith("-1")}
+            table.minus_one += [
+                row for row, cell in zip(images, cells, strict=True) if cell in numbers and row != MISSING
+            ]
+            table.title = columns.titles[columns.places[role]] if role in columns.places else "category"
+            if blank - numbers:
+                notes.append(f"read as no label: {some(sorted(blank - numbers))}")
     return notes
 
 
-def _header(rows: list[Row], files: FileNames, settings: DataSettings) -> tuple[list[str], list[Row]]:
-    """Return the headings, if there are any, and the rows below them. Titles above them are dropped."""
-    known = {
-        *chain(*HEADINGS.values()),
-        *(_heading(name) for name in (settings.image, settings.label) if name),
-    }
-    wide = [at for at, (_, cells) in enumerate(rows) if len(cells) > 1]
-    if not wide:
-        raise _Unusable("needs a column of file names and a column of labels")
-    scores = {at: len(known.intersection(map(_heading, rows[at][1]))) for at in wide}
-    data = next((at for at in wide if scores[at] < 2 and any(map(files.knows, rows[at][1]))), len(rows))
-    at = max(wide, key=scores.__getitem__)
-    if scores[at] < 2:
-        # a heading does not occur again in its column, and does not look like a file's name
-        seen = {pair for _, cells in rows[data:] for pair in enumerate(cells) if pair[1]}
-        above = [
-            at for at in wide
-            if at < data and sum(map(bool, rows[at][1])) > 1 and seen.isdisjoint(enumerate(rows[at][1]))
-            and not any(map(_SUFFIX.search, rows[at][1]))
-        ]  # fmt: skip
-        if not above:
-            return [], [row for at, row in enumerate(rows) if at >= data or sum(map(bool, row[1])) > 1]
-        at = max(above, key=lambda at: (scores[at], sum(map(bool, rows[at][1]))))
-    width = len(rows[at][1])
-    # sorting may have moved the headings down; R leaves out the heading of the row names
-    body = [row for row in rows[data:at] if len(row[1]) == width] + rows[at + 1 :]
-    numbered = body and all(
-        len(cells) == width + 1 and cells[0].isdecimal() and cells[-1] for _, cells in body
-    )
-    return [""] * bool(numbered) + rows[at][1], body
+def _take_measurements(table: LabelTable, kind: str) -> None:
+    """Move the labels to ``table.measurements``, if that is what they are."""
+    labels, title = table.columns["label"], some([table.title])
+    if kind == "measurements" or (kind == "auto" and are_measurements(labels.values(), table.title)):
+        value = measured(labels.values())
+        table.measurements = dict.fromkeys(table.minus_one, -1.0) | {
+            row: value[cell] for row, cell in labels.items()
+        }
+        table.columns["label"] = {}
+        low, high = min(table.measurements.values()), max(table.measurements.values())
+        table.notes.append(
+            f"the column '{title}' holds measurements from {low:g} to {high:g}, not classes (see "
+            "data.label_kind); `stopgrad classify` fits a regression"
+        )
+    elif kind == "auto" and are_many_numbers(labels.values()):
+        table.notes.append(f"the numbers in the column '{title}' are read as classes (see data.label_kind)")
 
 
-def _columns(
-    header: list[str], rows: list[list[str]], files: FileNames, settings: DataSettings
-) -> tuple[dict[str, int], list[str]]:
-    """Return the place of the column of each role, and notes about those that were guessed."""
-    titles = header or [str(at + 1) for at in range(max(map(len, rows), default=0))]
-    keys, listed = [_heading(title) for title in titles], f"columns: {some(filter(None, titles), 12)}"
-    cells = [[row[at] for row in rows if at < len(row) and row[at]] for at in range(len(titles))]
-    places: dict[str, int] = {}
-    notes = []
-    for role, name in (
-        ("image", settings.image),
-        ("label", settings.label),
-        ("group", settings.group_column),
-    ):
-        if name is not None:
-            if _heading(name) not in keys:
-                raise UsageError(f"has no column '{name}' (data.{role}); {listed}")
-            places[role] = titles.index(name) if name in titles else keys.index(_heading(name))
-
-    def free(role: str | None = None) -> list[int]:
-        """Return the columns without a role: those with a usual heading of ``role``, or all with values."""
-        usual = [at for name in HEADINGS.get(role or "", ()) for at, key in enumerate(keys) if key == name]
-        filled = [at for at, title in enumerate(titles) if title and cells[at]]
-        return [at for at in (usual if role else filled) if at not in places.values()]
-
-    def names_files(at: int) -> tuple[bool, bool, int]:
-        """Rank a column. Numbers and single words can equal the names of files by chance."""
-        found, usual = {cell for cell in cells[at] if files.knows(cell)}, at in free("image")
-        suffixed = any(map(_SUFFIX.search, cells[at] if usual else found))
-        worded = sum(any(map(str.isalpha, cell)) for cell in map(_plain, found))
-        return suffixed or 2 * worded > len(cells[at]), usual, len(found)
-
-    def names_splits(at: int) -> bool:
-        meant = _meanings("split", set(cells[at]))
-        return keys[at] == "split" or 2 * sum(bool(meant.get(cell)) for cell in cells[at]) > len(cells[at])
-
-    if "image" not in places:
-        if not free():
-            raise _Unusable("has no rows")
-        unnamed = [at for at, title in enumerate(titles) if not title and names_files(at)[0]]
-        possible = [at for at in free() if at not in free("label")] or free()
-        places["image"] = best = max([*free("image"), *possible, *unnamed], key=names_files)
-        certain, _, count = names_files(best)
-        rivals = (at for at in possible if cells[at] != cells[best] and names_files(at)[2] >= count > 2)
-        if not certain and (rival := next(rivals, None)) is not None:
-            notes.append(f"file names are from '{titles[best]}', not '{titles[rival]}' (see data.image)")
-    if "label" not in places and (usual := free("label")):
-        places["label"] = usual[0]
-        if len(usual) > 1:
-            notes.append(f"labels are from '{titles[usual[0]]}', not '{titles[usual[1]]}' (see data.label)")
-    # under another heading, "valid" or "test" may be a label
-    others = [at for at in free() if {"train"} < set(splits_among(set(cells[at])).values())]
-    if splits := [at for at in (*free("split"), *others) if names_splits(at)]:
-        places["split"] = splits[0]
-    if settings.group is None and (usual := free("group")):
-        places["group"] = usual[0]
-        if len(usual) > 1:
-            notes.append(f"groups are from '{titles[usual[0]]}', not '{titles[usual[1]]}' (see data.group)")
-    if "label" not in places:
-        left = free()
-        repeats = len(left) == 1 and 2 * len(set(cells[left[0]])) <= len(cells[left[0]])
-        advice = f"choose the column of labels with --set data.label=COLUMN; {listed}"
-        if len(left) == 1 and (settings.labels is not None or repeats):
-            places["label"] = left[0]
-            notes += [f"labels are from '{titles[left[0]]}' (see data.label)"] * bool(header)
-        elif len(places) == 1 or (left and settings.labels is not None):
-            raise _Unusable(advice)
-        else:
-            notes.append(f"has no labels; {advice}")
-    for at in places.values():
-        if any(title == titles[at] != "" and cells[other] != cells[at] for other, title in enumerate(titles)):
-            raise UsageError(f"has two columns called '{titles[at]}'; rename one")
-    if "group" not in places and settings.group is None and "label" in places and (left := free()):
-        notes.append(f"columns not used: {some(titles[at] for at in left)}; data.group can name one of them")
-    return places, notes
-
-
-def _heading(cell: str) -> str:
-    return re.sub(r"[\W_]", "", cell.casefold())
-
-
-def _meanings(role: str, cells: set[str]) -> dict[str, str]:
-    """Return the value that each cell stands for, "" for none. Cells that are no split are left out."""
-    if role == "split":
-        return splits_among(cells) | {cell: "" for cell in cells if cell.casefold() in EMPTY}
-    meant = {cell: _plain(cell) for cell in cells}
-    empty = set(EMPTY) - ({"-"} if "+" in cells else set())
-    if (
-        role == "label"
-        and set(map(str.casefold, meant.values())) - empty != {"-1", "1"}
-        and "+1" not in cells
-    ):
-        empty.add("-1")
-    return {cell: "" if value.casefold() in empty else value for cell, value in meant.items()}
-
-
-def _plain(cell: str) -> str:
-    """Return a cell with single spaces, and a whole number without the decimals that programs add."""
-    if re.fullmatch(r"-?\d{1,15}([.,]00?|\.\d+[eE]\+\d\d)", cell) or (len(cell) == 1 and cell.isdecimal()):
-        return f"{float(cell.replace(',', '.')):.15g}"
-    return " ".join(cell.split())
-
-
-def _same(value: str) -> str:
-    """Return what all spellings of a value share. Single letters keep their case, as in handwriting."""
-    return value.casefold() if len(value) > 1 else value
+def _resolve_lists(table: LabelTable, as_classes: bool) -> None:
+    """Leave out the cells with several labels, or make each combination a class, whatever its order."""
+    labels = table.columns["label"]
+    if not (lists := labels_in(labels.values())):
+        return
+    several = [row for row, cell in labels.items() if len(lists.get(cell, ())) > 1]
+    if several and not as_classes:
+        few = len(several) <= FEW_LISTS * len(labels)
+        table.notes.append(
+            f"{counted(len(several))} with several labels, such as {some([labels[several[0]]])}; an image "
+            f"can have only one, so {'these count as unlabelled' if few else 'no labels are used'}; --set "
+            "data.label_kind=classes makes each combination a class"
+        )
+        for row in several if few else list(labels):
+            del labels[row]
+    names = {cell: "|".join(own) for cell, own in lists.items()}
+    table.columns["label"] = {row: name for row, cell in labels.items() if (name := names.get(cell, cell))}
 
 
 def _one_spelling(role: str, column: dict[int, str], notes: list[str]) -> dict[int, str]:
     """Give the values that differ only in letter case their most common spelling."""
-    counts, same = Counter(column.values()), _same if role == "label" else str.casefold
-    usual = {same(value): value for value in sorted(counts, key=lambda value: (counts[value], value))}
-    if merged := [f"'{value}' as '{usual[same(value)]}'" for value in counts if usual[same(value)] != value]:
+    counts, key = Counter(column.values()), same if role == "label" else str.casefold
+    usual = {key(value): value for value in sorted(counts, key=lambda value: (counts[value], value))}
+    if merged := [f"'{value}' as '{usual[key(value)]}'" for value in counts if usual[key(value)] != value]:
         notes.append(f"{role}s that differ only in letter case are one: read {some(merged)}")
-    return {row: usual[same(value)] for row, value in column.items()}
+    return {row: usual[key(value)] for row, value in column.items()}

@@ -14,12 +14,13 @@ from pathlib import Path
 import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.labels.label_studio import as_uploaded, local_path, uploaded_name
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.errors import UsageError
 
 MISSING, SEVERAL = -1, -2
-_WHOLE, _STEM, _NUMBER = range(3)
-"""How a file may be named: with its suffix, without it, or also without leading zeros."""
+_WHOLE, _STEM, _NUMBER, _UPLOADED = range(4)
+"""How a file may be named: with its suffix, without it, also without leading zeros, or by Label Studio."""
 
 
 class _Positions:
@@ -39,11 +40,11 @@ class FileNames:
     """The images ``paths`` below ``root``.
 
     A name may have backslashes and another letter case. It may lack leading folders or the suffix, and may
-    have leading folders of another machine.
+    have leading folders of another machine. If an image has several paths, ``owners`` gives their images.
     """
 
-    def __init__(self, root: Path, paths: Texts) -> None:
-        self._paths, self._below = paths, ""
+    def __init__(self, root: Path, paths: Texts, owners: Sequence[int] | None = None) -> None:
+        self._paths, self._below, self._owners = paths, "", owners
         self._top = _key(os.path.basename(os.path.abspath(root)))
         self._exact = _Positions(paths)
         self._deepest = 1 + max((path.count("/") for path in paths), default=0)
@@ -58,6 +59,16 @@ class FileNames:
     def knows(self, name: str) -> bool:
         """Whether a cell names any image."""
         return self._find(name)[0] != MISSING
+
+    def is_ambiguous(self, name: str) -> bool:
+        """Whether a cell fits several images."""
+        return self._find(name)[0] == SEVERAL
+
+    def lies_in(self, name: str, folder: str) -> bool:
+        """Whether a cell names the folder of exactly one image of this name."""
+        row, _ = self._find(f"{folder}/{name}")
+        last = _key(folder).rstrip("/").rpartition("/")[2]
+        return row >= 0 and last in _key(self._paths[row]).split("/")[:-1]
 
     def rows(self, names: Sequence[str], lines: Sequence[int]) -> list[int]:
         """Return the image of each name, or `MISSING`; `UsageError` if a name fits several."""
@@ -89,7 +100,7 @@ class FileNames:
                 f"line {lines[at]}: {some([names[at]])} fits several images ({some(alike)}); write its path "
                 "below the folder of the data"
             )
-        return rows
+        return rows if self._owners is None else [row if row < 0 else self._owners[row] for row in rows]
 
     def _is_below(self, row: int) -> bool:
         return self._paths[row].startswith(f"{self._below}/")
@@ -98,7 +109,7 @@ class FileNames:
         """Return the image, and the leading folders of the name that are not in its path."""
         if not name:
             return MISSING, ""
-        path = posixpath.normpath(name.replace("\\", "/"))
+        path = posixpath.normpath(local_path(name).replace("\\", "/"))
         beside = [posixpath.normpath(f"{self._below}/{path}")] if self._below else []
         for whole in (*beside, name, path):
             if (row := self._exact[whole]) != MISSING:
@@ -111,6 +122,8 @@ class FileNames:
             row = self._ending_in("/".join(parts[start:]), whole=start > 0)
             if row != MISSING:
                 return row, sys.intern("/".join(parts[:start]))
+        if uploaded := uploaded_name(name):
+            return self._positions(1, _UPLOADED)[as_uploaded(_key(uploaded))], ""
         return MISSING, ""
 
     def _ending_in(self, key: str, whole: bool = False) -> int:
@@ -119,11 +132,14 @@ class FileNames:
         for form in (_WHOLE, _STEM, _NUMBER):
             if form == _STEM and key == _bare(key):
                 continue  # 7 may have been 007
-            if (depth, form) not in self._endings:
-                self._endings[depth, form] = _Positions(_ending(path, depth, form) for path in self._paths)
-            if (row := self._endings[depth, form][_bare(key) if form == _NUMBER else key]) != MISSING:
+            if (row := self._positions(depth, form)[_bare(key) if form == _NUMBER else key]) != MISSING:
                 return row
         return MISSING
+
+    def _positions(self, depth: int, form: int) -> _Positions:
+        if (depth, form) not in self._endings:
+            self._endings[depth, form] = _Positions(_ending(path, depth, form) for path in self._paths)
+        return self._endings[depth, form]
 
 
 def _key(path: str) -> str:
@@ -134,11 +150,13 @@ def _ending(path: str, depth: int, form: int) -> str:
     ending = "/".join(_key(path).split("/")[-depth:])
     if form == _WHOLE:
         return ending
+    if form == _UPLOADED:
+        return as_uploaded(ending)
     stem = posixpath.splitext(ending)[0]
     return _bare(stem) if form == _NUMBER else stem
 
 
 def _bare(stem: str) -> str:
     """Return a name without suffix as a spreadsheet would, which takes 007 for the number 7."""
-    above, slash, name = stem.removesuffix(".ome").rpartition("/")
+    above, slash, name = stem.removesuffix(".ome").removesuffix(".nii").rpartition("/")
     return above + slash + (number[1] if (number := re.fullmatch(r"0*(\d+)(?:\.0+)?", name)) else name)

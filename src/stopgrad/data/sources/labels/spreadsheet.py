@@ -11,7 +11,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
+from typing import Any
 
+from stopgrad.data.sources.labels.label_studio import flattened
 from stopgrad.errors import UsageError
 
 Row = tuple[int, list[str]]
@@ -27,6 +29,14 @@ LOOKED_AT = 200
 """Number of rows from which the separator and the header are found."""
 
 
+def read_bytes(path: Path) -> bytes:
+    """Return the content of a file; `UsageError` says why it cannot be read."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise UsageError(error.strerror or str(error)) from error
+
+
 def read_text(path: Path, expected: Iterable[str]) -> tuple[str, str | None]:
     """Return the text of a file, and its encoding if that had to be guessed.
 
@@ -35,10 +45,7 @@ def read_text(path: Path, expected: Iterable[str]) -> tuple[str, str | None]:
     Raises:
         UsageError: if the file cannot be read, or is not text.
     """
-    try:
-        content = path.read_bytes()
-    except OSError as error:
-        raise UsageError(error.strerror or str(error)) from error
+    content = read_bytes(path)
     declared = next((name for mark, name in _MARKS.items() if content.startswith(mark)), None)
     if declared is None and b"\0" in content[:2]:
         declared = "utf-16-le" if content[0] else "utf-16-be"
@@ -59,7 +66,7 @@ def read_text(path: Path, expected: Iterable[str]) -> tuple[str, str | None]:
 
 
 def rows_of(text: str) -> Iterator[Row]:
-    """Yield the rows that are not empty, of separated values or of JSON lines, without spaces around cells.
+    """Yield the rows that are not empty, of separated values or of JSON, without spaces around cells.
 
     Raises:
         UsageError: if a quotation mark is not closed, or a line of JSON is wrong.
@@ -89,28 +96,38 @@ def _separated(text: str, separator: str) -> Iterator[Row]:
                 return
             if cells and cells[-1].endswith("\0"):
                 break
-            if any(cleaned := [_clean(cell) for cell in cells]):
+            if any(cleaned := [clean(cell) for cell in cells]):
                 yield line, cleaned
             line = reader.line_num + 1
     raise UsageError(f"line {line}: a quotation mark is not closed, or a cell is too long")
 
 
-def _clean(cell: str) -> str:
+def clean(cell: str) -> str:
+    """Return a cell without spaces around it, and without the marks that keep it text in a spreadsheet."""
     if not cell.isascii():
         cell = unicodedata.normalize("NFC", cell).replace("\xa0", " ").replace("\u200b", "")
     cell = cell.strip()
+    if cell.startswith("'") and cell.lstrip("'").startswith(("=", "+", "-", "@")):
+        return cell[1:]
     return cell[2:-1] if cell.startswith('="') and cell.endswith('"') else cell  # Excel keeps zeros this way
 
 
 def _json_rows(text: str) -> Iterator[Row]:
-    records = {}
-    for line, content in enumerate(text.split("\n"), 1):
-        try:
-            if content.strip():
-                records[line] = {**json.loads(content)}
-        except (ValueError, TypeError, RecursionError):
-            raise UsageError(f"line {line}: not a JSON object; write one on each line, or use CSV") from None
-    names = list(dict.fromkeys(name for record in records.values() for name in record))
+    records = list(_json_records(text))
+    names = list(dict.fromkeys(name for _, record in records for name in record))
     yield 0, names
-    for line, record in records.items():
-        yield line, ["" if record.get(name) is None else _clean(str(record[name])) for name in names]
+    for line, record in records:
+        yield line, ["" if record.get(name) is None else clean(str(record[name])) for name in names]
+
+
+def _json_records(text: str) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Yield the objects of JSON lines, or of one list. There, an object's number stands for its line."""
+    line, is_list = 1, text.lstrip().startswith("[")
+    try:
+        for line, item in enumerate(json.loads(text) if is_list else text.split("\n"), 1):
+            if is_list or item.strip():
+                for record in flattened(item if is_list else json.loads(item)):
+                    yield line, record
+    except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
+        line = getattr(error, "lineno", line) if is_list else line
+        raise UsageError(f"line {line}: not a JSON object; write one on each line, or use CSV") from None

@@ -70,6 +70,7 @@ def partition_of(found: Found, rows: dict[str, Ints], labelled: bool, notes: Ite
         rows_without_file=found.rows_without_file,
         notes=(*found.notes, *notes),
         pixels=found.contents.says,
+        measurements=found.measurements,
     )
 
 
@@ -97,7 +98,8 @@ def _divide(found: Found, settings: DataSettings, kept: Split | None, labelled: 
     if labelled:
         notes += _drop_unknown(found, split)
     pool = split == TRAIN
-    if not isinstance(found.store, Files) and usable[pool].all() and kept is None and not settings.held_out:
+    by_position = not isinstance(found.store, Files) and found.group is None
+    if by_position and usable[pool].all() and kept is None and not settings.held_out:
         return partition_of(
             found, by_permutation(_rows(split), held_out_count(int(pool.sum()))), labelled, notes
         )

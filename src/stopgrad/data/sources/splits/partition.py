@@ -30,6 +30,7 @@ class Partition:
         rows_without_file: rows of a table of labels that name no image.
         notes: what was guessed or left out, one line each.
         pixels: bands, number types and range, in one line.
+        measurements: for each row of the store its value or NaN, if a table has these instead of classes.
     """
 
     store: Store
@@ -42,6 +43,7 @@ class Partition:
     rows_without_file: int = 0
     notes: tuple[str, ...] = ()
     pixels: str = ""
+    measurements: NDArray[np.float64] | None = None
 
     @property
     def split(self) -> NDArray[np.int8]:

@@ -4,6 +4,7 @@ Values are rescaled to the units of the modality, such as Hounsfield units. MONO
 padding is no-data. The window for display is not applied, since it differs from file to file.
 """
 
+import hashlib
 import io
 from typing import IO, Any
 
@@ -14,6 +15,8 @@ from stopgrad.errors import require
 
 HEAD = 132
 """Bytes at the start of a file that `starts_as_dicom` needs."""
+GROUP_TAGS = ("PatientID", "StudyInstanceUID", "SeriesInstanceUID")
+"""The tags by which images can be grouped. Only hashes of their values leave this module."""
 _DATA = {"PixelData": "", "FloatPixelData": "float32", "DoubleFloatPixelData": "float64"}
 _CODECS = {
     f"1.2.840.10008.1.2.4.{number}": codec
@@ -61,7 +64,23 @@ def open_dicom(file: IO[bytes]) -> Raster:
             values = _measured(scan, values, number) if form.type else _shown(scan, values)
         return np.atleast_3d(values).transpose(2, 0, 1)
 
-    return Raster(scan.Rows, scan.Columns, form, frame)
+    return Raster(scan.Rows, scan.Columns, form, frame, _groups(scan))
+
+
+def hashed(value: bytes) -> int:
+    """Return a number of 56 bits for the value of a tag, or 0 for an empty one."""
+    value = value.strip(b" \0^")
+    return int.from_bytes(hashlib.blake2b(value, digest_size=7).digest()) if value else 0
+
+
+def _groups(scan: Any) -> tuple[int, ...]:
+    def of(tag: str) -> int:
+        # the raw bytes: pydicom would quote an invalid value in a warning
+        value = getattr(scan.get_item(tag, keep_deferred=True), "value", None)
+        return hashed(value) if isinstance(value, bytes) else 0
+
+    patient, study, series = map(of, GROUP_TAGS)
+    return patient or of("PatientName") or study or series, study, series
 
 
 def _pixels() -> Any:

@@ -157,6 +157,8 @@ class Raster:
     width: int
     form: Form
     frame: Callable[[int], Values]
+    groups: tuple[int, ...] = ()
+    """For DICOM, hashes of the patient, the study and the series; 0 for those that the file lacks."""
 
     def __post_init__(self) -> None:
         check_size(self.height, self.width, self.form.bands)
