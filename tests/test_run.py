@@ -109,7 +109,10 @@ def test_luck_on_the_validation_images_seldom_replaces_the_start(true_gain, leas
     An encoder that is half a point worse leads by more than that in 7 % of the runs. The stricter rule has
     a cost: it finds a gain of three points in only 85 % of the runs.
     """
-    labelled, generator = SimpleNamespace(val=SimpleNamespace(labels=())), torch.Generator().manual_seed(0)
+    labelled, generator = (
+        SimpleNamespace(val=SimpleNamespace(labels=(), groups=None)),
+        torch.Generator().manual_seed(0),
+    )
     chosen = []
     for drawn in torch.rand(300, 1000, generator=generator):
         won = drawn < 0.05 + true_gain / 2

@@ -31,17 +31,48 @@ def few_label_hits(queries: Tensor, truth: Tensor, bank: Tensor, labels: Tensor,
     return hits / draws
 
 
-def cross_validated(vectors: Tensor, labels: Tensor) -> Tensor:
+def folds(labels: Tensor, groups: Tensor | None = None, count: int = FOLDS) -> Tensor:
+    """Return the fold of each image, int64 (N,), or -1 for the label -1. The result is always the same.
+
+    Images with the same number in ``groups`` (N,) share a fold. Each class is spread as evenly as possible.
+    No fold is empty, so there are fewer than ``count`` if there are fewer images or groups.
+    """
+    known, found = labels >= 0, torch.full_like(labels, -1)
+    if groups is None or len(groups[known].unique()) == known.sum():
+        found[known] = labels[known].argsort(stable=True).argsort() % count
+    else:
+        found[known] = _group_folds(labels[known], groups[known], count)
+    return found
+
+
+def _group_folds(labels: Tensor, groups: Tensor, count: int) -> Tensor:
+    """Put each group, the largest first, into the fold that has least of its classes.
+
+    scikit-learn's StratifiedGroupKFold does much the same, but refuses if all classes have few images.
+    """
+    sizes, totals = groups.unique(return_counts=True)[1], labels.bincount()
+    members = groups.argsort(stable=True).split(sizes.tolist())
+    filled, found = torch.zeros(count, len(totals), dtype=torch.float64), torch.empty_like(labels)
+    for rows in sorted(members, key=len, reverse=True):
+        own = labels[rows].bincount(minlength=len(totals)).double()
+        overlaps = (filled @ (own / totals.clamp(min=1) ** 2)).tolist()
+        _, _, fold = min(zip(overlaps, filled.sum(1).tolist(), range(count), strict=True))
+        filled[fold] += own
+        found[rows] = fold
+    return found
+
+
+def cross_validated(vectors: Tensor, labels: Tensor, groups: Tensor | None = None) -> Tensor:
     """Return for each labelled image the mean of its hits by kNN and by `few_label_hits`.
 
-    Its fold is held out; the folds are stratified. Images with the label -1 are left out. At least two others
-    are needed.
+    Its fold is held out, see `folds`. Images with the label -1 are left out. With a single fold, nothing is
+    left to learn from, and all hits are 0.
     """
-    vectors, labels = vectors[labels >= 0], labels[labels >= 0]
-    folds = labels.argsort(stable=True).argsort() % FOLDS
+    known = labels >= 0
+    vectors, labels, fold_of = vectors[known], labels[known], folds(labels, groups)[known]
     hits = torch.zeros(len(labels))
-    for fold in folds.unique():
-        held = folds == fold
+    for fold in fold_of.unique() if fold_of.any() else ():
+        held = fold_of == fold
         given = (vectors[held], labels[held], vectors[~held], labels[~held])
         near = knn_hits(*given, int(labels.max()) + 1, min(NEIGHBOURS, int((~held).sum())))
         hits[held] = (near + few_label_hits(*given, draws=3)) / 2

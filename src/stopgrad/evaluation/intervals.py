@@ -1,10 +1,16 @@
-"""Confidence intervals of 95 % for means, and for the difference of two accuracies."""
+"""Confidence intervals of 95 % for means, and for the difference of two accuracies.
+
+``groups``, int64 (N,), gives images of one patient or clip the same number. Only the groups are then taken as
+independent. None means that all images are.
+"""
 
 import math
 from typing import NamedTuple
 
 from scipy.special import stdtrit
 from torch import Tensor
+
+from stopgrad.data.sources import Part
 
 
 class Interval(NamedTuple):
@@ -15,15 +21,29 @@ class Interval(NamedTuple):
     high: float
 
 
-def interval_of_mean(values: Tensor) -> Interval:
-    """Return the mean of independent values (N,) with its interval, from Student's t. One value has NaN."""
-    rows = values.double()
-    value, error = float(rows.mean()), float(rows.std()) / len(rows) ** 0.5
-    half = error * float(stdtrit(max(len(rows) - 1, 1), 0.975))
+def standard_error(values: Tensor, groups: Tensor | None = None) -> float:
+    """Return the standard error of the mean of values (N,); NaN for a single value or group.
+
+    With groups it is that of the jackknife, which leaves out one at a time and so allows for their sizes.
+    """
+    values, count = values.double(), len(values if groups is None else groups.unique())
+    if count < 2:
+        return math.nan
+    if groups is None:
+        return float(values.std()) / count**0.5
+    members = groups.unique(return_inverse=True)[1]
+    means_of_others = (values.sum() - members.bincount(values)) / (len(values) - members.bincount())
+    return math.sqrt((count - 1) * float((means_of_others - values.mean()).square().mean()))
+
+
+def interval_of_mean(values: Tensor, groups: Tensor | None = None) -> Interval:
+    """Return the mean of values (N,) with its interval, from Student's t. One value or group has NaN."""
+    value = float(values.double().mean())
+    half = standard_error(values, groups) * _student(_independent(values, groups))
     return Interval(value, value - half, value + half)
 
 
-def gain(before: Tensor, after: Tensor) -> Interval:
+def gain(before: Tensor, after: Tensor, groups: Tensor | None = None) -> Interval:
     """Return how much more often ``after`` is right than ``before``, on the same N queries.
 
     Source of the interval: Agresti and Min 2005, section 2. It is Wald's interval for matched pairs, with one
@@ -31,9 +51,33 @@ def gain(before: Tensor, after: Tensor) -> Interval:
 
     Args:
         before, after: whether each of the two classifiers was right, bool (N,).
+        groups: widen the interval by how much the gain varies between them. One group gives -1 to 1.
     """
     count = len(before)
     won, lost = int((after & ~before).sum()), int((before & ~after).sum())
     middle = (won - lost) / (count + 2)
     half = 1.96 * math.sqrt(max(0.0, (won + lost + 1) / (count + 2) - middle**2) / (count + 2))
-    return Interval((won - lost) / count, max(-1.0, middle - half), min(1.0, middle + half))
+    value, low, high = (won - lost) / count, middle - half, middle + half
+    if (independent := _independent(before, groups)) < count:
+        error = standard_error(after.double() - before.double(), groups) if independent > 1 else math.inf
+        # A few groups can agree by chance. The error is at least that of one group without a gain.
+        half = _student(independent) * max(error, abs(value) / independent)
+        low, high = min(low, value - half), max(high, value + half)
+    return Interval(value, max(-1.0, low), min(1.0, high))
+
+
+def groups_of(part: Part, rows: Tensor) -> Tensor | None:
+    """Return the groups of the images ``rows``, if the part has any."""
+    return None if part.groups is None else part.groups[rows]
+
+
+def _independent(values: Tensor, groups: Tensor | None) -> float:
+    """Return the effective number of groups (Kish). It is lower than their number if their sizes differ."""
+    if groups is None:
+        return len(values)
+    return len(groups) ** 2 / int(groups.unique(return_counts=True)[1].square().sum())
+
+
+def _student(count: float) -> float:
+    """Return the half width of an interval in standard errors, for so many independent values."""
+    return float(stdtrit(max(count - 1, 1), 0.975))

@@ -231,7 +231,7 @@ def materialise(part: Part, count: int, size: int) -> ArrayPart:
         return part.take(rows)
     chosen = part.take(rows)
     images = torch.cat([images for _, images in evaluation_batches(chosen, size)])
-    return ArrayPart(images.mul(255).round().to(torch.uint8), chosen.labels, chosen.ids)
+    return ArrayPart(images.mul(255).round().to(torch.uint8), chosen.labels, chosen.ids, groups=chosen.groups)
 
 
 def measure(vectors: Tensor, first: Tensor, second: Tensor) -> Measures:

@@ -21,7 +21,7 @@ from stopgrad.data.views import preset
 from stopgrad.diagnostics import quality_by_image
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.balanced import balanced_accuracy, is_uneven
-from stopgrad.evaluation.intervals import gain, interval_of_mean
+from stopgrad.evaluation.intervals import gain, groups_of, interval_of_mean
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
 from stopgrad.networks.encoders import (
@@ -168,7 +168,8 @@ def compare_with_published(
 
     with phase("Running the frozen network as published", sum(counts) * (1 if known else 2)):
         ours, theirs = (by_image(*vectors(one)) for one in both)
-    lead = gain(theirs, ours) if searched else interval_of_mean(ours - theirs)
+    groups = groups_of(dataset.test, test)
+    lead = gain(theirs, ours, groups) if searched else interval_of_mean(ours - theirs, groups)
     sides = {
         name: {"score": float(scores.double().mean()), "size": one.size, "images_per_second": 1 / pace[0]}
         for name, scores, one, pace in zip(("result", "frozen"), (ours, theirs), both, paces, strict=True)

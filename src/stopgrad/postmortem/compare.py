@@ -51,11 +51,13 @@ class Compared:
         path: where it is.
         quality: what each image adds to the quality (N,); None if the file has only one view.
         verdict: the verdict of the doctor; None if nothing was measured yet.
+        groups: of the images (N,), if they have any.
     """
 
     path: Path
     quality: Tensor | None
     verdict: str | None
+    groups: Tensor | None = None
 
     @property
     def order(self) -> tuple[bool, float]:
@@ -122,11 +124,12 @@ def _row(one: Compared, first: Compared) -> dict[str, Any]:
     }  # fmt: skip
     if one.quality is None:
         return row
-    score = interval_of_mean(one.quality)
+    score = interval_of_mean(one.quality, one.groups)
     row |= {"score": score.value, "interval": [score.low, score.high]}
     if first.quality is None or one.order[0] != first.order[0]:
         return row
-    return {**row, "tied": interval_of_mean(first.quality - one.quality).low <= 0}
+    lead = first.quality - one.quality
+    return {**row, "tied": bool(lead.isfinite().all()) and not interval_of_mean(lead, one.groups).low > 0}
 
 
 def _of_files(paths: Sequence[Path]) -> list[Compared]:
@@ -198,6 +201,8 @@ def _of_runs(
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
             run = Run(loaded.folder.path)
             diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
-            found.append(Compared(path, quality, None if diagnosis is None else diagnosis.verdict))
+            found.append(
+                Compared(path, quality, None if diagnosis is None else diagnosis.verdict, seen.groups)
+            )
             comparing.advance()
     return found, {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}

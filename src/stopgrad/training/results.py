@@ -42,6 +42,8 @@ log = logging.getLogger(__name__)
 
 Candidate = Literal["trained", "best", "start", "untrained"]
 """Which weights an encoder has: those after training, after the best epoch, at the start, or random ones."""
+FEWEST_GROUPS = 6
+"""Number of groups among the validation images from which their interval chooses the encoder."""
 SURE = 0.5
 """Gain in quality, in bits, above which an encoder has learned. Of 57 held-back trainings on CIFAR-10 with
 such a gain, 49 became more accurate by kNN and by a linear classifier, and the others by one of the two
@@ -111,6 +113,7 @@ def evaluate_run(
         figures[bare] |= spread
     result = Prepared(learners[exported].encoder, dataset.mean, dataset.std)
     minutes = _minutes(run, settings.batch_size)
+    groups = (shown if probed[exported] is None else dataset.test).groups
     outcome = Outcome(
         epochs=run.epochs[-1]["epoch"] if run.epochs else 0,
         compiled=compiled,
@@ -118,7 +121,7 @@ def evaluate_run(
         loss=loss,
         copies=None if pixels is None else pixels.copies(dataset),
         learned=_learned(
-            probed[exported], probed.get(bare), qualities[exported], qualities.get(bare), minutes
+            probed[exported], probed.get(bare), qualities[exported], qualities.get(bare), minutes, groups
         ),
         exported=exported if finite else None,
         diverged_at_step=diverged_at,
@@ -192,7 +195,18 @@ def _best(
     best = max(hits, key=lambda name: int(hits[name].sum()))  # the first one if several are equal
     if "start" not in hits:
         return best
-    return best if gain(hits["start"], hits[best]).low > 0 else "start"
+    return best if _leads(hits["start"], hits[best], dataset.val.groups) else "start"
+
+
+def _leads(before: Tensor, after: Tensor, groups: Tensor | None) -> bool:
+    """Whether the hits ``after`` are better beyond chance.
+
+    The interval over a few groups is so wide that it would discard any training. Each must then gain instead.
+    """
+    if groups is None or len(groups.unique()) >= FEWEST_GROUPS:
+        return gain(before, after, groups).low > 0
+    each = all(after[groups == group].sum() > before[groups == group].sum() for group in groups.unique())
+    return each and gain(before, after).low > 0
 
 
 def _throughput(run: Run) -> float:
@@ -207,6 +221,7 @@ def _learned(
     quality: Tensor,
     quality_before: Tensor | None,
     minutes: float,
+    groups: Tensor | None = None,
 ) -> Learned:
     """Return the gain from training, its 95 % interval, and whether the encoder is better than before.
 
@@ -215,10 +230,10 @@ def _learned(
     None in between, where encoders have been both better and worse than before.
     """
     if after is not None and before is not None:
-        found = gain(before.hits, after.hits)
+        found = gain(before.hits, after.hits, groups)
         return learned(minutes, "knn", found, found.low > 0)
     if after is None and quality_before is not None:
-        rise = interval_of_mean(quality - quality_before)
+        rise = interval_of_mean(quality - quality_before, groups)
         sure = True if rise.low > SURE else False if rise.high < 0 else None
         return learned(minutes, "quality", rise, sure)
     return learned(minutes)
