@@ -67,6 +67,12 @@ def names_checked() -> Iterator[None]:
         ) from None
 
 
+def local_output(out: object) -> None:
+    """Raise `UsageError` if an output is a URL, which would become a local folder such as ``s3:``."""
+    if re.match(r"[A-Za-z][A-Za-z0-9+.-]+:[/\\]", str(out)):  # a `Path` has only one of the two slashes
+        raise UsageError(f"--out {out}: cannot write to a URL; give a path on this machine")
+
+
 def first_line(error: Exception) -> str:
     """Return the first line of an error message, at most 160 characters."""
     return (str(error).splitlines() or [type(error).__name__])[0][:160]

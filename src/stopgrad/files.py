@@ -28,6 +28,10 @@ def whole_file(path: Path) -> Iterator[Path]:
             os.fsync(file.fileno())
         replace_file(temporary, path)
         _sync_folder(path.parent)
+    except OSError as error:
+        if error.errno and error.filename is None:  # a failed write does not name its file
+            error.filename = str(path)
+        raise
     finally:
         temporary.unlink(missing_ok=True)
 

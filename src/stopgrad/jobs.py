@@ -25,7 +25,7 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding.images import Images, PartName
-from stopgrad.errors import MissingExtra, UsageError, names_checked
+from stopgrad.errors import MissingExtra, UsageError, local_output, names_checked
 from stopgrad.evaluation.probes import probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder
@@ -101,6 +101,7 @@ def adapt(
     changes = _changes({**locals(), "weights": None, "model": None}, settings)
     if sources := sources_of(weights, model):
         changes["sources"] = sources
+    local_output(out)
     resume, seconds = _resumes(resume, out), None if time is None else seconds_of(time)
     file, place = (None if path is None else Path(path) for path in (config, out))
     given = settings_for(changes, file, None if plan and not resume else place, resume)
@@ -193,6 +194,7 @@ def pretrain(
         PeerLost: if another process of the run has ended; the last checkpoint is kept.
     """
     changes = _changes(locals(), settings)
+    local_output(out)
     resume = _resumes(resume, out)
     seconds = None if time is None else seconds_of(time)
     if seconds is not None and "epochs" in changes:
@@ -285,7 +287,7 @@ def embed(
         data: a folder, whose images are all embedded, or the name of a data set; by default the run's data.
         data_dir: folder with the archive of a named data set.
         labels: a table of labels, as for `adapt`. Images without one get the label -1.
-        part: which part of a named data set.
+        part: which part of a named data set or of the run's data, or "all".
         layer: "h" for the encoder's features, "z" for the projections.
         device: "auto", "cpu", "cuda" or "mps".
         precision: "fp32", or "bf16", which is faster on some machines but keeps only about three digits.
@@ -295,11 +297,13 @@ def embed(
 
     Returns:
         The number of ``images``, how many vectors were ``reused``, their ``width``, and the ``skipped``
-        files. Of processes that share the work, all but the first return an empty dictionary.
+        files. ``backup`` names the earlier output if it was kept, because it had more or other images.
+        Of processes that share the work, all but the first return an empty dictionary.
 
     Raises:
         UsageError: for a wrong suffix, a missing run, or a folder without readable images.
     """
+    local_output(out)
     path = Path(out)
     check_suffix(path)
     if path.is_dir():
@@ -327,6 +331,7 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
     Raises:
         UsageError: if the format cannot hold the architecture.
     """
+    local_output(out)
     loaded = load_run(Path(run), "cpu")
     if format == "timm" and loaded.encoder.settings.name.startswith(ADAPTED):
         command = student_command(Run(loaded.folder.path), str(loaded.folder.path))

@@ -49,6 +49,7 @@ class RunFolder:
         self.exported = path / "exported"
         self.evaluation = path / "evaluation.npz"
         self.features = path / "cached-features"
+        self.known_vectors = path / "known-vectors"
         self.sheet = path / "views.png"
         self.report = path / "report.html"
         self.tensorboard = path / "tensorboard"

@@ -5,19 +5,26 @@ import os
 import shutil
 import signal
 import sys
+import tarfile
+import time
+from pathlib import Path
 
 import numpy as np
 import pytest
 import torch
+from numpy.lib.recfunctions import repack_fields
 from PIL import Image
 
 import stopgrad as sg
 from stopgrad.data import loaders
-from stopgrad.embedding import compute
+from stopgrad.data.sources import DataSettings, FilePart, load_dataset
+from stopgrad.embedding import compute, pipeline
+from stopgrad.embedding.known import keep_vectors
 from stopgrad.errors import UsageError
 from stopgrad.evaluation import vector_files
 from stopgrad.networks.encoders import Encoder
 from stopgrad.run import RunFolder
+from stopgrad.runs.loading import load_run
 
 both_formats = pytest.mark.parametrize("out", ["v.parquet", "v.npz"])
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs fork and ctime")
@@ -94,10 +101,11 @@ def test_only_new_and_changed_images_are_embedded(out, embed, check, photos, dra
     (photos / "0").mkdir()  # a new first class changes all labels
     (photos / "b/07.bmp").rename(photos / "0/07.bmp")
     Image.fromarray(draw(20, 24, 101)).save(photos / "0/new.bmp")
-    assert embed(out) == 3
+    assert embed(out) == 2
     check(out)
     assert sorted(os.listdir()) == [f".{out}.stopgrad", "photos", out]
-    assert sum(file.stat().st_size for file in os.scandir(f".{out}.stopgrad")) < 500
+    (left,) = (np.load(file) for file in Path(f".{out}.stopgrad").iterdir() if file.name != "lock")
+    assert (left.shape, left.dtype.names) == ((20,), ("key", "content", "cut"))
 
 
 def stop_at_the_second_batch(done, images):
@@ -105,10 +113,9 @@ def stop_at_the_second_batch(done, images):
         signal.raise_signal(signal.SIGINT)
 
 
-@pytest.mark.parametrize("other", ["weights", "layer", "precision", "fast", "data"])
+@pytest.mark.parametrize("other", ["weights", "layer", "precision", "fast"])
 def test_vectors_that_were_made_in_another_way_are_not_used(other, embed, check, run, tmp_path):
-    options = {other: {"layer": "z", "precision": "bf16", "fast": True, "data": "copy"}.get(other)}
-    shutil.copytree("photos", "copy")
+    options = {other: {"layer": "z", "precision": "bf16", "fast": True}.get(other)}
     if other == "weights":
         options = {"run": shutil.copytree(run, tmp_path / "other")}
         content = torch.load(file := RunFolder(options["run"]).checkpoint)
@@ -213,6 +220,151 @@ def test_fast_changes_large_jpegs_a_little_and_nothing_else(embed, embedding, ph
     exact, fast = (embedding(tmp_path / name)["vectors"] for name in ("exact.npz", "fast.npz"))
     assert np.array_equal(exact[:-1], fast[:-1])
     assert 0 < np.linalg.norm(exact[-1] - fast[-1]) < 0.02 * np.linalg.norm(exact[-1])
+
+
+@posix
+def test_the_content_decides_if_only_the_stamps_differ(embed, check, photos, monkeypatch):
+    embed()
+    for file in photos.rglob("*.bmp"):
+        file.chmod(0o600)
+    assert embed() == 0
+    assert embed(data=shutil.copytree("photos", "copy")) == 0
+    for old, new in (("00", "x"), ("02", "00"), ("x", "02")):
+        (photos / f"a/{old}.bmp").rename(photos / f"a/{new}.bmp")
+    assert embed() == 0
+    monkeypatch.delattr(FilePart, "decode")  # the new stamps are remembered
+    assert embed() == 0
+    check("v.parquet")
+    assert not list(Path().glob("*.bak*"))
+
+
+def test_a_file_that_changes_while_it_is_read_leaves_no_wrong_vector(embed, check, photos, monkeypatch):
+    first, decode = (file := photos / "a/00.bmp").read_bytes(), FilePart.decode
+
+    def changed(*given):
+        file.write_bytes((photos / "b/01.bmp").read_bytes() + b" ")
+        return decode(*given)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(FilePart, "decode", changed)
+        with pytest.raises(UsageError, match="changed while it was read"):
+            embed()
+    file.write_bytes(first)
+    embed()
+    check("v.parquet")
+
+
+def test_the_records_of_release_0_3_are_used(embed, check, tmp_path):
+    embed()
+    with pytest.raises(KeyboardInterrupt):
+        embed("v.npz", stop_at_the_second_batch)
+    for file in (*tmp_path.glob(".v*/*.keys"), *tmp_path.glob(".v*/*.piece")):
+        old = np.load(file)["key" if file.suffix == ".keys" else ["key", "vector"]]
+        with file.open("wb") as content:
+            np.save(content, repack_fields(old))
+    assert (embed(), embed("v.npz")) == (0, 14)
+    check("v.npz")
+
+
+@pytest.mark.parametrize("early", [True, False], ids=["after listing", "while embedding"])
+def test_a_folder_that_disappears_costs_no_vector(early, embed, check, photos, monkeypatch):
+    embed(layer="z")
+    old, keys_of = Path("v.parquet").read_bytes(), pipeline.keys_of
+    with monkeypatch.context() as patch:
+        if early:
+            patch.setattr(pipeline, "keys_of", lambda *given: photos.rename("gone") and keys_of(*given))
+        with pytest.raises(UsageError, match="has it been moved"):
+            embed(
+                before=lambda done, _: done == 3 and photos.rename("gone"),
+                data={"name": "photos", "workers": 0},
+            )
+    assert Path("v.parquet").read_bytes() == old
+    os.rename("gone", photos)
+    assert embed() <= (20 if early else 14)
+    check("v.parquet")
+
+
+@both_formats
+@pytest.mark.parametrize("data", ["photos/a", None], ids=["fewer", "others"])
+def test_an_output_with_more_or_other_images_is_kept(out, data, run, embed, caplog):
+    embed(out, layer="z")
+    embed(out)  # the same images
+    old = Path(out).read_bytes()
+    assert sg.embed(run, out, data, part="train")["backup"] == f"{out}.bak"
+    assert f"({10 if data else 20} of 20); it is kept as {out}.bak" in caplog.text
+    assert Path(f"{out}.bak").read_bytes() == old
+    os.replace(f"{out}.bak", out)
+    assert embed(out) == 0
+
+
+@pytest.mark.parametrize("data", [None, "folder:photos", "webdataset:shards"])
+def test_one_part_is_named_and_all_can_be_chosen(data, run, embedding, monkeypatch):
+    monkeypatch.setattr(compute, "batch_size", lambda _: 256)
+    os.mkdir("shards")
+    with tarfile.open("shards/0.tar", "w") as shard:
+        shard.add("photos")
+    one = sg.embed(run, "test.npz", data)
+    assert one["part"] == "test"
+    assert "only the images of the test part" in one["notes"][-1]
+    count = sg.embed(run, "all.npz", data, part="all")["images"]
+    assert count == (20 if data else 64 + len(load_dataset(DataSettings()).val) + one["images"])
+    test, whole = embedding(Path("test.npz")), embedding(Path("all.npz"))
+    rows = np.flatnonzero(whole["splits"] == "test")
+    assert whole["ids"][rows].tolist() == test["ids"].tolist()
+    np.testing.assert_allclose(whole["vectors"][rows], test["vectors"], atol=1e-5)
+
+
+@pytest.mark.parametrize("out", ["file:///here/v.npz", Path("s3://bucket/v.npz")])
+def test_a_url_is_no_output(out, run):
+    for job, first in ((sg.embed, run), (sg.export, run), (sg.adapt, "photos"), (sg.pretrain, "photos")):
+        with pytest.raises(UsageError, match="cannot write to a URL"):
+            job(first, out=out)
+    assert os.listdir() == ["photos"]
+
+
+def test_a_border_is_trimmed_and_content_in_it_is_reported(run, draw, tmp_path):
+    content = torch.load(file := RunFolder(run := shutil.copytree(run, tmp_path / "run")).checkpoint)
+    content["settings"]["encoder"]["resize"] = {"fit": "squeeze", "trim": [25] * 4}
+    torch.save(content, file)
+    os.mkdir("new")
+    Image.fromarray(np.pad(draw(8, 8, 0), ((4, 4), (4, 4), (0, 0)))).save("new/middle.png")
+    Image.fromarray(draw(16, 16, 1)).save("new/wide.png")  # the size that the network takes
+    for reused in (0, 2):
+        result = sg.embed(run, "v.npz", "new")
+        assert (result["reused"], result["content_in_border"]) == (reused, ["wide.png"])
+        assert "(wide.png)" in result["notes"][-1]
+    encoder = sg.load_encoder(run)
+    wanted = encoder(encoder.transform("new/wide.png")[None]).detach()
+    np.testing.assert_allclose(np.load("v.npz")["vectors"][1:], wanted, atol=1e-5)
+
+
+@pytest.fixture
+def computed(run, tmp_path):
+    """A copy of the run, and the parts of the photos with their vectors."""
+    loaded = load_run(shutil.copytree(run, tmp_path / "run"), "cpu")
+    dataset = load_dataset(DataSettings(name="photos").read_as(loaded.reading), in_memory=False)
+    parts = (dataset.train, dataset.val, dataset.test)
+    return loaded.folder, [(part, loaded.embedder.outputs(loaded.encoder, part)) for part in parts]
+
+
+def test_vectors_that_a_run_has_kept_serve_any_output(computed, embed, check, photos, draw):
+    (folder, batches), since = computed, time.time()
+    time.sleep(0.05)  # the times of files are coarse
+    Image.fromarray(draw(20, 24, 100)).save(photos / "a/00.bmp")  # during the run
+    assert keep_vectors(folder, batches, since) == 19
+    Image.fromarray(draw(20, 24, 101)).save(photos / "b/01.bmp")  # after it
+    Image.fromarray(draw(20, 24, 102)).save(photos / "b/new.bmp")
+    for out, data in (("v.npz", "photos"), ("v.parquet", shutil.copytree("photos", "copy"))):
+        assert embed(out, run=folder.path, data=data) == 3
+        check(out)
+    assert embed(run=folder.path, layer="z") == 21
+
+
+def test_a_run_keeps_no_vectors_that_embed_would_not_give(computed, embed, caplog):
+    folder, batches = computed
+    assert keep_vectors(folder, [(part, 1.01 * vectors) for part, vectors in batches], time.time()) == 0
+    assert "not kept" in caplog.text
+    assert embed(run=folder.path) == 20
 
 
 DYING = """

@@ -56,9 +56,9 @@ def main() -> None:
     except UsageError as error:
         _fail(str(error))
     except OSError as error:
-        if error.filename is None:  # not about a file that the caller named
+        if error.errno is None and error.filename is None:  # raised by a library, not by the system
             raise
-        _fail(f"{error.filename2 or error.filename}: {error.strerror}")
+        _fail(f"{error.filename2 or error.filename or 'cannot go on'}: {error.strerror}")
     except PeerLost as error:
         print(f"stopgrad: {error}", file=sys.stderr)
         sys.exit(1)

@@ -190,7 +190,10 @@ def embed(
     out: Annotated[Path, typer.Option(help="File to write: .npz or .parquet.")],
     data: Data = None,
     data_dir: DataDir = None,
-    part: Annotated[Literal["train", "val", "test"], typer.Option(help="Part of a named data set.")] = "test",
+    part: Annotated[
+        Literal["train", "val", "test", "all"],
+        typer.Option(help="Part of a named data set, or of the run's own images."),
+    ] = "test",
     layer: Annotated[
         Literal["h", "z"],
         typer.Option(

@@ -6,36 +6,76 @@ from dataclasses import dataclass
 from typing import Literal
 
 import numpy as np
+import torch
 from numpy.typing import NDArray
 
-from stopgrad.data.sources import DataSettings, FilePart, Part, Skipped, is_data_set, load_all, load_dataset
+from stopgrad.data.sources import (
+    ArrayPart,
+    Dataset,
+    DataSettings,
+    FilePart,
+    Part,
+    Skipped,
+    is_data_set,
+    load_all,
+    load_dataset,
+)
 from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.splits.partition import SPLIT_NAMES
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES
+from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Rows
 
-PartName = Literal["train", "val", "test"]
+PartName = Literal["train", "val", "test", "all"]
 
 
 @dataclass(frozen=True, eq=False)
 class Images:
-    """N images. ``split`` (N,) holds indices into `SPLIT_NAMES`."""
+    """N images. ``split`` (N,) holds indices into `SPLIT_NAMES`. ``selection`` says which part they are."""
 
     part: Part
     classes: tuple[str, ...] | None
     split: NDArray[np.int8]
     skipped: tuple[Skipped, ...]
     notes: tuple[str, ...]
+    selection: PartName = "all"
 
     @classmethod
     def find(cls, settings: DataSettings, named: bool, part: PartName) -> "Images":
         """Find all images of a folder that the user has ``named``, or else one part of the data."""
-        if named and not is_data_set(settings.name):
-            found = load_all(settings)
-            return cls(found.images, found.classes, found.split, found.skipped, found.partition.notes)
+        if part not in (*PARTS, "all"):
+            raise unknown("part", part, [*PARTS, "all"])
+        if (named and not is_data_set(settings.name)) or (part == "all" and folder_of(settings)):
+            return cls._of_files(settings)
         dataset = load_dataset(settings, in_memory=False)
+        if part == "all":
+            return cls._joined(dataset) if dataset.partition is None else cls._of_files(settings)
         images, notes = getattr(dataset, part), () if dataset.partition is None else dataset.partition.notes
         split = np.full(len(images), SPLIT_NAMES.index(part), np.int8)
-        return cls(images, dataset.classes, split, dataset.skipped, notes)
+        which = f"these are only the images of the {part} part; choose another with --part, or --part all"
+        return cls(images, dataset.classes, split, dataset.skipped, (*notes, which), part)
+
+    @classmethod
+    def _of_files(cls, settings: DataSettings) -> "Images":
+        found = load_all(settings)
+        return cls(found.images, found.classes, found.split, found.skipped, found.partition.notes)
+
+    @classmethod
+    def _joined(cls, dataset: Dataset) -> "Images":
+        """Join the fixed parts of a data set."""
+        parts = [getattr(dataset, name) for name in PARTS]
+        if not all(isinstance(part, ArrayPart) for part in parts):
+            raise UsageError(
+                f"--part all: {dataset.name} is read one part at a time; choose train, val or test"
+            )
+        labels = [torch.full((len(part),), -1) if part.labels is None else part.labels for part in parts]
+        joined = ArrayPart(
+            torch.cat([part.images for part in parts]),
+            None if dataset.classes is None else torch.cat(labels),
+            [name for part in parts for name in part.ids],
+        )
+        split = np.repeat([SPLIT_NAMES.index(name) for name in PARTS], [len(part) for part in parts])
+        return cls(joined, dataset.classes, split.astype(np.int8), dataset.skipped, ())
 
     def name(self, i: int) -> str:
         """Return the id of an image."""

@@ -1,7 +1,13 @@
-"""The key of a vector: a number that changes whenever its image, or the way to embed it, changes."""
+"""The keys of a vector: numbers that change whenever its image, or the way to embed it, changes.
+
+The *key* of a file comes from its path, size and times, so it is known without reading the file. If no vector
+has that key, the file is read, and its *content key* may still find one.
+"""
 
 import hashlib
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import numpy as np
 import torch
@@ -9,18 +15,28 @@ import torch
 from stopgrad.data.sources import ArrayPart, FilePart, Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.decoding.failures import raise_if_machine
+from stopgrad.data.sources.parts import Files
 from stopgrad.progress import phase
-from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.version import VERSION
 
+NO_CONTENT = 0
+"""The content key of an image that is no file of its own: its key comes from its content already."""
 
-def fingerprint(loaded: LoadedRun, part: Part, *options: object) -> bytes:
-    """Return a hash of all that turns an image into a vector: decoding, resizing, network and ``options``."""
+
+def fingerprint(
+    loaded: LoadedRun, part: Part, layer: Layer = "h", precision: str = "fp32", fast: bool = False
+) -> bytes:
+    """Return a hash of all that turns an image into a vector: decoding, resizing, network and options."""
     model, embedder, facts = loaded.learner or loaded.encoder, loaded.embedder, loaded.facts
     decoding = (
         (part.reading, part.size, part.legacy_resize) if isinstance(part, FilePart) else part.images.shape[1:]
     )
-    network = (loaded.encoder.settings, [type(module).__name__ for module in model.modules()])
+    modules = [type(module).__name__ for module in model.modules()]
+    if loaded.learner is None:  # as release 0.3 named them, whose saved vectors stay valid
+        modules = ["SolvedLearner", *modules, "Identity", "Identity"]
+    network, options = (loaded.encoder.settings, modules), (layer, precision, fast)
     described = (VERSION, decoding, embedder.size, embedder.resize, facts.mean, facts.std, network, options)
     digest = hashlib.sha256(repr(described).encode())
     for weights in (*model.parameters(), *model.buffers()):
@@ -32,27 +48,69 @@ def keys_of(part: Part, how: bytes) -> Ints:
     """Return the keys (N,) of a part's vectors, for the `fingerprint` ``how``.
 
     Call it before the images are read. A file that changes in between is then embedded again next time.
+
+    Raises:
+        ReadFailure: if a file is gone, or the machine cannot read it.
     """
-    keys, here = np.empty(len(part), np.int64), os.getcwd()
+    keys = np.empty(len(part), np.int64)
     with phase("Looking for changes", len(part), kept=False) as going:
         for i in range(len(part)):
-            keys[i] = int.from_bytes(hashlib.sha256(how + _state(part, i, here)).digest()[:8], signed=True)
+            keys[i] = _number(how + _state(part, i))
             if i % 1000 == 999:
                 going.advance(1000)
     return keys
 
 
-def _state(part: Part, i: int, here: str) -> bytes:
-    """Return the path, size and times of a file, or the content of an image that is no file of its own."""
+def files_of(part: Part, i: int) -> list[str]:
+    """Return the files of an image; none if it is in memory, or shares its file with other images."""
+    if isinstance(part, FilePart) and isinstance(part.store, Files):
+        return [part.store.open(part.row(i))]
+    return []
+
+
+def content_key(files: list[str], how: bytes) -> int:
+    """Return the content key of the image in ``files``. Suffixes count, as they choose the decoder."""
+    described = how
+    for path in files:
+        with _reading(path), open(path, "rb") as file:
+            described += hashlib.file_digest(file, "sha256").digest() + os.fsencode(os.path.splitext(path)[1])
+    return _number(described) if files else NO_CONTENT
+
+
+def stamps(files: list[str]) -> bytes:
+    """Return the paths, sizes and times of files."""
+    found = []
+    for path in files:
+        with _reading(path):
+            file = os.stat(path)
+        # Archives and `cp -p` set the time of modification, but they cannot set ctime.
+        whole = os.fsencode(os.path.abspath(path))
+        found.append(b"%d %d %d %s" % (file.st_size, file.st_mtime_ns, file.st_ctime_ns, whole))
+    return b"\0".join(found)
+
+
+def _state(part: Part, i: int) -> bytes:
+    """Return the `stamps` of an image, or its content if it is no file of its own."""
     if isinstance(part, ArrayPart):
         return part[i].numpy().tobytes()
+    if files := files_of(part, i):
+        return stamps(files)
     try:
-        source = part.store.open(part.row(i))
-        if not isinstance(source, str):
-            return source.read()
-        file = os.stat(source)
-    except (OSError, UnreadableImage):
+        with _reading(part.store.place):
+            source = part.store.open(part.row(i))
+            return stamps([source]) if isinstance(source, str) else source.read()
+    except UnreadableImage:  # it gets no vector
         return os.urandom(16)
-    # Archives and `cp -p` set the time of modification, but they cannot set ctime.
-    path = os.fsencode(os.path.normpath(os.path.join(here, source)))
-    return b"%d %d %d %s" % (file.st_size, file.st_mtime_ns, file.st_ctime_ns, path)
+
+
+def _number(described: bytes) -> int:
+    return int.from_bytes(hashlib.sha256(described).digest()[:8], signed=True)
+
+
+@contextmanager
+def _reading(path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise_if_machine(error, path)
+        raise

@@ -18,7 +18,9 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import fingerprint, keys_of
+from stopgrad.embedding.pieces import RECORD, Records
 from stopgrad.embedding.saved import AGAIN, Saved
+from stopgrad.embedding.squares import Seen, Squares
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
@@ -32,9 +34,11 @@ from stopgrad.runs.signals import noted_signals
 
 def run(
     loaded: LoadedRun, find: Callable[[], Images], out: Path, fabric: Fabric | None, *,
-    layer: Layer, precision: str, fast: bool,
+    layer: Layer, precision: str, fast: bool, backup: bool = True,
 ) -> dict[str, Any]:  # fmt: skip
     """Embed the images that ``find`` returns. Return the counts; all processes but the first return none.
+
+    ``backup`` says whether an earlier output with more or other images is kept under another name.
 
     Raises:
         UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
@@ -52,50 +56,86 @@ def run(
         on_first(fabric, lambda: stack.enter_context(saved.locked()))
         keys = keys_of(images.part, how) if fabric.is_global_zero else np.empty(0, np.int64)
         with phase("Looking for saved vectors", kept=False):
-            missing = on_first(fabric, partial(saved.missing, keys))
+            missing = on_first(fabric, partial(saved.missing, keys, loaded.folder.known_vectors))
+            contents = on_first(fabric, saved.pieces.contents)
         own = missing[Shares(fabric.global_rank, fabric.world_size).of(len(missing))]
         reused = len(images.part) - len(missing)
+        squares = Squares(images.part, own, loaded.embedder.size, loaded.embedder.resize, fast, how, contents)
         with (
             phase("Embedding", len(images.part), reused),
             freed_memory_kept(),
-            closing(Rounds(loaded, images.part, own, layer, fast)) as rounds,
+            closing(Rounds(loaded, layer, squares)) as rounds,
         ):
-            unreadable = _compute(rounds, len(missing), saved, keys, fabric)
+            recognised, unreadable = _compute(rounds, len(missing), saved, keys, fabric)
         with phase("Writing the file", kept=False):
-            written = on_first(fabric, partial(_write, images, unreadable, saved, keys))
-    return {**written, "reused": reused} if fabric.is_global_zero else {}
+            written = on_first(fabric, partial(_write, images, unreadable, saved, keys, backup))
+    return {**written, "reused": reused + recognised} if fabric.is_global_zero else {}
 
 
-def _compute(rounds: Rounds, left: int, saved: Saved, keys: Ints, fabric: Fabric) -> dict[int, str]:
-    """Compute and save ``left`` vectors; return why rows were unreadable. A signal waits for the saving."""
-    unreadable: dict[int, str] = {}
+def _compute(
+    rounds: Rounds, left: int, saved: Saved, keys: Ints, fabric: Fabric
+) -> tuple[int, dict[int, str]]:
+    """Save the vectors of ``left`` images. A signal or a failure to read waits for the saving.
+
+    Returns:
+        How many images were recognised by their content, and why rows were unreadable.
+    """
+    recognised, unreadable = 0, dict[int, str]()
+
+    def records(images: list[Seen]) -> Records:
+        return np.array([(keys[row], content, cut) for row, content, cut in images], RECORD)
 
     def save(made: list[Round]) -> None:
         for one in made:
-            saved.add(keys[one.rows], one.vectors)
+            saved.add(records(one.new), one.vectors)
+        saved.add_recognised(records([image for one in made for image in one.recognised]))
 
     while left:
         with noted_signals() as stops:
             made = of_all(fabric, rounds.next(stops))
             on_first(fabric, partial(save, made))
         for one in made:
+            if one.failure is not None:
+                raise one.failure
+            recognised += len(one.recognised)
             unreadable |= one.unreadable
-            left -= len(one.rows) + len(one.unreadable)
+            left -= len(one.new) + len(one.recognised) + len(one.unreadable)
         if stops:
             if fabric.is_global_zero:
                 note(f"stopped after {len(keys) - left:,} of {len(keys):,} images; {AGAIN}")
             signal.raise_signal(stops[0])
             raise KeyboardInterrupt  # the signal had no effect, as SIGINT in a script's background job
-    return unreadable
+    return recognised, unreadable
 
 
-def _write(images: Images, unreadable: dict[int, str], saved: Saved, keys: Ints) -> dict[str, Any]:
+def _write(
+    images: Images, unreadable: dict[int, str], saved: Saved, keys: Ints, backup: bool
+) -> dict[str, Any]:
     damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
     kept = np.delete(np.arange(len(keys)), list(unreadable))
     if not len(kept):
         example = f" ({damaged[0].path}: {damaged[0].reason})" if damaged else ""
         raise UsageError(f"embed: no image can be read{example}")
-    with saved.replacing(keys := keys[kept]) as path:
-        width = write_blocks(path, saved.blocks(keys), images.rows(kept))
-    skipped = [asdict(file) for file in (*images.skipped, *damaged)]
-    return {"images": len(kept), "width": width, "skipped": skipped, "notes": list(images.notes)}
+    records = saved.pieces.records()[saved.pieces.find(keys[kept])]
+    with saved.replacing(records, backup) as path:
+        width = write_blocks(path, saved.pieces.blocks(keys[kept]), images.rows(kept))
+    cut = [images.name(row) for row in kept[records["cut"]]]
+    return {
+        "images": len(kept),
+        "width": width,
+        "part": images.selection,
+        "backup": saved.backup,
+        "content_in_border": cut,
+        "skipped": [asdict(file) for file in (*images.skipped, *damaged)],
+        "notes": [*images.notes, *_border_notes(cut)],
+    }
+
+
+def _border_notes(ids: list[str]) -> list[str]:
+    if not ids:
+        return []
+    some = ", ".join(ids[:3]) + (", ..." if len(ids) > 3 else "")
+    return [
+        f"the encoder cuts off a border, in which {len(ids):,} of these images have content ({some}); "
+        "adapt again with such images"
+    ]

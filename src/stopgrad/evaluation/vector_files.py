@@ -65,6 +65,20 @@ def read_blocks(path: Path) -> Iterator[Floats]:
                 yield chunk.flatten().to_numpy().reshape(len(chunk), -1)
 
 
+def read_ids(path: Path) -> Iterator[str]:
+    """Yield the ids of a file that `write_blocks` wrote."""
+    if path.suffix.lower() == ".npz":
+        with zipfile.ZipFile(path) as archive, archive.open("ids.npy") as array:
+            npy.read_magic(array)
+            dtype = npy.read_array_header_1_0(array)[2]
+            while block := array.read(dtype.itemsize * BLOCK_ROWS):
+                yield from np.frombuffer(block, dtype).tolist()
+        return
+    with path.open("rb") as file, require("pyarrow.parquet", "data").ParquetFile(file) as table:
+        for group in range(table.num_row_groups):
+            yield from table.read_row_group(group, ["id"], use_threads=False)["id"].to_pylist()
+
+
 def _write_npz(path: Path, blocks: Iterable[Floats], width: int, rows: Rows) -> None:
     numbers = range(rows.length)
 

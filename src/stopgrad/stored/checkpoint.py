@@ -1,5 +1,6 @@
 """Checkpoints: one file from which a run continues exactly. Loading it never runs code from the file."""
 
+import errno
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Required, TypedDict, cast
@@ -7,6 +8,7 @@ from typing import Any, Required, TypedDict, cast
 import torch
 from torch import Tensor, nn
 
+from stopgrad.devices import is_out_of_memory
 from stopgrad.errors import UsageError, first_line
 from stopgrad.files import whole_file
 from stopgrad.stored.formats import CHECKPOINT, KEY, SETTINGS, Format
@@ -74,8 +76,13 @@ def restore_weights(module: nn.Module, weights: Mapping[str, Tensor], source: ob
 
 def save_tensors(path: Path, kind: Format, content: Mapping[str, Any]) -> None:
     """Write tensors, numbers, strings, lists and dictionaries with a version, completely or not at all."""
-    with whole_file(path) as temporary:
-        torch.save(kind.stamped(content), temporary)
+    with whole_file(path) as temporary, temporary.open("wb") as file:
+        try:
+            torch.save(kind.stamped(content), file)
+        except RuntimeError as error:
+            if isinstance(error.__context__, OSError):  # torch hides a full disk behind "unexpected pos"
+                raise error.__context__ from None
+            raise
 
 
 def load_tensors(path: Path, kind: Format) -> tuple[int, dict[str, Any]]:
@@ -89,9 +96,10 @@ def load_tensors(path: Path, kind: Format) -> tuple[int, dict[str, Any]]:
         content = torch.load(path, map_location="cpu", weights_only=True)
     except FileNotFoundError:
         raise UsageError(f"{path}: no such {kind.name}") from None
-    except MemoryError:
-        raise
     except Exception as error:  # unpickling damaged bytes may raise any error
+        of_disk = isinstance(error, OSError) and error.errno not in (None, errno.EINVAL, errno.EISDIR)
+        if of_disk or is_out_of_memory(error):
+            raise
         raise UsageError(f"{path}: damaged, or not a {kind.name} of stopgrad ({first_line(error)})") from None
     if not isinstance(content, dict) or KEY not in content:
         raise UsageError(f"{path}: not a {kind.name} of stopgrad (it has no {KEY})")

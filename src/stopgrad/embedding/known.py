@@ -1,0 +1,93 @@
+"""Keep in a run the vectors that it has computed, so that `embed` need not compute them again."""
+
+import logging
+import os
+import shutil
+from collections.abc import Iterable
+from contextlib import suppress
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.data.sources import ArrayPart, Part
+from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, fingerprint, keys_of
+from stopgrad.embedding.pieces import RECORD, Pieces, Records
+from stopgrad.errors import ReadFailure, first_line
+from stopgrad.run import RunFolder
+from stopgrad.runs.loading import LoadedRun, load_run
+
+log = logging.getLogger(__name__)
+
+CHECKED, TOLERANCE = 4, 1e-3
+"""Number of vectors that are computed again as a check, and by which share of its length each may differ."""
+
+
+def keep_vectors(
+    folder: RunFolder, batches: Iterable[tuple[Part, Tensor]], since: float, device: str = "cpu"
+) -> int:
+    """Store vectors for `embed` with its default options; return their number. Call it in one process.
+
+    They only save time. So if they fail the check or cannot be written, none are kept, with a warning.
+
+    Args:
+        folder: a run whose checkpoint is written. The vectors that it has kept so far are replaced.
+        batches: parts of one data set, each with the encoder's vectors (N, D) of its N images. These must
+            have been decoded at their full size.
+        since: `time.time` before the first image was read. Files that have changed since then are left out.
+        device: where the check is computed.
+    """
+    shutil.rmtree(folder.known_vectors, ignore_errors=True)
+    with torch.random.fork_rng(devices=[]):  # building a network draws random weights
+        loaded = load_run(folder.path, device, "fp32")
+    pieces, how = Pieces(), None
+    try:
+        for part, vectors in batches:
+            if len(part) != len(vectors):
+                raise ValueError(f"{len(vectors)} vectors for {len(part)} images")
+            how = how or fingerprint(loaded, part)
+            rows, records = _records(part, how, since)
+            vectors = vectors.detach().float().cpu()[rows]
+            if len(rows) and not pieces and not _agree(loaded, part.take(rows[:CHECKED]), vectors[:CHECKED]):
+                log.warning("the run's vectors are not kept, because embed gives others")
+                return 0
+            pieces.add(folder.known_vectors, records, vectors.numpy())
+    except (OSError, ReadFailure) as error:
+        shutil.rmtree(folder.known_vectors, ignore_errors=True)
+        log.warning("the run's vectors are not kept for embed: %s", first_line(error))
+        return 0
+    return len(pieces)
+
+
+def _records(part: Part, how: bytes, since: float) -> tuple[Tensor, Records]:
+    """Return the rows of the images that are readable and unchanged, and their records.
+
+    Files get only a content key, so that `embed` still reads them and reports what is wrong with them.
+    """
+    rows = [i for i in part.readable.tolist() if _is_unchanged(part, i, since)]
+    index = torch.tensor(rows, dtype=torch.int64)
+    records = np.zeros(len(rows), RECORD)
+    records["content"] = [content_key(files_of(part, i), how) for i in rows]
+    if (records["content"] == NO_CONTENT).any():
+        records["key"] = keys_of(part.take(index), how)
+    still = np.array([_is_unchanged(part, i, since) for i in rows], bool)
+    return index[still], records[still]
+
+
+def _is_unchanged(part: Part, i: int, since: float) -> bool:
+    if isinstance(part, ArrayPart):
+        return True
+    files = files_of(part, i)
+    if not files and hasattr(part.store, "location"):  # a shard
+        files = [part.store.location(part.row(i))[0]]
+    with suppress(FileNotFoundError):
+        states = [stat(file) for file in files for stat in (os.stat, os.lstat)]
+        return all(max(state.st_mtime, state.st_ctime) < since for state in states)
+    return False
+
+
+def _agree(loaded: LoadedRun, part: Part, vectors: Tensor) -> bool:
+    own = loaded.embedder.outputs(loaded.encoder, part)
+    return own.shape == vectors.shape and bool(
+        ((own - vectors).norm(dim=1) <= TOLERANCE * own.norm(dim=1)).all()
+    )

@@ -1,0 +1,113 @@
+"""Read the images of `embed`, and make squares of those that need the network.
+
+Shapes: N images, C channels, S side of the network's input.
+"""
+
+from collections.abc import Generator
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.data.borders import loses_content
+from stopgrad.data.loaders import read_once
+from stopgrad.data.sources import ArrayPart, FilePart, Part
+from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.sources.decoding.decode import Pixels, UnreadableImage, shrink_to
+from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, stamps
+from stopgrad.errors import ReadFailure
+from stopgrad.resize import Resize, resize_square
+
+IN_MEMORY = 64
+"""Number of images in memory that are resized at once."""
+
+
+class Seen(NamedTuple):
+    """An image that was read: its row in the part, its content key, and whether trimming cuts off content."""
+
+    row: int
+    content: int
+    cut: bool
+
+
+class Read(NamedTuple):
+    """Squares (N, C, S, S) of the ``new`` images, those that have a vector, and why others cannot be read."""
+
+    pixels: Tensor
+    new: list[Seen]
+    recognised: list[Seen]
+    unreadable: dict[int, str]
+
+
+@dataclass(frozen=True, eq=False)
+class Squares:
+    """Reads the images ``rows`` of a part.
+
+    Attributes:
+        size, resize: those of the network.
+        fast: whether large JPEGs are decoded at a smaller size.
+        how: the `fingerprint`.
+        contents: the content keys of the saved vectors, sorted.
+    """
+
+    part: Part
+    rows: Ints
+    size: int
+    resize: Resize
+    fast: bool
+    how: bytes
+    contents: Ints
+
+    def read(self) -> Generator[Read, None, None]:
+        """Yield all images in order, a few at a time; `ReadFailure` if the machine cannot read one."""
+        index = torch.from_numpy(self.rows)
+        if isinstance(self.part, ArrayPart):
+            for rows in index.split(IN_MEMORY) if len(index) else ():
+                seen = [
+                    Seen(i, NO_CONTENT, loses_content(self.part[i], self.resize.trim)) for i in rows.tolist()
+                ]
+                yield Read(resize_square(self.part.images[rows], self.size, self.resize), seen, [], {})
+        else:
+            yield from read_once(partial(self._from_files, self.part), self.part.take(index))
+
+    def _from_files(self, part: FilePart, places: range) -> Read:
+        squares = [np.empty((0, part.channels, self.size, self.size), np.uint8)]
+        new, recognised, unreadable = [], [], {}
+        for row in self.rows[places.start : places.stop].tolist():
+            try:
+                image, seen = self._decode(part, row)
+            except UnreadableImage as error:
+                unreadable[row] = str(error)
+                continue
+            if self._has_vector(seen.content):
+                recognised.append(seen)
+            else:
+                new.append(seen)
+                squares.append(self._square(image))
+        return Read(torch.from_numpy(np.concatenate(squares)), new, recognised, unreadable)
+
+    def _decode(self, part: FilePart, row: int) -> tuple[Pixels, Seen]:
+        """Decode an image. One that has a vector is needed only to check its border and for damage."""
+        before = stamps(files := files_of(part, row))
+        content, shrink = content_key(files, self.how), None
+        if self.fast or self._has_vector(content):
+            side = self.resize.before_trim(self.resize.before_crop(self.size))
+            shrink = partial(shrink_to, -(-side // 2))  # it leaves twice the side that it is given
+        image = part.decode(row, shrink)
+        if stamps(files) != before:  # the pixels may belong to another content
+            raise ReadFailure(f"{files[0]}: changed while it was read; try again")
+        cut = any(self.resize.trim) and loses_content(torch.from_numpy(image), self.resize.trim)
+        return image, Seen(row, content, cut)
+
+    def _has_vector(self, content: int) -> bool:
+        place = self.contents.searchsorted(content)
+        return bool(place < len(self.contents) and self.contents[place] == content)
+
+    def _square(self, image: Pixels) -> Pixels:
+        size, resize, images = self.size, self.resize, image[None]
+        if image.shape[1:] != (size, size) or resize.before_crop(size) != size or any(resize.trim):
+            images = resize_square(torch.from_numpy(images), size, resize).numpy()
+        return np.ascontiguousarray(images)
