@@ -12,6 +12,7 @@ from typing import TypeVar
 import psutil
 import torch
 from torch import Tensor
+import errno
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -33,6 +34,13 @@ def is_out_of_memory(error: BaseException) -> bool:
     if isinstance(error, MemoryError | torch.OutOfMemoryError):
         return True
     return isinstance(error, RuntimeError) and _NO_MEMORY.search(str(error)) is not None
+
+
+def reraise_machine_failure(error: BaseException) -> None:
+    """Raise a lack of memory or a failure of the disk again. Call it before blaming the input."""
+    of_input = (None, errno.EINVAL, errno.EISDIR, errno.ENOENT)
+    if is_out_of_memory(error) or (isinstance(error, OSError) and error.errno not in of_input):
+        raise error
 
 
 def usable_memory(device: torch.device) -> int:

@@ -18,6 +18,7 @@ from torch.nn.functional import interpolate
 
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PatchEncoder
+from stopgrad.devices import reraise_machine_failure
 
 ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
 Family = Literal["transformer", "convolutional", "patches", "opaque"]
@@ -174,8 +175,9 @@ def _family(network: nn.Module, example: Tensor) -> tuple[Family, list[int]]:
     try:
         vector, maps = _intermediates(network, example, None)
         usable = bool(maps) and torch.allclose(vector, network(example), rtol=1e-3, atol=1e-4)
-    except (AssertionError, AttributeError, RuntimeError, TypeError, ValueError):  # not all of timm's have it
-        usable = False
+    except (AssertionError, AttributeError, RuntimeError, TypeError, ValueError) as error:
+        reraise_machine_failure(error)
+        usable = False  # not all of timm's have it
     if not usable:
         return "opaque", []
     if maps[0].shape == maps[-1].shape:

@@ -16,6 +16,7 @@ from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, pars
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name
 from stopgrad.resize import PLAIN, Resize
+from stopgrad.devices import reraise_machine_failure
 
 Stem = Literal["auto", "imagenet", "cifar", "solo-learn", "lightly"]
 CIFAR_STEMS = ("cifar", "solo-learn", "lightly")
@@ -253,6 +254,7 @@ def _measure_width(body: nn.Module, name: str, channels: int, image_size: int) -
         with torch.no_grad():
             features = body(torch.zeros(1, channels, image_size, image_size))
     except (AssertionError, IndexError, RuntimeError, ValueError) as error:
+        reraise_machine_failure(error)
         raise _does_not_fit(name, channels, image_size, error) from error
     finally:
         body.train()

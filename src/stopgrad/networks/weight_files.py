@@ -17,6 +17,7 @@ from torch import Tensor
 
 from stopgrad.errors import UsageError, first_line
 from stopgrad.stored.exports import FIRST_WEIGHTS
+from stopgrad.devices import reraise_machine_failure
 
 FILES = ("model.safetensors", "pytorch_model.bin")
 """Names that transformers and timm give the weight file in a folder, next to ``config.json``."""
@@ -102,6 +103,7 @@ def _read_shard(path: Path) -> dict[str, Tensor]:
         try:
             return load_file(path)
         except (SafetensorError, OSError) as error:
+            reraise_machine_failure(error)
             raise UsageError(f"{path}: not a safetensors file, or damaged ({error})") from None
     content = read_torch(path)
     if isinstance(content, Mapping) and {"format", "learner"} <= content.keys():
@@ -144,6 +146,7 @@ def read_torch(path: Path) -> Any:
     except OSError:
         raise
     except Exception as error:  # a restricted unpickler may raise any error on other files
+        reraise_machine_failure(error)
         raise UsageError(f"{path}: not a file of torch.save, or damaged ({first_line(error)})") from None
 
 

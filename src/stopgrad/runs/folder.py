@@ -10,6 +10,7 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources.finding.data_names import moved
 from stopgrad.errors import UsageError
 from stopgrad.run import RunFolder
+import sys
 
 
 def holds_run(folder: RunFolder, resume: bool) -> bool:
@@ -52,6 +53,10 @@ class _LogFile(logging.FileHandler):
         with suppress(OSError):  # the run has ended, and its folder is gone
             super().emit(record)
             self.close()
+
+    def handleError(self, record: logging.LogRecord) -> None:
+        if not isinstance(sys.exception(), OSError):  # a full disk is reported once, when a result is written
+            super().handleError(record)
 
 
 def run_logger(folder: RunFolder) -> logging.Logger:

@@ -13,6 +13,7 @@ from stopgrad.errors import UsageError, first_line
 from stopgrad.files import whole_file
 from stopgrad.stored.formats import CHECKPOINT, KEY, SETTINGS, Format
 from stopgrad.stored.settings import migrate_settings
+from stopgrad.devices import reraise_machine_failure
 
 
 class Checkpoint(TypedDict, total=False):
@@ -97,9 +98,7 @@ def load_tensors(path: Path, kind: Format) -> tuple[int, dict[str, Any]]:
     except FileNotFoundError:
         raise UsageError(f"{path}: no such {kind.name}") from None
     except Exception as error:  # unpickling damaged bytes may raise any error
-        of_disk = isinstance(error, OSError) and error.errno not in (None, errno.EINVAL, errno.EISDIR)
-        if of_disk or is_out_of_memory(error):
-            raise
+        reraise_machine_failure(error)
         raise UsageError(f"{path}: damaged, or not a {kind.name} of stopgrad ({first_line(error)})") from None
     if not isinstance(content, dict) or KEY not in content:
         raise UsageError(f"{path}: not a {kind.name} of stopgrad (it has no {KEY})")
