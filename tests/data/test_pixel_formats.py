@@ -1,8 +1,11 @@
 """Scientific formats decode to the right values, and files over the limits are refused."""
 
+import gzip
 import io
+import tracemalloc
 
 import imagecodecs
+import nibabel
 import numpy as np
 import pydicom
 import pytest
@@ -13,10 +16,11 @@ from hypothesis import strategies as st
 from PIL import Image, ImageOps
 
 from stopgrad.data.pictures import pixels_of
-from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.caches.file_checks import Checks
 from stopgrad.data.sources.decoding.choose_reading import settle
 from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image, inspect_image, read_image
+from stopgrad.data.sources.decoding.formats import raster
 from stopgrad.data.sources.decoding.formats import tiff as tiff_format
 from stopgrad.data.sources.decoding.reading import TYPES, Reading
 from stopgrad.data.sources.parts import Held
@@ -192,7 +196,7 @@ def test_nodata_that_is_not_declared_is_outside_the_range(dtype, mark):
 
 def test_images_that_the_range_leaves_blank_are_counted():
     files = [tiff(picture()[0] * gain, "uint16") for gain in (1, 100, 200)]
-    assert "1 of 3 measured images are nearly blank" in together(*files)[1].warnings[0]
+    assert "1 of 3 measured images are nearly blank" in together(*files)[1].losses.notes()[0]
     assert together(*files[1:])[1].warnings == ()
 
 
@@ -357,3 +361,88 @@ def test_each_band_is_resized_by_itself(bands, how):
     for batch in (images, images[:, :, :2]):
         each = [resize_square(band[None, None], 12, how) for band in batch.flatten(0, 1)]
         same(resize_square(batch, 12, how), torch.cat(each).view(2, bands, 12, 12))
+
+
+@pytest.mark.parametrize("container", ["jp2", "j2k"])
+@pytest.mark.parametrize(("bands", "bits"), [(1, 8), (3, 8), (4, 8), (1, 12), (3, 16), (5, 15)])
+def test_jpeg_2000_keeps_its_bits_and_bands(bands, bits, container):
+    values = last(picture(bands)).astype("uint8" if bits == 8 else "uint16")
+    file = bytes(imagecodecs.jpeg2k_encode(values, codecformat=container, bitspersample=bits, planar=False))
+    same(alone(file, channels=bands, range=(0, 255)), picture(bands))
+    assert together(file)[1].decided.get("channels", 3) == max(3, bands)
+    with pytest.raises(UnreadableImage):
+        check_image(io.BytesIO(file[: len(file) // 2]))
+
+
+@pytest.mark.parametrize("kind", [nibabel.Nifti1Image, nibabel.Nifti2Image])
+@pytest.mark.parametrize("stored", [[[0, 1], [1, 1], [2, 1]], [[2, -1], [0, 1], [1, -1]]])
+@pytest.mark.parametrize("packed", [bytes, gzip.compress])
+def test_nifti_gives_the_slices_of_the_scanner_however_they_are_stored(kind, stored, packed):
+    slices = picture(5)  # as in DICOM: columns run to the patient's left, rows to the back
+    image = kind(slices.T.astype("int16"), np.diag([-1, -1, 1, 1])).as_reoriented(np.array(stored))
+    image.header.set_slope_inter(2, -1000)
+    file = packed(image.to_bytes())
+    for stack, expected in {"auto": slices[2], "first": slices[0], "max": slices.max(0)}.items():
+        same(alone(file, channels=1, range=(-1000, -490), stack=stack)[0], expected)
+    with pytest.raises(UnreadableImage):
+        alone(file[:-6])
+
+
+def test_nifti_with_thick_sagittal_slices_and_two_contrasts():
+    volume = np.zeros((3, 48, 32, 2), "uint8")
+    volume[1] = picture(2).T
+    same(alone(nibabel.Nifti1Image(volume, np.diag([5, -1, -1, 1])).to_bytes(), channels=2), picture(2))
+
+
+def test_jp2_and_nifti(tmp_path):
+    Image.fromarray(last(picture(3)).astype("uint8")).save(tmp_path / "a.jp2")
+    for name in ("b.nii.gz", "b_seg.nii.gz", "c.nii"):
+        nibabel.save(
+            nibabel.Nifti1Image(picture(3).T.astype("uint8"), np.diag([-1, -1, 1, 1])), tmp_path / name
+        )
+    (tmp_path / "metadata.csv").write_text("file,label\na,0\nb,1\nc,2")
+    part = load_all(DataSettings(name=str(tmp_path))).images
+    assert (part.ids, part.labels.tolist()) == (["a.jp2", "b.nii.gz", "c.nii"], [0, 1, 2])
+    same(part[0], picture(3))
+    same(part[1][0], picture(3)[1])
+
+
+def test_volumes_with_slices_last(tmp_path):
+    for depth in (7, 9):
+        np.save(tmp_path / f"{depth}.npy", last(picture(depth)).astype("int16"))
+    settings = DataSettings(name=str(tmp_path), stack="middle", range=(0, 255))
+    same(load_all(settings).images[1], picture(9)[[4, 4, 4]])
+    same(load_all(settings.but(stack="max")).images[0][0], picture(7).max(0))
+    earlier = load_all(settings.but(rules=3))
+    same(earlier.images[0], picture(7))
+    assert "data.stack has no effect" in earlier.partition.notes[-1]
+
+
+@pytest.mark.parametrize("reading", [{"channels": 5}, {"channels": 1}, {"bands": (5, 2), "range": (0, 900)}])
+def test_scene_without_memory(reading, monkeypatch):
+    """In strips, a scene gives the same pixels, and needs little more than its values and these pixels."""
+    values = np.tile(picture(5), (32, 22)) * 9
+    options = {"photometric": "minisblack", "planarconfig": "contig", "extratags": [(42113, "s", 0, "90")]}
+    file = tiff(last(values), "uint16", **options)
+    whole = alone(file, **reading)
+    monkeypatch.setattr(raster, "AT_ONCE", 50_000)
+    tracemalloc.start()
+    try:
+        in_strips, (_, peak) = alone(file, **reading), tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    same(in_strips, whole)
+    assert peak < 3.5 * values.size
+
+
+@pytest.mark.parametrize(
+    ("deep", "says"), [(1, "1 of 50 measured images are clipped"), (12, "38 of 50 measured")]
+)
+def test_dicom_of_two_depths(deep, says):
+    depths = [16] * deep + [12] * (50 - deep)
+    files = [dicom((picture()[0] << bits - 8).astype("uint16"), bits=bits) for bits in depths]
+    contents = together(*files)[1]
+    assert "with 16 bits beside 12: 0" in contents.warnings[0]
+    assert says in contents.losses.notes()[0]
+    first, final = (alone(file, range="image").astype(int) for file in (files[0], files[-1]))
+    assert np.abs(first - final).max() <= 1

@@ -8,40 +8,70 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, read_image, to_pixels
+from stopgrad.data.sources.decoding.decode import (
+    ADDED_SUFFIXES,
+    UnreadableImage,
+    inspect_image,
+    read_image,
+    to_pixels,
+)
 from stopgrad.data.sources.decoding.formats.arrays import from_array
 from stopgrad.data.sources.decoding.formats.raster import Values, check_size
+from stopgrad.data.sources.decoding.range_losses import ADVICE, FLATTENED, RangeLoss
 from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.errors import UsageError
+from stopgrad.errors import ReadFailure, UsageError
 
 if TYPE_CHECKING:
     from PIL.Image import Image
 
 
 def pixels_of(picture: "str | Path | Image | Values | Tensor", reading: Reading) -> Tensor:
-    """Return uint8 (C, H, W); see `stopgrad.exports.Transform`. Warn if bands are left out unasked."""
-    unread_tiff = getattr(picture, "format", None) == "TIFF" and getattr(picture, "tile", None)
-    if unread_tiff and (reading.range or reading.spectral) and not getattr(picture, "is_animated", False):
+    """Return uint8 (C, H, W); see `stopgrad.exports.Transform`. Warn if bands or values are lost."""
+    unread = getattr(picture, "format", None) in ("TIFF", "JPEG2000") and getattr(picture, "tile", None)
+    if unread and (reading.range or reading.spectral) and not getattr(picture, "is_animated", False):
         picture = getattr(picture, "filename", None) or picture  # Pillow would drop bits and bands
     name, form = picture if isinstance(picture, str | Path) else "transform", None
+    losses: list[RangeLoss] = []
     try:
         if isinstance(picture, Tensor):
             return _checked(picture, reading.count)
         if isinstance(picture, str | Path):
-            pixels = read_image(str(picture), reading)
-            if str(picture).lower().endswith((".tif", ".tiff", ".npy")):
+            pixels = read_image(str(picture), reading, on_loss=losses.append)
+            if (
+                str(picture).lower().endswith((".tif", ".tiff", ".npy", *ADDED_SUFFIXES))
+                and not reading.channel_files
+            ):
                 form = inspect_image(str(picture), reading.decoder)[2]
         elif isinstance(picture, np.ndarray):
             raster = from_array(picture)
-            pixels, form = raster.pixels(reading), raster.form
+            pixels, form = raster.pixels(reading, losses.append), raster.form
         else:
             check_size(picture.height, picture.width)
-            pixels = to_pixels(picture, reading)
+            pixels = to_pixels(picture, reading, losses.append)
+    except ReadFailure:
+        raise
     except (UnreadableImage, ValueError) as error:
         raise UsageError(f"{name}: {error}") from error
     if form is not None and (lost := form.losses(reading).get("bands")):
         warnings.warn(f"transform: {lost}", stacklevel=3)
+    if lost := _of_range(losses, reading):
+        warnings.warn(f"transform: {lost}", stacklevel=3)
     return torch.from_numpy(pixels)
+
+
+def _of_range(losses: list[RangeLoss], reading: Reading) -> str | None:
+    """Say what the range did to a picture. Python shows each text once, so there are only few of them."""
+    if not losses:
+        has_range = reading.range not in (None, "image")
+        return "the encoder's range is not applied to a picture of this number type" if has_range else None
+    if not (loss := losses[0]).matters:
+        return None
+    what = (
+        FLATTENED
+        if loss.flattened
+        else f"clipped in about {100 * round(loss.clipped, 1):.0f} % of its pixels"
+    )
+    return f"in the encoder's range, a picture is {what}; unless this is intended, {ADVICE}"
 
 
 def _checked(pixels: Tensor, channels: int) -> Tensor:

@@ -252,7 +252,7 @@ def _whole(settings: DataSettings, in_memory: bool) -> tuple[Found, Partition, P
 
 def _warn(partition: Partition) -> None:
     """Log the notes. A command loads its data several times, and shows them itself."""
-    for note in () if within_command() else partition.notes:
+    for note in () if within_command() else partition.notes_so_far:
         log.warning("%s: %s", partition.store.place, note)
 
 

@@ -155,7 +155,7 @@ def _files(
     return FilePart(
         found.store, None if label is None else torch.from_numpy(label[rows]), settings.reading,
         settings.image_size, torch.from_numpy(rows), legacy_resize=settings.rules == 1,
-        workers=settings.workers, cache=cache, groups=groups,
+        workers=settings.workers, cache=cache, groups=groups, losses=found.contents.losses,
     )  # fmt: skip
 
 

@@ -32,6 +32,7 @@ from stopgrad.data.sources.decoding.decode import (
 from stopgrad.data.sources.decoding.failures import (
     FileGone,
 )
+from stopgrad.data.sources.decoding.range_losses import RangeLosses
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.splits.partition import Partition
@@ -76,7 +77,7 @@ class Skipped:
 
 NO_IMAGES = "no images"
 _INTACT = re.compile(
-    "data.bands|data.decoder|exceeds limit|an array|not installed|not accessible|without an image"
+    "data.(bands|decoder|channel_files)|exceeds limit|an array|not (installed|accessible)|without an image"
 )
 """Words in the reasons for skipping a file that is not damaged."""
 
@@ -169,12 +170,12 @@ class Held:
 
 
 class Files:
-    """Store of the image files below the folder ``root``."""
+    """Store of the image files below the folder ``root``. ``reading`` is given if an image has several."""
 
     near = None
 
-    def __init__(self, root: Path, paths: Iterable[str]) -> None:
-        self.root, self.place = root, str(root)
+    def __init__(self, root: Path, paths: Iterable[str], reading: Reading | None = None) -> None:
+        self.root, self.place, self.reading = root, str(root), reading
         self.paths = paths if isinstance(paths, Texts) else Texts(paths)
 
     def __len__(self) -> int:
@@ -212,6 +213,7 @@ class FilePart:
         cache: holds images that have been decoded and resized before.
         groups: int64 (N,), the same number for the images of one patient or clip, in all parts. An image
             without a group has a number of its own. None if there are no groups.
+        losses: counts what the range clips or flattens in the images that are decoded.
     """
 
     def __init__(
@@ -226,12 +228,16 @@ class FilePart:
         workers: int | None = None,
         cache: Shrunk | None = None,
         groups: Tensor | None = None,
+        losses: RangeLosses | None = None,
     ) -> None:
         self.cache, self.groups = cache, groups
         self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
         self.channels, self.legacy_resize, self.workers = self.reading.count, legacy_resize, workers
         self._rows = torch.arange(len(store)) if rows is None else rows
         self._bad = torch.zeros(len(store), dtype=torch.bool).share_memory_() if bad is None else bad
+        if losses is None and self.reading.range not in (None, "image"):
+            losses = RangeLosses(len(store), store.name)
+        self.losses = losses
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -257,7 +263,7 @@ class FilePart:
         labels = None if self.labels is None else self.labels[rows]
         return FilePart(
             self.store, labels, self.reading, self.size, self._rows[rows], self._bad, self.legacy_resize,
-            self.workers, self.cache, None if self.groups is None else self.groups[rows],
+            self.workers, self.cache, None if self.groups is None else self.groups[rows], self.losses,
         )  # fmt: skip
 
     def __getitem__(self, i: int) -> Tensor:
@@ -341,7 +347,8 @@ class FilePart:
             return legacy_square(whole[None], self.size)[0].numpy()
         if self.size is not None:
             shrink = partial(shrink_to, self.size)
-        image = read_image(self.store.open(row), self.reading, shrink)
+        on_loss = None if self.losses is None else partial(self.losses.add, row)
+        image = read_image(self.store.open(row), self.reading, shrink, on_loss)
         if self.size is None or image.shape[1:] == (self.size, self.size):
             return image
         return resize_square(torch.from_numpy(image)[None], self.size)[0].numpy()

@@ -115,7 +115,11 @@ class DataSettings(Reading):
     @property
     def for_folders(self) -> list[str]:
         """The settings that are set, of those that only folders have."""
-        return list(self.model_dump(include={"labels", "layout", "group", "exclude"}, exclude_defaults=True))
+        return list(
+            self.model_dump(
+                include={"labels", "layout", "group", "exclude", "channel_files"}, exclude_defaults=True
+            )
+        )
 
     @property
     def rules_in_use(self) -> int:

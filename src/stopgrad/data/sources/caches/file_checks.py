@@ -32,7 +32,7 @@ from stopgrad.files import whole_file
 
 log = logging.getLogger(__name__)
 
-_VERSION = 6
+_VERSION = 7
 #: images checked between two writes of the cache: a killed process loses at most these results
 _AT_ONCE = 1 << 17
 _UNKNOWN = -1
@@ -70,7 +70,7 @@ class Store(Protocol):
 class Checks:
     """Results for N rows: ``height`` and ``width`` when upright, int64 (N,), and why a row is not readable.
 
-    The height is 0 if a row is not readable, and -1 if it has not been checked. ``forms`` (N, 6) holds the
+    The height is 0 if a row is not readable, and -1 if it has not been checked. ``forms`` (N, 7) holds the
     `Form` of each row, and ``groups`` (N, 3) its `Raster.groups` or zeros.
     """
 
@@ -178,7 +178,7 @@ def decoders() -> str:
 
 @cache
 def _other_decoders() -> list[str]:
-    names = ("pillow_heif", "tifffile", "imagecodecs", "pydicom")
+    names = ("pillow_heif", "tifffile", "imagecodecs", "pydicom", "nibabel")
     return [f"{name} {one.version}" for name in names for one in distributions(name=name)]
 
 

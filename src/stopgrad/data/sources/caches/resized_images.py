@@ -82,7 +82,7 @@ class Shrunk:
         self._seen: set[str] = set()
         # key, pack and offset of each row; a tensor, which worker processes share
         self._table = torch.full((len(store), 3), -1)
-        keys = np.fromiter((_key(*store.location(row)) for row in rows.tolist()), np.int64)
+        keys = np.fromiter((_key(*store.location(row), reading) for row in rows.tolist()), np.int64)
         self._table.numpy()[rows, 0] = keys
         self._rows, self._keys = torch.from_numpy(rows[np.argsort(keys)]), torch.from_numpy(np.sort(keys))
         self._find_packs()
@@ -191,11 +191,12 @@ class Shrunk:
             lacking -= size
 
 
-def _key(path: str, offset: int) -> int:
+def _key(path: str, offset: int, reading: Reading) -> int:
     about = f"{os.path.abspath(path)}\0{offset}"
     with suppress(OSError):
-        info = os.stat(path)  # copying can keep the time of modification, but not that of change
-        about += f" {info.st_size} {info.st_mtime_ns} {info.st_ctime_ns}"
+        # copying can keep the time of modification, but not that of change
+        for info in map(os.stat, reading.files_of(path)):
+            about += f" {info.st_size} {info.st_mtime_ns} {info.st_ctime_ns}"
     return int.from_bytes(hashlib.blake2b(os.fsencode(about), digest_size=_KEY).digest(), signed=True)
 
 

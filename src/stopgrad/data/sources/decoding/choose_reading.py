@@ -14,18 +14,18 @@ from stopgrad.data.sources.caches.file_checks import Checks, Ints, Store
 from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, open_raster
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR
 from stopgrad.data.sources.decoding.formats.raster import DOUBTFUL, Form, opacity
+from stopgrad.data.sources.decoding.range_losses import FEWEST_LEVELS, RangeLoss, RangeLosses, percentiles
 from stopgrad.data.sources.decoding.ranges import Floats, common_range, customary, envelope, extremes
 from stopgrad.data.sources.decoding.reading import MOST_BANDS, Range, Reading, Spans
+from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.errors import UsageError
 
 SAMPLE, SMALLEST_SAMPLE, SAMPLED_VALUES = 512, 16, 1 << 28
 """Images of each form on which a range is measured. Large ones are fewer, with so many values together."""
 MOST_PAGES = 32
 """More pages than this are taken for slices, not for bands."""
-FEWEST_LEVELS = 16
-"""A range does not suit images that keep fewer of the 256 levels."""
 
 
 @dataclass(frozen=True)
@@ -37,12 +37,14 @@ class Contents:
         unfit: the rows that cannot give these channels, and why.
         says: bands, number types and range, in one line.
         warnings: what is left out of the files, or may be read wrongly.
+        losses: what the range takes from the sample, and from all images that are decoded later.
     """
 
     decided: dict[str, Any] = field(default_factory=dict)
     unfit: dict[int, str] = field(default_factory=dict)
     says: str = ""
     warnings: tuple[str, ...] = ()
+    losses: RangeLosses | None = None
 
 
 def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> Contents:
@@ -57,6 +59,8 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
     if reading.decoder == 1:
         return Contents(unfit=files.unknown_to_pillow(), says="read as by versions before 0.3")
     unfit = files.drop_tables()
+    if settings.rules >= RULES:
+        reading = files.with_slices(reading)
     reading = files.with_channels(reading)
     unfit |= files.drop_unfit(reading)
     if (
@@ -68,17 +72,16 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
             f"data.range: {len(reading.range)} pairs for {reading.count} channels; give one pair, one for "
             "each channel, or null to measure them"
         )
-    warnings = files.left_out(reading)
+    warnings = [*files.left_out(reading), *files.mixed_depths(reading), *files.without_slices(reading)]
     if reading.range is None:
         found = files.extremes(reading, SAMPLE)
         reading = reading.but(range=files.range(found))
-        warnings += _faint(found, reading)
     else:
         warnings += files.outside_range(reading)
     if reading.nodata and any(not form.type for form in files.groups):
         warnings.append("data.nodata is not applied to 8-bit images")
     decided = {name: value for name, value in reading if value != getattr(settings, name)}
-    return Contents(decided, unfit, files.describe(reading), tuple(warnings))
+    return Contents(decided, unfit, files.describe(reading), tuple(warnings), files.losses(reading))
 
 
 class _Files:
@@ -86,6 +89,7 @@ class _Files:
 
     def __init__(self, store: Store, checks: Checks, rows: Ints, workers: int | None) -> None:
         self.store, self.checks, self.workers = store, checks, workers
+        self._percentiles: dict[int, tuple[str, Floats]] = {}
         plain = (checks.forms[rows] == COLOUR).all(1)
         groups, others = [(COLOUR, rows[plain])], rows[~plain]
         forms, which = np.unique(checks.forms[others], axis=0, return_inverse=True)
@@ -94,9 +98,38 @@ class _Files:
             form: np.sort(own) for form, own in sorted(groups, key=lambda g: -len(g[1])) if len(own)
         }
 
+    def with_slices(self, reading: Reading) -> Reading:
+        """Take the last axis of arrays for slices, if ``stack`` is given and finds no others."""
+        if reading.channels not in (None, 1) or not self.without_slices(reading):
+            return reading
+        form, rows = next(iter(self.groups.items()))
+        is_volume = form.bands > 4 and self.store.name(int(rows[0])).lower().endswith(".npy")
+        return reading.but(bands_are_slices=is_volume)
+
+    def without_slices(self, reading: Reading) -> list[str]:
+        """Return a warning if ``stack`` chooses among slices, but the files have bands instead."""
+        forms = [form.sliced(reading) for form in self.groups]
+        if reading.stack in ("auto", "bands") or reading.bands or any(form.frames > 1 for form in forms):
+            return []
+        if all(form.bands in (1, 3) for form in forms):
+            return []
+        return ["data.stack has no effect on bands; if they are slices, add --set data.bands_are_slices=true"]
+
+    def mixed_depths(self, reading: Reading) -> list[str]:
+        """Return a warning if files that share a range state different numbers of bits."""
+        counts = self._tally({form: form.bits for form in self.groups if form.bits})
+        if len(counts) < 2 or reading.range == "image":
+            return []
+        (usual, _), *others = counts.most_common()
+        odd = np.concatenate([rows for form, rows in self.groups.items() if form.bits not in (0, usual)])
+        return [
+            f"{counted(len(odd))} with {some(str(bits) for bits, _ in others)} bits beside {usual}: "
+            f"{some(map(self.store.name, odd.tolist()))}; if their scales differ, add --set data.range=image"
+        ]
+
     def with_channels(self, reading: Reading) -> Reading:
         """Decide whether pages are bands, and give the encoder the bands that most files have."""
-        if reading.bands:
+        if reading.bands or reading.channel_files:
             return reading.but(channels=reading.count)
         if reading.channels is not None:
             return reading
@@ -121,6 +154,7 @@ class _Files:
 
     def _bands(self, form: Form, reading: Reading) -> int:
         """Return the channels that files of a form ask for; 3 for grey ones."""
+        form = form.sliced(reading)
         if form.frames > 1 and (reading.stack == "bands" or (form.pages and reading.stack == "auto")):
             return form.under(Reading(stack="bands")).bands
         bands = form.bands + self._alpha_is_data(form)
@@ -186,22 +220,38 @@ class _Files:
     def extremes(self, reading: Reading, most: int) -> dict[str, Floats]:
         """Return the `extremes` (N, C, 4) of a sample of each number type that needs a range."""
 
-        def look(row: int) -> tuple[str, Floats] | None:
+        def look(row: int) -> tuple[str, Floats, Floats] | None:
             try:
-                with open_raster(self.store.open(row)) as raster:
-                    return raster.form.dtype, extremes(raster.values(reading)[0])
+                with open_raster(self.store.open(row), reading) as raster:
+                    values = raster.sample(reading)
+                    return raster.form.dtype, extremes(values), percentiles(values)
             except UnreadableImage:  # it is reported when the images are loaded
                 return None
 
         rows = [row for form in self.groups if form.type for row in self._sample(form, most)]
         if not rows:
             return {}
-        found = [one for one in in_parallel(look, rows, "Measuring the values", self.workers) if one]
+        found = []
+        for row, one in zip(rows, in_parallel(look, rows, "Measuring the values", self.workers), strict=True):
+            if one is not None:
+                dtype, ends, levels = one
+                found.append((dtype, ends))
+                self._percentiles[row] = dtype, levels
         bands = max((len(ends) for _, ends in found), default=0)
         return {
             dtype: np.stack([np.resize(ends, (bands, 4)) for own, ends in found if own == dtype])
             for dtype in dict(found)
         }
+
+    def losses(self, reading: Reading) -> RangeLosses | None:
+        """Return what the range takes from the images that `extremes` has seen; None without a range."""
+        if reading.range in (None, "image"):
+            return None
+        losses = RangeLosses(len(self.store), self.store.name)
+        for row, (dtype, values) in self._percentiles.items():
+            if spans := reading.spans_of(dtype):
+                losses.add(row, RangeLoss.of(values, spans, dtype), warn=False)
+        return losses
 
     def range(self, found: dict[str, Floats]) -> Range | None:
         """Return the range for some `extremes`. Number types share it unless they have different scales."""
@@ -222,6 +272,9 @@ class _Files:
         if not types and self.groups and reading.range != "image":
             return ["data.range is not applied, because these are 8-bit images"]
         warnings = []
+        plain = sum(len(rows) for form, rows in self.groups.items() if not form.type)
+        if plain and reading.range != "image":
+            warnings.append(f"data.range is not applied to {counted(plain, '8-bit image')} among the others")
         if own := [dtype for dtype in types if reading.spans_of(dtype) is None]:
             warnings.append(
                 f"each {' or '.join(own)} image is scaled by its own values, because the run has no range "
@@ -273,21 +326,6 @@ class _Files:
                 f"{dtype} from {_from_to(spans)}{each}" if spans else f"{dtype} scaled image by image"
             )
         return ", ".join([what, *types])
-
-
-def _faint(found: dict[str, Floats], reading: Reading) -> list[str]:
-    """Return a warning if the measured range leaves many images hardly any contrast in any band."""
-    faint, total = 0, sum(map(len, found.values()))
-    for dtype, ends in found.items():
-        widths = np.resize(np.diff(np.array(reading.spans_of(dtype))), ends.shape[1])
-        levels = np.nan_to_num(255 * (ends[..., 3] - ends[..., 2]) / widths).max(1)
-        faint += int(((levels > 0) & (levels < FEWEST_LEVELS / 4)).sum())
-    if 10 * faint <= total:
-        return []
-    return [
-        f"{faint:,} of {total:,} measured images are nearly blank in the range of the data set; "
-        "data.range=image gives each its own"
-    ]
 
 
 def _levels(values: Spans, given: Spans) -> float:

@@ -31,7 +31,7 @@ from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
     watched,
 )
-from stopgrad.data.sources.decoding.formats import arrays, dicom, tiff
+from stopgrad.data.sources.decoding.formats import arrays, channel_files, dicom, jpeg2000, nifti, tiff
 from stopgrad.data.sources.decoding.formats.pillow import (
     COLOUR,
     JPEG,
@@ -53,17 +53,20 @@ from stopgrad.data.sources.decoding.formats.raster import (
     check_size,
     mirrored,
 )
+from stopgrad.data.sources.decoding.range_losses import OnLoss
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import MissingExtra
 
 if TYPE_CHECKING:
     from PIL.Image import Image
 
+#: suffixes that runs of releases before 0.4 do not have among their images
+ADDED_SUFFIXES = frozenset({".j2c", ".j2k", ".jp2", ".jpf", ".jpx", ".nii", ".nii.gz"})
 #: suffixes of the files that are read; HEIC needs an extra
 SUFFIXES = frozenset(
     {
         ".avif", ".bmp", ".btf", ".dcm", ".dicom", ".gif", ".ima", ".jfif", ".jpe", ".jpeg", ".jpg", ".lsm",
-        ".npy", ".pgm", ".png", ".ppm", ".stk", ".svs", ".tif", ".tiff", ".webp",
+        ".npy", ".pgm", ".png", ".ppm", ".stk", ".svs", ".tif", ".tiff", ".webp", *ADDED_SUFFIXES,
     }
 )  # fmt: skip
 #: (height, width) of an upright image -> the factor (1, 2, 4 or 8) by which its sides may be divided
@@ -80,6 +83,12 @@ class UnreadableImage(Exception):
 def printable(path: str) -> str:
     """Return ``path`` with escapes for bytes that are not UTF-8, so that any log or table can hold it."""
     return path if path.isascii() else os.fsencode(path).decode("utf-8", "backslashreplace")
+
+
+def suffix_of(name: str) -> str:
+    """Return the suffix of a file in lower case. That of a compressed NIfTI file has two parts."""
+    name = name.lower()
+    return ".nii.gz" if name.endswith(".nii.gz") else os.path.splitext(name)[1]
 
 
 def is_dicom(path: str) -> bool:
@@ -104,13 +113,19 @@ def _default(channels: int) -> Reading:
     return Reading(channels=channels)
 
 
-def read_image(source: str | IO[bytes], channels: int | Reading, shrink: Shrink | None = None) -> Pixels:
+def read_image(
+    source: str | IO[bytes],
+    channels: int | Reading,
+    shrink: Shrink | None = None,
+    on_loss: OnLoss | None = None,
+) -> Pixels:
     """Decode a file into uint8 (C, H, W), in any memory layout.
 
     Args:
         source: a path, or a stream, which is then closed.
         channels: how to read it, or only C. Without a range, an image that needs one gets its own.
         shrink: returns by how much the image may be shrunk, if its format can be decoded at a smaller size.
+        on_loss: is called with what the range clips or flattens, if one is applied.
 
     Raises:
         UnreadableImage: if it is empty, truncated, damaged, over the limits, of an unknown kind, or has too
@@ -118,6 +133,9 @@ def read_image(source: str | IO[bytes], channels: int | Reading, shrink: Shrink 
         ReadFailure: if the file is gone, its disk fails, or memory runs out.
     """
     reading = reading_of(channels)
+    if reading.channel_files:
+        with open_raster(source, reading) as raster:
+            return raster.pixels(reading, on_loss)
     colour = reading.bands is None and reading.channels in (3, None)
     if colour and (small := _small_jpeg(source)) is not None:
         encoded, size = small
@@ -125,7 +143,7 @@ def read_image(source: str | IO[bytes], channels: int | Reading, shrink: Shrink 
             return native
     with _opened(source, reading.decoder) as (file, image):
         if isinstance(image, Raster):
-            return image.pixels(reading)
+            return image.pixels(reading, on_loss)
         if image.format in JPEG:
             factor = 1 if shrink is None else shrink(*upright_size(image))
             if factor > 1:
@@ -134,16 +152,16 @@ def read_image(source: str | IO[bytes], channels: int | Reading, shrink: Shrink 
                 file.seek(0)
                 if (native := _native_jpeg(file.read())) is not None:
                     return _turned(native, orientation_of(image))
-        return to_pixels(image, reading)
+        return to_pixels(image, reading, on_loss)
 
 
-def to_pixels(image: "Image", channels: int | Reading) -> Pixels:
+def to_pixels(image: "Image", channels: int | Reading, on_loss: OnLoss | None = None) -> Pixels:
     """Convert an open Pillow image to uint8 (C, H, W); `ValueError` if it has too few bands."""
     reading = reading_of(channels)
     if reading.decoder > 1:
         mend_ppm(image)
         if reading.bands or reading.spectral or form_of(image).type:
-            return from_pillow(image).pixels(reading)
+            return from_pillow(image).pixels(reading, on_loss)
     return eight_bit(image, reading.count)
 
 
@@ -178,8 +196,16 @@ def read_header(source: str | IO[bytes], decoder: int = 2) -> Header:
 
 
 @contextmanager
-def open_raster(source: str | IO[bytes]) -> Iterator[Raster]:
+def open_raster(source: str | IO[bytes], reading: Reading | None = None) -> Iterator[Raster]:
     """Open a file to read its values. Exceptions in this context become those of `read_image`."""
+    if reading is not None and reading.channel_files:
+        if not isinstance(source, str) or len(paths := reading.files_of(source)) == 1:
+            raise UnreadableImage(
+                f"its name has none of data.channel_files={','.join(reading.channel_files)}"
+            )
+        with ExitStack() as stack:
+            yield channel_files.joined([stack.enter_context(open_raster(path)) for path in paths])
+        return
     with _opened(source) as (_, image):
         if not isinstance(image, Raster):
             mend_ppm(image)
@@ -218,6 +244,10 @@ def _raster(file: IO[bytes], head: bytes, stack: ExitStack) -> Raster | None:
         return arrays.open_npy(file)
     if dicom.starts_as_dicom(head):  # before TIFF: its preamble may be a TIFF header
         return dicom.open_dicom(file)
+    if head.startswith(jpeg2000.MAGIC):
+        return jpeg2000.open_jpeg2000(file)
+    if head.startswith(nifti.MAGIC):
+        return nifti.open_nifti(file)
     return stack.enter_context(tiff.open_tiff(file)) if head.startswith(tiff.MAGIC) else None
 
 

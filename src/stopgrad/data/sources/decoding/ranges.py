@@ -22,12 +22,17 @@ _FAR = 8
 _LOOKED_AT = 1 << 18
 
 
+def sampling_step(pixels: int) -> int:
+    """Return the distance of the rows and columns on which an image of so many pixels is measured."""
+    return math.isqrt(pixels // _LOOKED_AT) | 1  # odd, to meet all colours of a sensor's mosaic
+
+
 def extremes(values: Floats) -> Floats:
     """Return each band's lowest and highest value without outliers, then with them: (C, H, W) -> (C, 4).
 
     A band without data gives NaN.
     """
-    step = math.isqrt(values[0].size // _LOOKED_AT) | 1  # odd, to meet all colours of a sensor's mosaic
+    step = sampling_step(values[0].size)
     found = np.full((len(values), 4), np.nan)
     for row, band in zip(found, values[:, ::step, ::step], strict=True):
         if len(ordered := _without_filler(np.sort(band[~np.isnan(band)]))):

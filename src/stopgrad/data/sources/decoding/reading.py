@@ -1,11 +1,12 @@
 """Settings that decide which pixels a file gives. A run stores them, and reads all later images with them."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, Literal, Self
 
 import numpy as np
 from pydantic import Field, field_validator, model_validator
 
+from stopgrad.data.sources.decoding.channel_names import channel_paths
 from stopgrad.frozen import Frozen
 
 MOST_BANDS = 512
@@ -41,6 +42,30 @@ class Reading(Frozen):
     decoder: Literal[1, 2] = 2
     """1 reads files as versions before 0.3 did: all by Pillow, with 16 bits divided by 257. Their runs keep
     this value."""
+    channel_files: tuple[Annotated[str, Field(pattern=r"^[^/\\]+$")], ...] | None = Field(
+        None, min_length=2, max_length=MOST_BANDS
+    )
+    """Folders with one file for each channel: what tells these apart in the names of the files or of their
+    folders, such as [DAPI, GFP]. They become the bands of one image, which is named after the first."""
+    bands_are_slices: bool = False
+    """Take the bands of a file for slices, to which data.stack applies. This is set by itself if data.stack
+    is given for arrays of shape (height, width, slices)."""
+
+    def __repr_args__(self) -> Iterator[tuple[str | None, Any]]:
+        # saved vectors are found by this text, which release 0.3 wrote without these fields
+        later = ("channel_files", "bands_are_slices")
+        return ((name, value) for name, value in super().__repr_args__() if value or name not in later)
+
+    @field_validator("channel_files", mode="before")
+    @classmethod
+    def _split_names(cls, given: Any) -> Any:
+        names = given.split(",") if isinstance(given, str) else given
+        if not isinstance(names, list | tuple):
+            return names
+        names = [str(name).strip() for name in names]
+        if len(set(names)) < len(names):
+            raise ValueError("names a channel twice")
+        return names
 
     @field_validator("bands", mode="before")
     @classmethod
@@ -63,6 +88,7 @@ class Reading(Frozen):
         if self.bands and self.count not in (1, len(self.bands)) and (self.count, len(self.bands)) != (3, 1):
             raise ValueError(f"{len(self.bands)} bands do not give {self.count} channels; remove channels")
         newer = self.bands or self.range not in (None, "image") or self.nodata is not None
+        newer = newer or self.channel_files or self.bands_are_slices
         if self.decoder == 1 and (newer or self.stack != "auto" or self.count not in (1, 3)):
             raise ValueError("decoder 1 reads only grey and colour at a fixed scale; set data.decoder=2")
         return self
@@ -70,12 +96,18 @@ class Reading(Frozen):
     @property
     def count(self) -> int:
         """The number of channels of the pixels."""
-        return self.channels or (len(self.bands) if self.bands else 3)
+        return self.channels or len(self.bands or self.channel_files or "RGB")
 
     @property
     def spectral(self) -> bool:
         """Whether the channels may be something else than grey, or red, green and blue."""
+        if self.channel_files and ",".join(self.channel_files).lower() not in ("red,green,blue", "r,g,b"):
+            return True
         return self.count not in (1, 3) or self.bands not in (None, (1, 2, 3))
+
+    def files_of(self, path: str) -> list[str]:
+        """Return the files that the image ``path`` is read from."""
+        return (channel_paths(path, self.channel_files) if self.channel_files else None) or [path]
 
     def spans_of(self, dtype: str) -> Spans | None:
         """Return the range for images of a number type; None if each has its own."""

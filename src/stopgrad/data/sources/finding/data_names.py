@@ -58,4 +58,4 @@ def is_own(own: DataSettings, kept: Kept | None, asked: DataSettings) -> bool:
     """Whether ``asked`` names the images of a run with the settings ``own``, also in a new place."""
     if (folder := folder_of(asked)) is None:
         return all(getattr(own, key) == getattr(asked, key) for key in ("name", "dir", "subset", "split"))
-    return folder == folder_of(own) or (kept is not None and kept.lies_in(folder))
+    return folder == folder_of(own) or (kept is not None and kept.lies_in(folder, own))

@@ -13,14 +13,15 @@ import numpy as np
 
 from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.decoding.decode import printable
+from stopgrad.data.sources.decoding.channel_names import without_channel
+from stopgrad.data.sources.decoding.decode import ADDED_SUFFIXES, printable, suffix_of
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.finding.channel_sets import suggested_channels, with_joined_channels
 from stopgrad.data.sources.finding.folder_index import Index, index_folder
 from stopgrad.data.sources.labels.folder_layout import (
     FEWEST_GROUPS,
     Folder,
     Layout,
-    band_files,
     guessed_layout,
     mask_files,
     mask_folders,
@@ -29,7 +30,7 @@ from stopgrad.data.sources.labels.folder_layout import (
 from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
 from stopgrad.data.sources.parts import Skipped
-from stopgrad.data.sources.settings import NONE, TABLE_RULES, DataSettings
+from stopgrad.data.sources.settings import NONE, RULES, TABLE_RULES, DataSettings
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.errors import UsageError
@@ -53,14 +54,11 @@ def find_folder(settings: DataSettings) -> Found:
         return legacy_rules.read_folder(
             index_folder(settings.dir, settings.workers, every=True), settings.rules
         )
-    index = index_folder(settings.dir, settings.workers)
+    index = with_joined_channels(index_folder(settings.dir, settings.workers), settings)
     images, skipped, notes = _images(index, settings)
     layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
-    if settings.group is None and (bands := band_files(images)):
-        notes.append(
-            f"read as separate images: {some(bands)}; if they are bands of one, save them in one file, or "
-            "keep them in one split with data.group"
-        )
+    if not settings.channel_files:
+        notes += suggested_channels(images)
     rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
     members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
     table = _table(index, rows.tolist(), settings)
@@ -140,7 +138,7 @@ def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped]
             hit := next((text for text, one in patterns.items() if one.match(composed(path))), None)
         ):
             excluded[hit] += 1
-        elif height > 0:
+        elif height > 0 and (settings.rules >= RULES or suffix_of(path) not in ADDED_SUFFIXES):
             above, _, name = path.rpartition("/")
             by_path[above][name] = row
     images = {tuple(path.split("/")) if path else (): own for path, own in by_path.items()}
@@ -151,7 +149,7 @@ def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped]
         for folder, own in list(images.items()):
             if top := next((folder[:n] for n in range(len(folder) + 1) if folder[:n] in tops), None):
                 masks[f"in {top[-1]}/"] += images.pop(folder)
-            elif names := sorted(mask_files(own)):
+            elif names := sorted(mask_files(own, outputs=settings.rules >= RULES)):
                 masks[""] += names
                 for name in names:
                     del own[name]
@@ -184,6 +182,11 @@ def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
             raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
         return LabelTable()
     paths = Texts(compress(index.store.paths, np.isin(np.arange(len(index.store)), rows)))
+    if channels := settings.channel_files:  # a row may name any channel, or the image as a whole
+        names = (
+            name for path in paths for name in (*settings.files_of(path), without_channel(path, channels))
+        )
+        paths, rows = Texts(names), np.repeat(rows, len(channels) + 1).tolist()
     return read_tables(files, root, paths, settings, rows)
 
 

@@ -22,7 +22,7 @@ import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
-from stopgrad.data.sources.decoding.decode import SUFFIXES, is_dicom, printable, reads_heic
+from stopgrad.data.sources.decoding.decode import SUFFIXES, is_dicom, printable, reads_heic, suffix_of
 from stopgrad.data.sources.decoding.failures import (
     is_deleted,
     raise_if_machine,
@@ -176,7 +176,7 @@ def _list_files(root: Path, every: bool) -> tuple[_Listing, list[Skipped], tuple
             if entry.name.startswith(".") or entry.name == "__MACOSX":
                 continue
             path = f"{folder}/{entry.name}" if folder else entry.name
-            suffix = os.path.splitext(entry.name)[1].lower()
+            suffix = suffix_of(entry.name)
             is_image = suffix in suffixes
             try:
                 info = os.stat(entry.path)

@@ -8,7 +8,6 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from itertools import islice
 
 from stopgrad.data.sources.labels.usual_names import (
     GROUPS,
@@ -33,7 +32,8 @@ Tree = Mapping[Folder, Collection[str]]
 FEWEST_GROUPS = 4
 """Subfolders of the classes are taken for groups if they have at least this many different names."""
 _MASK_ENDING = re.compile(r"[ _.-](masks?|gt|seg|segmentation|labels?)([_-]?\d+)?$", re.IGNORECASE)
-_BAND = re.compile(r"(?<=[_-])(ch|w|b|band)\d\d?(?=[._-]|sk\d)", re.IGNORECASE)
+_OUTPUT_ENDING = re.compile(r"_(cp_masks|cp_outlines|cp_output|outlines|flows|dP)(_cp_masks)?$")
+"""What Cellpose writes beside an image."""
 _PICTURES = {"raw", "rgb", "input", "inputs", "original", "originals", "photos", "frames", "leftbit"}
 
 
@@ -149,14 +149,18 @@ def mask_folders(tree: Tree) -> list[Folder]:
     return found
 
 
-def mask_files(names: Iterable[str]) -> set[str]:
-    """Return the files of one folder that are the mask of another.
+def mask_files(names: Iterable[str], outputs: bool = True) -> set[str]:
+    """Return the files of one folder that are the mask of another, or one of the ``outputs`` of Cellpose.
 
     >>> mask_files(["a.jpg", "a_mask.png", "face_mask.jpg"])
     {'a_mask.png'}
     """
-    stems = {name: name.rpartition(".")[0] for name in names}
+    stems = {name: _stem(name) for name in names}
     masks = {name: stem[: end.start()] for name, stem in stems.items() if (end := _MASK_ENDING.search(stem))}
+    if outputs:
+        masks |= {
+            name: stem[: end.start()] for name, stem in stems.items() if (end := _OUTPUT_ENDING.search(stem))
+        }
     if not masks:
         return set()
     images = {re.sub(r"[_-](image|img|sat|rgb|raw)$", "", stem) for stem in stems.values()}
@@ -164,20 +168,8 @@ def mask_files(names: Iterable[str]) -> set[str]:
     return {name for name, stem in masks.items() if stem in images}
 
 
-def band_files(tree: Tree) -> list[str]:
-    """Return the files of the first picture whose bands seem to be separate files, as on a plate.
-
-    >>> band_files({(): ["A1_w1.tif", "A1_w2.tif", "A1_w3.tif", "A2_w1.tif"]})
-    ['A1_w1.tif', 'A1_w2.tif', 'A1_w3.tif']
-    """
-    for names in islice(tree.values(), 20):
-        pictures = defaultdict(list)
-        for name in islice(names, 50):
-            if name.lower().endswith((".tif", ".tiff", ".png")):
-                pictures[_BAND.sub("", name)].append(name)
-        if bands := next((own for own in pictures.values() if 2 < len(own) < 16), None):
-            return bands
-    return []
+def _stem(name: str) -> str:
+    return name.removesuffix(".gz").rpartition(".")[0]
 
 
 def _of_images(name: str) -> bool:
@@ -188,7 +180,7 @@ def _named_alike(tree: Tree, children: Mapping[Folder, list[str]], masks: Folder
     """Whether nearly all files below ``masks`` have the name of a file below ``images``."""
 
     def stems(folder: Folder) -> set[str]:
-        own = {_MASK_ENDING.sub("", name.rpartition(".")[0]) for name in tree.get(folder, ())}
+        own = {_MASK_ENDING.sub("", _stem(name)) for name in tree.get(folder, ())}
         return own.union(*(stems((*folder, name)) for name in children.get(folder, ())))
 
     return len((own := stems(masks)) & stems(images)) >= 0.9 * len(own)

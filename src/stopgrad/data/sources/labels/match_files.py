@@ -26,9 +26,12 @@ _WHOLE, _STEM, _NUMBER, _UPLOADED = range(4)
 class _Positions:
     """The position of each of many texts, by its 64-bit hash: 16 bytes each, and no Python object."""
 
-    def __init__(self, texts: Iterable[str]) -> None:
+    def __init__(self, texts: Iterable[str], owners: Sequence[int] | None = None) -> None:
         hashes = np.fromiter(map(hash, texts), np.int64)
         known, first, counts = np.unique(hashes, return_index=True, return_counts=True)
+        if owners is not None:  # texts of one image may be equal
+            last = len(hashes) - 1 - np.unique(hashes[::-1], return_index=True)[1]
+            counts[np.take(owners, first) == np.take(owners, last)] = 1
         self._hashes, self._rows = array("q", known.tobytes()), np.where(counts > 1, SEVERAL, first)
 
     def __getitem__(self, text: str) -> int:
@@ -138,7 +141,8 @@ class FileNames:
 
     def _positions(self, depth: int, form: int) -> _Positions:
         if (depth, form) not in self._endings:
-            self._endings[depth, form] = _Positions(_ending(path, depth, form) for path in self._paths)
+            endings = (_ending(path, depth, form) for path in self._paths)
+            self._endings[depth, form] = _Positions(endings, self._owners)
         return self._endings[depth, form]
 
 

@@ -71,6 +71,7 @@ def partition_of(found: Found, rows: dict[str, Ints], labelled: bool, notes: Ite
         notes=(*found.notes, *notes),
         pixels=found.contents.says,
         measurements=found.measurements,
+        losses=found.contents.losses,
     )
 
 

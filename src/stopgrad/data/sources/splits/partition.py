@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Ints, Store
+from stopgrad.data.sources.decoding.range_losses import RangeLosses
 
 PARTS = ("train", "val", "test")
 UNUSED = "unused"
@@ -31,6 +32,7 @@ class Partition:
         notes: what was guessed or left out, one line each.
         pixels: bands, number types and range, in one line.
         measurements: for each row of the store its value or NaN, if a table has these instead of classes.
+        losses: what the range takes from the images, if there is one.
     """
 
     store: Store
@@ -44,6 +46,12 @@ class Partition:
     notes: tuple[str, ...] = ()
     pixels: str = ""
     measurements: NDArray[np.float64] | None = None
+    losses: RangeLosses | None = None
+
+    @property
+    def notes_so_far(self) -> list[str]:
+        """``notes``, and those on the images that were clipped or flattened up to now."""
+        return [*self.notes, *(self.losses.notes() if self.losses else ())]
 
     @property
     def split(self) -> NDArray[np.int8]:
@@ -71,7 +79,7 @@ class Partition:
             "groups": self.groups,
             "rows_without_file": self.rows_without_file,
             "pixels": self.pixels,
-            "notes": list(self.notes),
+            "notes": self.notes_so_far,
         }
 
 

@@ -18,6 +18,7 @@ from stopgrad.data.sources.caches.file_checks import Ints, Store
 from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
+from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.parts import Files
@@ -67,13 +68,13 @@ class Kept:
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise UsageError(f"{path}: damaged; restore it, or delete it to draw the splits again") from error
 
-    def lies_in(self, root: Path) -> bool:
+    def lies_in(self, root: Path, reading: Reading | None = None) -> bool:
         """Whether a folder holds these images: most of a sample of them, under the same names."""
         sample = range(0, len(self.ids), max(1, len(self.ids) // _COMPARED))
 
         def is_there(i: int) -> bool:
             names = {self.ids[i], composed(self.ids[i]), unicodedata.normalize("NFD", self.ids[i])}
-            return any(_checksum(root / name) == self.checksums[i] for name in names)
+            return any(_of_image(str(root / name), reading) == self.checksums[i] for name in names)
 
         return 2 * sum(map(is_there, sample)) > len(sample)
 
@@ -191,9 +192,14 @@ def _checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
 
 
 def _of_row(store: Files, row: int) -> int:
-    if (checksum := _checksum(store.open(row))) < 0:
+    if (checksum := _of_image(store.open(row), store.reading)) < 0:
         raise ReadFailure(f"cannot read {store.open(row)} any more; has it been moved?")
     return checksum
+
+
+def _of_image(path: str, reading: Reading | None) -> int:
+    sums = [_checksum(file) for file in (reading.files_of(path) if reading else [path])]
+    return -1 if min(sums) < 0 else sum(place * own for place, own in enumerate(sums, 1))
 
 
 def _checksum(path: str | Path) -> int:

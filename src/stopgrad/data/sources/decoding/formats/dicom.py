@@ -53,6 +53,9 @@ def open_dicom(file: IO[bytes]) -> Raster:
         dtype = "float32"
     frames = max(1, int(scan.get("NumberOfFrames") or 1))
     form = Form(frames=frames) if palette else Form(scan.get("SamplesPerPixel", 1), type_of(dtype), frames)
+    has_units = _rescale(scan, 0) != (1, 0) or scan.get("ModalityLUTSequence") or scan.get("Modality") == "CT"
+    if form.type and not has_units:
+        form = form._replace(bits=int(scan.get("BitsStored") or 0))
 
     def frame(number: int) -> Values:
         values = _stored(scan, number, frames)

@@ -135,6 +135,9 @@ def is_whole(file: IO[bytes], kind: str | None) -> bool:
         file.seek(max(start, size - _END))
         last = file.read()
         return b"IEND" in last and b"eXIf" not in last  # eXIf may rotate the image
+    if kind == "JPEG2000":
+        file.seek(size - 2)
+        return file.read() == b"\xff\xd9"
     if kind in JPEG:
         # phones append more to a photograph, such as a video: then the whole file is searched
         for reach in (2, _END, size):

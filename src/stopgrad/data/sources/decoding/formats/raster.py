@@ -5,15 +5,16 @@ Shapes: C bands or channels, H W pixels.
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, reduce
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad.data.sources.decoding.ranges import own_range, scaled
-from stopgrad.data.sources.decoding.reading import TYPES, Reading
+from stopgrad.data.sources.decoding.range_losses import OnLoss, RangeLoss
+from stopgrad.data.sources.decoding.ranges import own_range, sampling_step, scaled
+from stopgrad.data.sources.decoding.reading import TYPES, Reading, Spans
 from stopgrad.errors import require
 
 Pixels = NDArray[np.uint8]
@@ -25,6 +26,8 @@ MOST_VALUES = 1 << 30
 """Limit of the values that are decoded for one image."""
 MOST_ASPECT = 1000
 """Limit of the longer side divided by the shorter one."""
+AT_ONCE = 1 << 23
+"""An image with more values is turned into pixels in strips of this size."""
 HUGE = 1e30
 """Floats of this size are no-data: GIS programs write the largest float there."""
 OPAQUE, TRANSPARENT, DOUBTFUL = range(3)
@@ -38,6 +41,7 @@ class Form(NamedTuple):
 
     ``bands`` does not count ``alpha``. ``type`` is an index of `TYPES`. ``pages`` is 1 if the file does not
     say what its ``frames`` are, so that they may be bands. ``others`` counts further images of other shapes.
+    ``bits`` is the depth that a DICOM file states for values without a unit, or 0.
     """
 
     bands: int = 3
@@ -46,14 +50,23 @@ class Form(NamedTuple):
     alpha: int = OPAQUE
     pages: int = 0
     others: int = 0
+    bits: int = 0
 
     @property
     def dtype(self) -> str:
         """The name of the number type."""
         return TYPES[self.type]
 
+    def sliced(self, reading: Reading) -> "Form":
+        """Return the form after bands have become slices, if ``reading`` says so. Colours stay colours."""
+        if not reading.bands_are_slices or self.frames > 1 or self.alpha or (self.bands, self.type) == (3, 0):
+            return self
+        return self._replace(bands=1, frames=self.bands)
+
     def under(self, reading: Reading) -> "Form":
         """Return the form after frames and alpha have become bands, where ``reading`` asks for that."""
+        if (sliced := self.sliced(reading)) != self:
+            return sliced.under(reading)
         wanted = max(reading.bands) if reading.bands else reading.count
         fit = self.frames == wanted or bool(reading.bands) or wanted not in (1, 3)
         if self.frames > 1 and (reading.stack == "bands" or (reading.stack == "auto" and self.pages and fit)):
@@ -159,12 +172,17 @@ class Raster:
     frame: Callable[[int], Values]
     groups: tuple[int, ...] = ()
     """For DICOM, hashes of the patient, the study and the series; 0 for those that the file lacks."""
+    nodata: float | None = None
+    """The value that marks missing pixels in the frames."""
 
     def __post_init__(self) -> None:
         check_size(self.height, self.width, self.form.bands)
 
     def values(self, reading: Reading) -> tuple[Values, Values | None]:
         """Return the bands in use, as uint8 or as floats with NaN for no-data, and the opacity or None."""
+        if (sliced := self.form.sliced(reading)) != self.form:
+            volume = self.frame(0)
+            return replace(self, form=sliced, frame=lambda number: volume[number, None]).values(reading)
         form = self.form.under(reading)
         chosen = reading.chosen(form.bands)
         values = self._joined(reading, as_bands=form.frames < self.form.frames)
@@ -178,11 +196,49 @@ class Raster:
             values[:, alpha == 0] = np.nan
         return values, alpha
 
-    def pixels(self, reading: Reading) -> Pixels:
-        """Return the image as uint8 (C, H, W)."""
-        pixels, alpha = self.values(reading)
+    def sample(self, reading: Reading) -> Values:
+        """Return the `values` on which a range is measured: of a large image, only some rows and columns."""
+        every = slice(None, None, sampling_step(self.height * self.width))
+        if self._is_large(reading):
+            return self._window(every, every).values(reading)[0]
+        return self.values(reading)[0][:, every, every]
+
+    def pixels(self, reading: Reading, on_loss: OnLoss | None = None) -> Pixels:
+        """Return the image as uint8 (C, H, W). ``on_loss`` is told what the range of ``reading`` takes."""
+        if self._is_large(reading):
+            return replace(self, frame=cache(self.frame))._in_strips(reading, on_loss)
+        values, alpha = self.values(reading)
         if self.form.type:
-            pixels = scaled(pixels, reading.spans_of(self.form.dtype) or own_range(pixels, self.form.dtype))
+            values = scaled(values, self._spans(values, reading, on_loss))
+        return self._finished(values, alpha, reading)
+
+    def _is_large(self, reading: Reading) -> bool:
+        """Whether the image is converted in parts. What an alpha band means shows only in the whole."""
+        form = self.form.under(reading)
+        return bool(form.type) and not form.alpha and self.height * self.width * form.bands > AT_ONCE
+
+    def _window(self, rows: slice, columns: slice) -> "Raster":
+        return replace(self, frame=lambda number: self.frame(number)[:, rows, columns])
+
+    def _in_strips(self, reading: Reading, on_loss: OnLoss | None) -> Pixels:
+        spans = self._spans(self.sample(reading), reading, on_loss)
+        pixels = np.empty((reading.count, self.height, self.width), np.uint8)
+        height = max(1, AT_ONCE // (self.width * self.form.under(reading).bands))
+        for top in range(0, self.height, height):
+            rows = slice(top, top + height)
+            values, _ = self._window(rows, slice(None)).values(reading)
+            pixels[:, rows] = self._finished(scaled(values, spans), None, reading)
+        return pixels
+
+    def _spans(self, values: Values, reading: Reading, on_loss: OnLoss | None) -> Spans:
+        if (spans := reading.spans_of(self.form.dtype)) is None:
+            return own_range(values, self.form.dtype)
+        if on_loss is not None:
+            on_loss(RangeLoss.of(values, spans, self.form.dtype))
+        return spans
+
+    @staticmethod
+    def _finished(pixels: Pixels, alpha: Values | None, reading: Reading) -> Pixels:
         if alpha is not None:
             pixels = np.rint(255 - (255 - pixels) * np.nan_to_num(alpha).clip(0, 1)).astype(np.uint8)
         if len(pixels) != reading.count:
@@ -194,7 +250,7 @@ class Raster:
         def frame(number: int) -> Values:
             values = self.frame(number)
             if self.form.type:
-                return with_gaps(values, reading.nodata)
+                return with_gaps(values, reading.nodata, self.nodata)
             return values * np.uint8(255) if values.dtype == bool else values
 
         count = self.form.frames

@@ -36,6 +36,7 @@ _LAB = (8, 9, 10)
 _PREMULTIPLIED, _ALPHA = 1, 2
 _JPEG = (6, 7)
 _PHOTOMETRIC, _GDAL_NODATA = 262, 42113
+_BUFFER = 1 << 24  # bytes of compressed tiles that are held at once
 _ONE_FILE = {"_multifile": False, "is_mmstack": False, "is_ndtiff": False}
 
 
@@ -77,7 +78,13 @@ def _together(series: list[Raster]) -> Raster:
         return first
     grey = first.form.bands == each == 1 and not first.form.alpha
     form = first.form._replace(frames=each * len(series), pages=grey)
-    return Raster(first.height, first.width, form, lambda i: series[i // each].frame(i % each))
+
+    def frame(number: int) -> Values:
+        own = series[number // each]
+        values = own.frame(number % each)
+        return values if own.nodata is None else with_gaps(values, own.nodata)
+
+    return Raster(first.height, first.width, form, frame)
 
 
 class _Series:
@@ -114,7 +121,7 @@ class _Series:
             unnamed = self.bands == 1 < self.frames and set(self.axes) <= set("QIYXS")
             form = Form(self.bands, kind, self.frames, OPAQUE, unnamed and self.bits > 1)
         sides = (self.width, self.height) if self.orientation in (5, 6, 7, 8) else (self.height, self.width)
-        return Raster(*sides, form, self.frame)
+        return Raster(*sides, form, self.frame, nodata=self._nodata if self._as_stored else None)
 
     def frame(self, number: int) -> Values:
         if self._for_pillow:
@@ -123,10 +130,26 @@ class _Series:
         if self._pages is None:
             values = self._whole[number]
         else:
-            pages = [self.series[i].asarray(maxworkers=1) for i in self._pages[number].tolist()]
-            planes = [arranged(one.reshape(self.page.shape), self.page.axes)[0] for one in pages]
-            values = planes[0] if len(planes) == 1 else np.concatenate(planes)
+            values = self._bands_of(self._pages[number].tolist())
         return upright(self._interpreted(values), self.orientation)
+
+    def _bands_of(self, pages: list[int]) -> Values:
+        def read(number: int) -> Values:
+            stored = self.series[number].asarray(maxworkers=1, buffersize=_BUFFER)
+            return arranged(stored.reshape(self.page.shape), self.page.axes)[0]
+
+        if len(pages) == 1:
+            return read(pages[0])
+        values = np.empty((self.bands, self.height, self.width), self.series.dtype)
+        for bands, number in zip(np.split(values, len(pages)), pages, strict=True):
+            bands[:] = read(number)
+        return values
+
+    @property
+    def _as_stored(self) -> bool:
+        """Whether values of more than 8 bits need no conversion. A large scene then needs no copy."""
+        has_alpha = self.extra in (_PREMULTIPLIED, _ALPHA) and self.bands == self.plain + 1
+        return bool(type_of(self.series.dtype)) and self.colours in (_GREY, _RGB) and not has_alpha
 
     @cached_property
     def _pages(self) -> Values | None:
@@ -163,6 +186,8 @@ class _Series:
 
     def _interpreted(self, values: Values) -> Values:
         """Turn stored numbers into values that grow with the brightness."""
+        if self._as_stored:
+            return values
         top = 2**self.bits - 1 if values.dtype.kind in "ub" else 0
         if self.colours == _PALETTE:
             table = self.page.colormap
