@@ -446,3 +446,10 @@ def test_dicom_of_two_depths(deep, says):
     assert says in contents.losses.notes()[0]
     first, final = (alone(file, range="image").astype(int) for file in (files[0], files[-1]))
     assert np.abs(first - final).max() <= 1
+
+
+def test_the_share_of_clipped_pixels_leaves_out_no_data_and_an_empty_border():
+    values = np.float32([np.nan] * 100 + [0] * 50 + [20] * 5 + [150] * 20 + [900] * 25).reshape(10, 20)
+    losses = []
+    read_image(io.BytesIO(written(np.save, values)), Reading(range=(100, 200)), on_loss=losses.append)
+    assert losses == [(0.3, False)]

@@ -4,6 +4,7 @@ import io
 import json
 import shutil
 import tarfile
+import warnings
 
 import numpy as np
 import pydicom
@@ -199,3 +200,29 @@ def test_dicom_and_arrays_are_found_in_a_folder(draw, tmp_path):
     part, _, skipped = load_folder_part(tmp_path)
     assert [file.path for file in skipped] == ["vectors.npy"]
     np.testing.assert_array_equal(part.images[:, 0], [picture[..., 0]] * 4)
+
+
+@pytest.mark.parametrize(
+    ("scaled", "says"),
+    [
+        (lambda values: values * 4, "clipped"),
+        (lambda values: np.float32(values / 4095), "clipped"),
+        (lambda values: (values + 31 * values.mean((0, 1))).astype("uint32") // 32, "nearly blank"),
+    ],
+)
+def test_brighter_than_the_run(scaled, says, run, tmp_path):
+    """One such image is found, also if it is not in the sample that is measured first."""
+    odd = write_tiles(tmp_path / "new", 40) / "train/a/0.tif"
+    tifffile.imwrite(odd, scaled(tile(0)), photometric="minisblack", planarconfig="contig")
+    notes = sg.embed(run, tmp_path / "v.npz", tmp_path / "new", **QUIET)["notes"]
+    assert notes[-1].startswith(f"1 of 40 measured images are {says}")
+    assert "train/a/0.tif" in notes[-1]
+    assert notes[-1] in sg.probe(run, tmp_path / "new", device="cpu")["read"]["notes"]
+    transform = sg.load_encoder(run).transform
+    for picture in (odd, scaled(tile(0))):
+        with pytest.warns(UserWarning, match=says):
+            transform(picture)
+    with pytest.warns(UserWarning, match="range is not applied"):
+        transform(tile(0).astype("uint8"))
+    with warnings.catch_warnings(action="error"):
+        transform(tile(0))

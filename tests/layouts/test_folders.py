@@ -127,8 +127,8 @@ def test_splits_may_spell_a_class_differently(layout, tmp_path):
     [
         ("patient{1,2,3}/0.png", "patient1/", "data.layout=group"),
         ("{train/{a,b}/p{1..4},test/a/p4}/0.png", "in several splits: p4;", "data.group"),
-        ("r01c0{1,2}-ch{1..5}sk1.tiff", "r01c01-ch2sk1.tiff", "data.group"),
-        ("T32_B0{2,3,4}.tif", "T32_B02.tif", "data.group"),
+        ("r01c0{1,2}-ch{1..5}sk1.tiff", "r01c01-ch2sk1.tiff", "data.channel_files"),
+        ("T32_B0{2,3,4}.tif", "T32_B02.tif", "data.channel_files"),
         ("{images,1st_manual}/0.png", "1st_manual/", "data.exclude"),
     ],
 )

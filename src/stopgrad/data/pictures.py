@@ -45,6 +45,8 @@ def pixels_of(picture: "str | Path | Image | Values | Tensor", reading: Reading)
         elif isinstance(picture, np.ndarray):
             raster = from_array(picture)
             pixels, form = raster.pixels(reading, losses.append), raster.form
+        elif reading.channel_files and len(picture.getbands()) == 1:
+            raise ValueError("this is only one of the channels; give the path of its file")
         else:
             check_size(picture.height, picture.width)
             pixels = to_pixels(picture, reading, losses.append)

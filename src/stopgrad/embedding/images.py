@@ -77,6 +77,10 @@ class Images:
         split = np.repeat([SPLIT_NAMES.index(name) for name in PARTS], [len(part) for part in parts])
         return cls(joined, dataset.classes, split.astype(np.int8), dataset.skipped, ())
 
+    def range_notes(self) -> list[str]:
+        """Return lines about the images that were clipped or flattened so far."""
+        return self.part.losses.notes() if isinstance(self.part, FilePart) and self.part.losses else []
+
     def name(self, i: int) -> str:
         """Return the id of an image."""
         part = self.part

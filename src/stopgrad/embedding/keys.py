@@ -64,7 +64,7 @@ def keys_of(part: Part, how: bytes) -> Ints:
 def files_of(part: Part, i: int) -> list[str]:
     """Return the files of an image; none if it is in memory, or shares its file with other images."""
     if isinstance(part, FilePart) and isinstance(part.store, Files):
-        return [part.store.open(part.row(i))]
+        return part.reading.files_of(part.store.open(part.row(i)))
     return []
 
 

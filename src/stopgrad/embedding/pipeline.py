@@ -127,7 +127,7 @@ def _write(
         "backup": saved.backup,
         "content_in_border": cut,
         "skipped": [asdict(file) for file in (*images.skipped, *damaged)],
-        "notes": [*images.notes, *_border_notes(cut)],
+        "notes": [*images.notes, *images.range_notes(), *_border_notes(cut)],
     }
 
 

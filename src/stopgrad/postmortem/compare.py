@@ -3,6 +3,7 @@
 Legend: N images, D width.
 """
 
+import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -181,7 +182,10 @@ def _of_runs(
     def images(reading: Reading) -> ArrayPart:
         """Return the images; if a run has learned from this source, those that it has held out."""
         if not any(learned) and folder_of(source) is not None:
-            return materialise(load_all(source.read_as(reading)).images, IMAGES, size)
+            files = load_all(source.read_as(reading)).images
+            for line in files.losses.notes() if files.losses else ():
+                logging.getLogger(__name__).warning("%s", line)
+            return materialise(files, IMAGES, size)
         first = learned.index(True) if any(learned) else 0
         with run_data(folders[first], settings[first].data, source) as own:
             own = own.read_as(reading).but(image_size=None, limit=1, download=False)

@@ -127,10 +127,8 @@ class _Series:
         if self._for_pillow:
             with suppress(OSError, EOFError):  # tifffile knows more compressions
                 return self._by_pillow(number)
-        if self._pages is None:
-            values = self._whole[number]
-        else:
-            values = self._bands_of(self._pages[number].tolist())
+        pages = self._pages
+        values = self._whole[number] if pages is None else self._bands_of(pages[number].tolist())
         return upright(self._interpreted(values), self.orientation)
 
     def _bands_of(self, pages: list[int]) -> Values:
