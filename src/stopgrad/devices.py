@@ -1,5 +1,6 @@
 """The memory of a device: how much there is, how to copy into it, and how to go on when it runs out."""
 
+import errno
 import gc
 import logging
 import os
@@ -12,7 +13,6 @@ from typing import TypeVar
 import psutil
 import torch
 from torch import Tensor
-import errno
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")

@@ -2,8 +2,8 @@
 
 import logging
 import re
-from collections.abc import Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -33,6 +33,7 @@ from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display, phase
 from stopgrad.report.answer import student_command
 from stopgrad.report.notebook import PlanSummary, Summary
+from stopgrad.resize import Fit
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data, what_was_read, with_changes
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
@@ -125,6 +126,7 @@ def pretrain(
     model: str | None = None,
     weights: str | Path | None = None,
     ignore: str | Sequence[str] | None = None,
+    fit: Fit | None = None,
     epochs: int | None = None,
     time: str | float | None = None,
     batch_size: int | None = None,
@@ -161,6 +163,7 @@ def pretrain(
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.
         ignore: what does not matter in the images, as for `adapt`. It is added to the usual views.
+        fit: how images become square, in the training and later: "crop", "pad" or "squeeze".
         epochs: number of passes over all images.
         time: time limit for everything, including evaluation and report: "90s", "20m", "2h" or a number of
             seconds. The number of epochs is chosen to fit, and changes if the machine becomes slower or
@@ -193,7 +196,9 @@ def pretrain(
         Interrupted: if SIGINT or SIGTERM stopped the run; the run is saved first.
         PeerLost: if another process of the run has ended; the last checkpoint is kept.
     """
-    changes = _changes(locals(), settings)
+    changes = _changes({**locals(), "fit": None}, settings)
+    if fit is not None:
+        changes = merge({"encoder": {"resize": {"fit": fit}}}, changes)
     local_output(out)
     resume = _resumes(resume, out)
     seconds = None if time is None else seconds_of(time)
@@ -420,12 +425,14 @@ def _write_report(folder: RunFolder) -> None:
         log.warning("no report.html: %s", missing)
 
 
+@contextmanager
 def _data(
     loaded: LoadedRun, data: Data, data_dir: str | Path | None, labels: str | Path | None
-) -> AbstractContextManager[DataSettings]:
+) -> Iterator[DataSettings]:
     """Provide the settings of the run's data, or of other images, which are read as the run's were."""
     changes = _changes({"data": data, "data_dir": data_dir, "labels": labels}, {}).get("data", {})
     asked = own = loaded.settings.data
     if place := {key: changes.pop(key) for key in ("name", "dir") if key in changes}:
         asked = with_changes(DataSettings(name=own.name, workers=own.workers), place).read_as(loaded.reading)
-    return run_data(loaded.folder, own, asked, changes)
+    with run_data(loaded.folder, own, asked, changes) as settings:
+        yield settings.fitted(loaded.embedder.resize.fit) if settings.image_size else settings

@@ -120,9 +120,15 @@ def pretrain(
     as_json: Json = False,
     ignore: Ignore = None,
     labels: Labels = None,
+    fit: Annotated[
+        Literal["crop", "pad", "squeeze"] | None,
+        typer.Option(
+            help="How images become square. crop keeps the middle; pad and squeeze keep everything."
+        ),
+    ] = None,
 ) -> None:
     """Train an encoder on images. Then measure how good it is, and write a report."""
-    changes = flags.settings_of(locals())
+    changes = flags.settings_of({**locals(), "fit": None})
     with at_work(quiet) as jobs:
         from stopgrad.config.schema import RunSettings
 
@@ -132,6 +138,7 @@ def pretrain(
             config=config,
             resume=resume,
             preflight=preflight,
+            fit=fit,
             time=time,
             plan=plan,
             quiet=quiet,

@@ -186,6 +186,11 @@ class RunSettings(StoredSettings):
         return self.encoder.weights is not None
 
     @property
+    def fitted_data(self) -> DataSettings:
+        """The settings with which a training loads its images: made square as the encoder does it."""
+        return self.data.fitted(self.encoder.resize.fit)
+
+    @property
     def any_teacher(self) -> Teacher | None:
         """The network to learn from, as the target or in addition to it."""
         return self.target if isinstance(self.target, Teacher) else self.teacher

@@ -16,9 +16,9 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
+from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PatchEncoder
-from stopgrad.devices import reraise_machine_failure
 
 ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
 Family = Literal["transformer", "convolutional", "patches", "opaque"]

@@ -10,13 +10,13 @@ import torch
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
+from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.frozen import Frozen
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name
 from stopgrad.resize import PLAIN, Resize
-from stopgrad.devices import reraise_machine_failure
 
 Stem = Literal["auto", "imagenet", "cifar", "solo-learn", "lightly"]
 CIFAR_STEMS = ("cifar", "solo-learn", "lightly")

@@ -15,9 +15,9 @@ from safetensors import SafetensorError
 from safetensors.torch import load_file
 from torch import Tensor
 
+from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
 from stopgrad.stored.exports import FIRST_WEIGHTS
-from stopgrad.devices import reraise_machine_failure
 
 FILES = ("model.safetensors", "pytorch_model.bin")
 """Names that transformers and timm give the weight file in a folder, next to ``config.json``."""

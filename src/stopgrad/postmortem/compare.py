@@ -34,6 +34,7 @@ from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.progress import display, phase
+from stopgrad.resize import Fit
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data
 from stopgrad.runs.loading import load_run
@@ -179,16 +180,16 @@ def _of_runs(
     size = max(own.view_size for own in settings) * 3 // 2  # crops are taken from it
 
     @cache
-    def images(reading: Reading) -> ArrayPart:
+    def images(reading: Reading, fit: Fit) -> ArrayPart:
         """Return the images; if a run has learned from this source, those that it has held out."""
         if not any(learned) and folder_of(source) is not None:
-            files = load_all(source.read_as(reading)).images
-            for line in files.losses.notes() if files.losses else ():
+            every = load_all(source.read_as(reading).fitted(fit)).images
+            for line in every.losses.notes() if every.losses else ():
                 logging.getLogger(__name__).warning("%s", line)
-            return materialise(files, IMAGES, size)
+            return materialise(every, IMAGES, size)
         first = learned.index(True) if any(learned) else 0
         with run_data(folders[first], settings[first].data, source) as own:
-            own = own.read_as(reading).but(image_size=None, limit=1, download=False)
+            own = own.read_as(reading).but(image_size=None, limit=1, download=False).fitted(fit)
             dataset = load_dataset(own)  # no training images are needed, unless few images have a label
             if dataset.partition is not None and dataset.classes and len(dataset.val) < ENOUGH:
                 files = load_dataset(own.but(limit=None), in_memory=False)
@@ -200,7 +201,7 @@ def _of_runs(
         for path in paths:
             loaded = load_run(path, device, "fp32")
             encoder, embedder = loaded.encoder, loaded.embedder
-            seen = images(loaded.reading)
+            seen = images(loaded.reading, embedder.resize.fit)
             check_size(source.name, len(seen), encoder.width)
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
             run = Run(loaded.folder.path)

@@ -1,6 +1,7 @@
 """Open the folder of a run for writing: whether it is free or can be resumed, and its text log."""
 
 import logging
+import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
@@ -10,7 +11,6 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources.finding.data_names import moved
 from stopgrad.errors import UsageError
 from stopgrad.run import RunFolder
-import sys
 
 
 def holds_run(folder: RunFolder, resume: bool) -> bool:

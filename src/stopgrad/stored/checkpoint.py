@@ -1,6 +1,5 @@
 """Checkpoints: one file from which a run continues exactly. Loading it never runs code from the file."""
 
-import errno
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Required, TypedDict, cast
@@ -8,12 +7,11 @@ from typing import Any, Required, TypedDict, cast
 import torch
 from torch import Tensor, nn
 
-from stopgrad.devices import is_out_of_memory
+from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
 from stopgrad.files import whole_file
 from stopgrad.stored.formats import CHECKPOINT, KEY, SETTINGS, Format
 from stopgrad.stored.settings import migrate_settings
-from stopgrad.devices import reraise_machine_failure
 
 
 class Checkpoint(TypedDict, total=False):

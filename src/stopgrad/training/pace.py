@@ -39,8 +39,8 @@ def measure_pace(settings: RunSettings, fabric: Fabric, images: int) -> tuple[Pa
     Files and networks are measured apart, because the first steps of a training find their images waiting.
     """
     with fabric.rank_zero_first():
-        few = load_dataset(settings.data, most=max(TRIED, settings.batch_size))
-    once, always = to_decode(settings.data), to_decode(settings.data, always=True)
+        few = load_dataset(settings.fitted_data, most=max(TRIED, settings.batch_size))
+    once, always = to_decode(settings.fitted_data), to_decode(settings.fitted_data, always=True)
     if isinstance(few.train, FilePart):
         always = few.train if always is None else always  # a stream
         train, val = (_in_memory(part, settings) for part in (few.train, few.val))

@@ -43,7 +43,7 @@ class Session:
     def open(cls, settings: RunSettings, fabric: Fabric, start: Start | None = None) -> "Session":
         """Load the data and build everything that the settings name; see `build_learner` for the weights."""
         with fabric.rank_zero_first():  # it may have to download, or to index a folder
-            dataset = load_dataset(settings.data)
+            dataset = load_dataset(settings.fitted_data)
         dataset.fill_cache()
         return cls.of(settings, fabric, dataset, start)
 

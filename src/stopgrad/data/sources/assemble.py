@@ -15,9 +15,10 @@ from stopgrad.data.sources.parts import (
     FilePart,
     Part,
     Skipped,
+    loaded_side,
     summarise,
 )
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.settings import DataSettings, fit_of
 from stopgrad.errors import UsageError
 
 #: name of a folder or split -> part
@@ -156,6 +157,7 @@ def _files(
         found.store, None if label is None else torch.from_numpy(label[rows]), settings.reading,
         settings.image_size, torch.from_numpy(rows), legacy_resize=settings.rules == 1,
         workers=settings.workers, cache=cache, groups=groups, losses=found.contents.losses,
+        fit=fit_of(settings),
     )  # fmt: skip
 
 
@@ -166,6 +168,8 @@ def _shape_in_memory(found: Found, rows: Ints, settings: DataSettings) -> tuple[
         height = width = settings.image_size
     elif (heights == heights[0]).all() and (widths == widths[0]).all():
         height, width = int(heights[0]), int(widths[0])
+        if side := loaded_side(height, width, None, fit_of(settings)):
+            height = width = side
     else:
         return None
     memory = FIRST_MEMORY if settings.rules == 1 else MEMORY
@@ -178,5 +182,5 @@ def _cache(found: Found, rows: Ints, settings: DataSettings) -> Shrunk | None:
         return None
     large = np.mean(found.checks.height[rows] * found.checks.width[rows]) >= LARGE
     if large or _shape_in_memory(found, rows, settings) is None:
-        return Shrunk(found.store, rows, settings.reading, settings.image_size)
+        return Shrunk(found.store, rows, settings.reading, settings.image_size, fit_of(settings))
     return None

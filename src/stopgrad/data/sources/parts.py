@@ -37,7 +37,7 @@ from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.errors import UsageError
-from stopgrad.resize import legacy_square, resize_square
+from stopgrad.resize import Fit, Resize, legacy_square, resize_square
 
 log = logging.getLogger(__name__)
 
@@ -45,6 +45,8 @@ HELD = 2500
 """Maximum number of images that are set aside for each of validation and test."""
 MOST_GONE = 0.01
 """Once this share of the images has been replaced, a deleted file is an error."""
+LARGEST_SQUARE = 1024
+"""Largest side in pixels of a padded or squeezed image, unless a size is set."""
 ENOUGH = 256
 """Number of images that are enough to measure the spread and the quality of their vectors."""
 
@@ -194,6 +196,14 @@ class Files:
         return self.open(row), 0
 
 
+def loaded_side(height: int, width: int, size: int | None, fit: Fit) -> int | None:
+    """Return the side of the square as which an image is loaded; None if it stays as it is.
+
+    Images are padded or squeezed also without a ``size``, so that their views have the right proportions.
+    """
+    return size if size or fit == "crop" else min(max(height, width), LARGEST_SQUARE)
+
+
 class FilePart:
     """Images of any size, decoded on access.
 
@@ -214,6 +224,7 @@ class FilePart:
         groups: int64 (N,), the same number for the images of one patient or clip, in all parts. An image
             without a group has a number of its own. None if there are no groups.
         losses: counts what the range clips or flattens in the images that are decoded.
+        fit: how images are made square, see `loaded_side`.
     """
 
     def __init__(
@@ -229,8 +240,9 @@ class FilePart:
         cache: Shrunk | None = None,
         groups: Tensor | None = None,
         losses: RangeLosses | None = None,
+        fit: Fit = "crop",
     ) -> None:
-        self.cache, self.groups = cache, groups
+        self.cache, self.groups, self.fit = cache, groups, fit
         self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
         self.channels, self.legacy_resize, self.workers = self.reading.count, legacy_resize, workers
         self._rows = torch.arange(len(store)) if rows is None else rows
@@ -264,6 +276,7 @@ class FilePart:
         return FilePart(
             self.store, labels, self.reading, self.size, self._rows[rows], self._bad, self.legacy_resize,
             self.workers, self.cache, None if self.groups is None else self.groups[rows], self.losses,
+            self.fit,
         )  # fmt: skip
 
     def __getitem__(self, i: int) -> Tensor:
@@ -347,11 +360,14 @@ class FilePart:
             return legacy_square(whole[None], self.size)[0].numpy()
         if self.size is not None:
             shrink = partial(shrink_to, self.size)
+        elif self.fit != "crop":
+            shrink = partial(shrink_to, LARGEST_SQUARE)
         on_loss = None if self.losses is None else partial(self.losses.add, row)
         image = read_image(self.store.open(row), self.reading, shrink, on_loss)
-        if self.size is None or image.shape[1:] == (self.size, self.size):
+        side = loaded_side(image.shape[1], image.shape[2], self.size, self.fit)
+        if side is None or image.shape[1:] == (side, side):
             return image
-        return resize_square(torch.from_numpy(image)[None], self.size)[0].numpy()
+        return resize_square(torch.from_numpy(image)[None], side, Resize(fit=self.fit))[0].numpy()
 
     def _stand_ins(self, i: int) -> Iterator[int]:
         """Yield ``i``, then the images that may replace it."""

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import Field, field_validator
 
 from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.resize import Fit
 
 RULES = 4
 TABLE_RULES = 3
@@ -23,8 +24,8 @@ class DataSettings(Reading):
     dir: Path | None = None
     """Path of the data set on disk: its folder, its official archive, or its WebDataset shards."""
     image_size: int | None = Field(default=None, ge=4, le=4096)
-    """Resize images to this width and height in pixels when they are loaded, which is much faster. The
-    shorter side is resized and the centre is cut out. null keeps every image as it is."""
+    """Resize images to this width and height in pixels when they are loaded, which is much faster. They
+    are cropped, padded or squeezed as for the encoder. null keeps every image as it is."""
     mean: tuple[float, ...] | None = None
     """Mean of each colour channel, for pixels from 0 to 1. It is subtracted from the images. null uses the
     value that the starting weights were trained with, or else the mean of the data."""
@@ -131,6 +132,20 @@ class DataSettings(Reading):
         """The settings that decide which pixels a file gives."""
         return Reading(**{name: getattr(self, name) for name in Reading.model_fields})
 
+    def fitted(self, fit: Fit) -> "DataSettings":
+        """Return these settings for an encoder that crops, pads or squeezes. They are not for storing."""
+        return self if fit == "crop" else _Fitted.model_validate({**dict(self), "fit": fit})
+
     def read_as(self, reading: Reading) -> Self:
         """Return these settings with the reading of a trained encoder. Nothing is left to be measured."""
         return self.but(**{**dict(reading), "channels": reading.count, "range": reading.range or "image"})
+
+
+class _Fitted(DataSettings):
+    fit: Fit
+    """That of the encoder. It is no setting of the data, so that the two cannot disagree."""
+
+
+def fit_of(settings: DataSettings) -> Fit:
+    """Return how images are made square when they are loaded, see `DataSettings.fitted`."""
+    return settings.fit if isinstance(settings, _Fitted) else "crop"

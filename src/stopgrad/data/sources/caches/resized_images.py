@@ -30,6 +30,7 @@ from stopgrad.data.sources.parallel import processors
 from stopgrad.errors import UsageError
 from stopgrad.files import whole_file
 from stopgrad.progress import phase
+from stopgrad.resize import Fit
 
 log = logging.getLogger(__name__)
 
@@ -72,9 +73,10 @@ def limit() -> float:
 class Shrunk:
     """The cached images of some ``rows`` of a store, read in one way and shrunk to ``size``."""
 
-    def __init__(self, store: OnDisk, rows: Ints, reading: Reading, size: int) -> None:
+    def __init__(self, store: OnDisk, rows: Ints, reading: Reading, size: int, fit: Fit = "crop") -> None:
         how = reading.but(channels=reading.count).model_dump_json()
         about = f"{VERSION} {decoders()} {torch.__version__} {os.path.realpath(store.place)} {how} {size}"
+        about += "" if fit == "crop" else f" {fit}"
         self.folder = cache_folder() / "shrunk" / hashlib.sha256(os.fsencode(about)).hexdigest()[:32]
         self.shape = (reading.count, size, size)
         self._record = _SUM + math.prod(self.shape)

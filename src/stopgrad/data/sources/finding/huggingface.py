@@ -31,7 +31,7 @@ from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
 from stopgrad.data.sources.parts import FilePart, Held, Loaded, Skipped, held_out_count
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.settings import DataSettings, fit_of
 from stopgrad.errors import UsageError, require, unknown
 
 log = logging.getLogger(__name__)
@@ -302,7 +302,13 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
     channels, size = _settled(held["probe"], settings).reading, settings.image_size
     held = {
         name: FilePart(
-            part.store, part.labels, channels, size, legacy_resize=settings.rules == 1, workers=part.workers
+            part.store,
+            part.labels,
+            channels,
+            size,
+            legacy_resize=settings.rules == 1,
+            workers=part.workers,
+            fit=fit_of(settings),
         )
         for name, part in held.items()
     }
@@ -314,6 +320,7 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
         size,
         legacy_resize=settings.rules == 1,
         workers=settings.workers,
+        fit=fit_of(settings),
     )
     labelled = names is not None and all(part.labels is not None for part in held.values())
     classes, bank = (tuple(names), held["probe"]) if labelled and names else (None, None)
