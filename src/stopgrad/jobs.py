@@ -19,16 +19,18 @@ from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import (
     DataSettings,
+    is_data_set,
     listed_once,
+    load_all,
     load_dataset,
 )
 from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding.images import Images, PartName
-from stopgrad.errors import MissingExtra, UsageError, local_output, names_checked
+from stopgrad.errors import MissingExtra, ReadFailure, UsageError, local_output, names_checked
 from stopgrad.evaluation.probes import probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
-from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder
+from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display, phase
 from stopgrad.report.answer import student_command
@@ -323,7 +325,12 @@ def embed(
 
 
 @names_checked()
-def export(run: str | Path, format: Format = "safetensors", out: str | Path | None = None) -> dict[str, Any]:
+def export(
+    run: str | Path,
+    format: Format = "safetensors",
+    out: str | Path | None = None,
+    data: str | Path | None = None,
+) -> dict[str, Any]:
     """Write a run's encoder in a format for other programs, and check the files by reading them back.
 
     Args:
@@ -332,9 +339,10 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
             "timm", the same files, or an error if timm lacks the architecture; "torch" (a torch.export
             program) or "onnx".
         out: folder to write to; by default ``exported`` in the run folder.
+        data: a folder of images for which the export's example is written and checked; by default the run's.
 
     Raises:
-        UsageError: if the format cannot hold the architecture.
+        UsageError: if the format cannot hold the architecture, or the check fails.
     """
     local_output(out)
     loaded = load_run(Path(run), "cpu")
@@ -351,14 +359,29 @@ def export(run: str | Path, format: Format = "safetensors", out: str | Path | No
         "reading": loaded.reading,
     }
     folder = Path(out) if out is not None else loaded.folder.exported
-    written = export_encoder(loaded.encoder, folder, format, info)
+    written = export_encoder(loaded.encoder, folder, format, info, _example_files(loaded, data))
     return {
         "run": str(run),
         "format": format,
         "model": str(written.model),
         "description": str(written.description),
         "max_difference": written.max_difference,
+        "notes": written.notes(),
     }
+
+
+def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Path]:
+    """Return some files of a folder. The run's own may be gone, which does not prevent an export."""
+    place = str(data or loaded.settings.data.name)
+    try:
+        if is_data_set(place) or not Path(place).is_dir():
+            raise UsageError(f"--data {place}: not a folder of images")
+        with display(False), _data(loaded, data, None, None) as settings:
+            return sample_files(load_all(settings).images)
+    except UsageError as error:
+        if data is not None or isinstance(error, ReadFailure):
+            raise
+        return []
 
 
 @names_checked()

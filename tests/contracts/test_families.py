@@ -44,7 +44,7 @@ def trained(request, tmp_path_factory):
 def check(trained, monkeypatch):
     """Compare a vector of the first picture with that of `embed`.
 
-    That picture is only cropped. Libraries round resized pixels differently; test_exports.py covers that.
+    That picture is only cropped. Libraries round resized pixels differently; tests/exports covers that.
     """
     monkeypatch.chdir(trained)
     with np.load("vectors.npz") as file:

@@ -133,7 +133,8 @@ NAMES: dict[str, dict[str, str]] = {
     "experiments.schema": {"lab.ledger.schema": "*"},
     "experiments.statistics": {"lab.ledger.statistics": "* Summary=MeanAndStd"},
     "experiments.store": {"lab.ledger.store": "* Store=TrialStore"},
-    "exports": {RESTORED + "runs": "load_exported"},
+    "exports": {RESTORED + "runs": "load_exported", "exports.checks": "TOLERANCE ADAPTED_TOLERANCE"},
+    "data.raw_input": {"exports.raw_input": "*"},
     "parts.distances.sharpened": {"parts.distances.pairwise": "*"},
     "parts.distances.whitening": {"parts.distances.redundancy": "*"},
     "parts.predictors": {

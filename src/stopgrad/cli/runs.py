@@ -255,13 +255,16 @@ def export(
     out: Annotated[
         Path | None, typer.Option(help="Folder to write to. Default: exported/ in the run folder.")
     ] = None,
+    data: Annotated[
+        Path | None, typer.Option(help="Folder of images to try the example on. Default: that of the run.")
+    ] = None,
     as_json: Json = False,
 ) -> None:
     """Save a run's encoder for use in other programs. The saved file is checked."""
     with at_work() as jobs:
-        result = jobs.export(run, format, out)
+        result = jobs.export(run, format, out, data)
     lines = [f"{result['model']}  (checked: its vectors differ by at most {result['max_difference']:.1e})"]
-    show(result, as_json, [*lines, f"how to use it: {result['description']}"])
+    show(result, as_json, [*lines, f"how to use it: {result['description']}", *result["notes"]])
 
 
 def _with_sets(data: str | None, sets: list[str] | None) -> Any:

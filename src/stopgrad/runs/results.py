@@ -12,10 +12,10 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sample import in_colour
-from stopgrad.data.sources import ArrayPart, Dataset
+from stopgrad.data.sources import ArrayPart, Dataset, Part
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.evaluation.published import Prepared
-from stopgrad.exports import export_encoder
+from stopgrad.exports import export_encoder, sample_files
 from stopgrad.files import to_json, whole_file, write_text
 from stopgrad.run import RunFolder
 from stopgrad.runs.images import what_was_read
@@ -44,15 +44,18 @@ def save_embedding(
         stamp_npz(temporary)
 
 
-def save_export(folder: RunFolder, result: Prepared, settings: RunSettings | AdaptSettings) -> None:
-    """Write the encoder that the run has chosen."""
+def save_export(
+    folder: RunFolder, result: Prepared, settings: RunSettings | AdaptSettings, images: Part | None = None
+) -> None:
+    """Write the encoder that the run has chosen, with an example that reads files like ``images``."""
     info = {
         "mean": result.mean,
         "std": result.std,
         "method": settings.method,
         "reading": settings.data.reading,
     }
-    export_encoder(result.encoder, folder.exported, "safetensors", info)
+    files = [] if images is None else sample_files(images, settings.data.name)
+    export_encoder(result.encoder, folder.exported, "safetensors", info, files)
 
 
 def write_summary(

@@ -139,7 +139,7 @@ def evaluate_run(
     )
     save_embedding(folder, pictures, embedder.size, dataset, embedding.h, embedding.z)
     if finite:
-        save_export(folder, result, settings)
+        save_export(folder, result, settings, dataset.train)
     return summary
 
 

@@ -1,4 +1,7 @@
+import contextlib
+import itertools
 import json
+import os
 import subprocess
 import sys
 
@@ -10,19 +13,21 @@ from safetensors.torch import save
 from torch.nn.functional import cosine_similarity
 
 import stopgrad as sg
-from stopgrad import exports
 from stopgrad.errors import UsageError
-from stopgrad.exports import FILES, PretrainedEncoder, Transform, export_encoder, read_encoder
+from stopgrad.exports import FILES, Transform, checks, export_encoder, read_encoder
+from stopgrad.exports.examples import LOADERS
+from stopgrad.exports.models import WRITERS
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
+from stopgrad.resize import Resize
 
 INFO = {"mean": [0.4], "std": [0.2], "method": "byol"}
 PHOTOS = {"small.jpg": (24, 40), "large.jpg": (301, 200), "turned.jpg": (70, 51)}
 
 
-def trained(name="convnet-s", channels=1, image_size=16, stem="auto"):
+def trained(name="convnet-s", channels=1, image_size=16, **settings):
     """An encoder in train mode whose batch norms have seen images: eval and train mode differ."""
     torch.manual_seed(0)
-    encoder = build_encoder(EncoderSettings(name=name, stem=stem), channels, image_size)
+    encoder = build_encoder(EncoderSettings(name=name, **settings), channels, image_size)
     with torch.no_grad():
         for _ in range(3):
             encoder(2.0 * torch.randn(16, channels, image_size, image_size) + 0.5)
@@ -78,7 +83,9 @@ np.savez("found.npz", **found)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("resize", [{}, {"interpolation": "bicubic", "crop": 0.875}])
-def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(resize, draw, tmp_path, monkeypatch):
+def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(
+    resize, draw, tmp_path, monkeypatch, checked_here
+):
     photos, out = tmp_path / "photos", tmp_path / "exported"
     photos.mkdir()
     for i, name in enumerate([*PHOTOS, *(f"{i}.png" for i in range(9))]):
@@ -108,8 +115,6 @@ def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(resize, dr
         rest = (x - every.mean(dim=0) for x in (vectors, expected))
         assert cosine_similarity(*rest).min() > 0.999
 
-    monkeypatch.setattr(exports, "_read_elsewhere", lambda *_: None)  # that is done below, for all at once
-    monkeypatch.setattr(exports, "_difference", lambda *_: 0.0)
     for format in ("timm", "torch", "onnx"):
         sg.export(tmp_path / "run", format, out)
     for path in (tmp_path / "run", str(out), out / "model.safetensors"):
@@ -125,25 +130,84 @@ def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(resize, dr
         check(found[name])
 
 
-def test_programs_take_any_batch_of_any_size(encoder, tmp_path, monkeypatch, capsys):
-    onnxruntime = pytest.importorskip("onnxruntime")
-    checked = []
-    monkeypatch.setattr(exports, "_read_elsewhere", lambda format, *_: checked.append(format))
-    monkeypatch.setattr(exports, "_difference", lambda *_: 0.0)
+@pytest.fixture
+def checked_here(monkeypatch):
+    """Runs the check of an export in this process, which has imported the libraries already."""
+
+    def run_example(example, folder, images, scratch):
+        with contextlib.chdir(folder):
+            exec(example.loading, names := {})
+        features = [names["encode"](images.numpy())]
+        for names["path"] in example.squares:
+            exec(example.encoding, names)
+            features.append(names["vectors"])
+        return torch.from_numpy(np.concatenate(features))
+
+    monkeypatch.setattr(checks, "run_example", run_example)
+
+
+@pytest.mark.parametrize(
+    "resize",
+    [
+        {},
+        {"fit": "squeeze", "interpolation": "bicubic", "trim": (10, 25, 0, 30)},
+        {"fit": "pad", "trim": (0, 0, 20, 5)},
+        pytest.param({"crop": 0.875, "trim": (10, 25, 0, 30)}, marks=pytest.mark.slow),
+    ],
+    ids=str,
+)
+def test_programs_take_any_batch_of_any_size(resize, tmp_path, checked_here, capsys):
+    onnxruntime, encoder = pytest.importorskip("onnxruntime"), trained(resize=resize)
     program = torch.export.load(export_encoder(encoder, tmp_path, "torch", INFO).model).module()
     session = onnxruntime.InferenceSession(export_encoder(encoder, tmp_path, "onnx", INFO).model)
-    assert checked == ["torch", "onnx"]
     assert capsys.readouterr().out == ""  # stdout belongs to --json
-    trained = PretrainedEncoder(encoder, Transform(16, (0.4,), (0.2,)))
-    for shape in ((1, 1, 16, 16), (5, 1, 9, 40), (2, 1, 57, 34)):
+    loaded = read_encoder(export_encoder(encoder, tmp_path, "safetensors", INFO).model)
+    assert loaded.transform == Transform(16, (0.4,), (0.2,), Resize(**resize))
+    for shape in ((1, 1, 16, 16), (5, 1, 9, 40), (2, 1, 57, 34), (1, 1, 3, 90), (1, 1, 90, 3)):
         pictures = torch.randint(0, 256, shape, dtype=torch.uint8)
         with torch.no_grad():
-            expected = trained(torch.stack([trained.transform(picture) for picture in pictures]))
+            expected = loaded(torch.stack([loaded.transform(picture) for picture in pictures]))
             vectors = program(pictures)
         assert cosine_similarity(vectors, expected).min() > 0.9999
         (answer,) = session.run(["features"], {"images": pictures.numpy()})
         np.testing.assert_allclose(answer, vectors.numpy(), rtol=0, atol=2e-3)
-    encoder.train()
+
+
+def test_timm_squeezes_and_the_check_notices_if_it_crops(tmp_path, checked_here, draw, monkeypatch):
+    encoder = trained("resnet-s", resize={"fit": "squeeze", "crop": 0.875})
+    Image.fromarray(draw(20, 70, 0)).save(photo := tmp_path / "photo.jpg")
+    description = export_encoder(encoder, tmp_path, "timm", INFO, [photo]).description
+    monkeypatch.chdir(tmp_path)
+    exec("\n".join(json.loads(description.read_text())["stopgrad"]["example"]), names := {})
+    loaded = read_encoder(tmp_path)
+    torch.testing.assert_close(names["vectors"], loaded(loaded.transform(photo)[None]))
+    monkeypatch.setattr("stopgrad.exports.description._resizing", lambda *_: {"crop_pct": 1.0})
+    with pytest.raises(UsageError, match="vectors of your files differ"):
+        export_encoder(encoder, tmp_path, "timm", INFO, [photo])
+
+
+@pytest.mark.parametrize(("resize", "says"), [({"fit": "pad"}, "pad"), ({"trim": (5, 0, 0, 0)}, "trim")])
+def test_timm_does_not_load_what_it_would_resize_wrongly(resize, says, tmp_path):
+    encoder = trained("resnet-s", resize=resize)
+    with pytest.raises(UsageError, match=f"timm cannot {says}"):
+        export_encoder(encoder, tmp_path, "timm", INFO)
+    export_encoder(encoder, tmp_path, "safetensors", INFO)
+    with pytest.raises(RuntimeError, match="Unknown model"):
+        pytest.importorskip("timm").create_model(f"local-dir:{tmp_path}")
+
+
+def test_a_large_onnx_model_keeps_its_weights(encoder, images, features, tmp_path, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("torch.onnx._internal.exporter._onnx_program._LARGE_MODEL_THRESHOLD", 1000)
+        (tmp_path / "onnxruntime.py").write_text("raise ImportError")
+        written = export_encoder(encoder, tmp_path, "onnx", INFO)
+    assert "model.onnx.data" in written.notes()[-1]
+    session = pytest.importorskip("onnxruntime").InferenceSession(written.model)
+    np.testing.assert_allclose(session.run(None, {"images": images.numpy()})[0], features, atol=1e-5)
+    small = pytest.importorskip("onnx").load(written.model).SerializeToString()
+    monkeypatch.setitem(WRITERS, "onnx", lambda _, path: path.write_bytes(small))
+    export_encoder(encoder, tmp_path, "onnx", INFO)
+    assert {file.name for file in tmp_path.iterdir()} == {*FILES["onnx"], "onnxruntime.py"}
 
 
 # ---- files
@@ -209,19 +273,45 @@ def _slightly_off(encoder, path):
 def test_a_failed_round_trip_writes_nothing_and_keeps_the_old_export(encoder, tmp_path, monkeypatch):
     export_encoder(encoder, tmp_path, "safetensors", INFO)
     old = {file.name: file.read_bytes() for file in tmp_path.iterdir()}
-    monkeypatch.setitem(exports._WRITERS, "safetensors", _slightly_off)
+    monkeypatch.setitem(WRITERS, "safetensors", _slightly_off)
     with pytest.raises(RuntimeError, match="differ"):
         export_encoder(encoder, tmp_path, "safetensors", INFO)
     assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == old
 
 
+@pytest.mark.parametrize("error", [OSError, KeyboardInterrupt])
+@pytest.mark.parametrize("move", range(4))
+def test_a_failure_while_files_are_moved_keeps_the_old_export(move, error, encoder, tmp_path, monkeypatch):
+    old, moves = dict.fromkeys(FILES["safetensors"], b"old"), itertools.count()
+    for name, content in old.items():
+        (tmp_path / name).write_bytes(content)
+
+    def replace(*paths):
+        if next(moves) == move:
+            raise error
+        os.replace(*paths)
+
+    monkeypatch.setattr("stopgrad.exports.writing.replace_file", replace)
+    with pytest.raises(error):
+        export_encoder(encoder, tmp_path, "safetensors", INFO)
+    assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == old
+
+
+def test_the_model_of_another_program_is_kept(encoder, tmp_path):
+    for name in FILES["safetensors"]:
+        (tmp_path / name).write_text("{}")
+    for _ in range(2):
+        export_encoder(encoder, tmp_path, "safetensors", INFO)
+    assert [file.read_text() for file in tmp_path.glob("earlier-export-*/*")] == ["{}", "{}"]
+
+
 def test_the_fresh_process_must_not_import_stopgrad(encoder, tmp_path, monkeypatch):
-    monkeypatch.setitem(exports._WRITERS, "torch", lambda _, path: path.write_bytes(b""))
-    reader = "def encode(images):\n    return numpy.zeros((len(images), 128), numpy.float32)\n"
-    monkeypatch.setitem(exports._READERS, "torch", reader)
+    monkeypatch.setitem(WRITERS, "torch", lambda _, path: path.write_bytes(b""))
+    reader = "def encode(images):\n    return np.zeros((len(images), 128), np.float32)\n"
+    monkeypatch.setitem(LOADERS, "torch", reader)
     with pytest.raises(RuntimeError, match="differ"):
         export_encoder(encoder, tmp_path, "torch", INFO)
-    monkeypatch.setitem(exports._READERS, "torch", reader + "import stopgrad\n")
+    monkeypatch.setitem(LOADERS, "torch", reader + "import stopgrad\n")
     with pytest.raises(RuntimeError, match="AssertionError"):
         export_encoder(encoder, tmp_path, "torch", INFO)
     assert not list(tmp_path.iterdir())

@@ -42,6 +42,11 @@ class RawInput:
         each = own if len(own) == len(bands) else own[:1] * len(bands)
         return cls(bands, each, reading.count, reading.nodata if spans else None, note)
 
+    @classmethod
+    def plain(cls, channels: int) -> "RawInput":
+        """Return the steps for grey or colour values from 0 to 255."""
+        return cls((0, 1, 2), ((0.0, 255.0),) * 3, channels, None)
+
     @property
     def needed(self) -> int:
         """The number of bands up to the last one in use."""
@@ -86,10 +91,19 @@ class RawInput:
             *([] if self.nodata is None else [f"values[values == {self.nodata}] = np.nan"]),
             f"low, high = np.array({[list(span) for span in self.spans]}).T[..., None, None]",
             "pixels = (values - np.float32(low)) * np.float32(255 / (high - low))",
-            "pixels = np.nan_to_num(pixels).clip(0, 255).round()",
+            f"pixels = np.where(abs(values) < {HUGE}, pixels, 0).clip(0, 255).round()",
         ]
         if self.channels == 1 < len(self.bands):
             lines.append(f"pixels = np.tensordot([{self._weights}], pixels, 1) + 0.5")
         elif len(self.bands) < self.channels:
             lines.append(f"pixels = pixels.repeat({self.channels}, axis=0)")
         return "\n".join([*lines, "pixels = pixels.astype(np.uint8)", ""])
+
+    def inverse_code(self) -> str:
+        """Return NumPy code that replaces finished ``pixels`` by values from which these steps make them."""
+        return (
+            f"low, high = np.array({[list(span) for span in self.spans]}).T[..., None, None]\n"
+            f'values = np.zeros(({self.needed}, *pixels.shape[1:]), "float32")\n'
+            f"values[{list(self.bands)}] = low + pixels[:{len(self.bands)}] / 255 * (high - low)\n"
+            "pixels = values\n"
+        )

@@ -1,0 +1,159 @@
+"""The example of an export reads the user's kind of files as `embed` does."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pydicom
+import pytest
+import tifffile
+import torch
+from hypothesis import given
+from hypothesis import strategies as st
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.data.sources import DataSettings, load_dataset
+from stopgrad.data.sources.decoding.ranges import own_range
+from stopgrad.exports import Transform, sample_files
+from stopgrad.exports.examples import example_for
+from stopgrad.exports.file_readers import OWN_RANGE
+from stopgrad.exports.raw_input import RawInput
+
+
+def stripes(i, bands=1):
+    (y, x), noise = np.mgrid[:20, :26], np.random.default_rng(i).normal(0, 0.08, (20, 26, bands))
+    wave = np.sin((x * np.cos(i) + y * np.sin(i)) * (0.4 + i / 20))
+    return np.clip(0.5 + 0.25 * wave[..., None] + noise, 0, 1).squeeze()
+
+
+def exposed(stem, i):
+    tifffile.imwrite(f"{stem}.tif", (400 + stripes(i) * 600 * (1 + i)).astype("uint16"))
+
+
+def stack(stem, i):
+    slices = np.stack([stripes(i + k) * 3000 for k in range(7)]).astype("uint16")
+    tifffile.imwrite(f"{stem}.tif", slices, imagej=True, metadata={"axes": "ZYX"})
+
+
+def with_nodata(stem, i):
+    values = (stripes(i, 5) * 3000).astype("uint16")
+    values[:, :12] = 65535
+    tag = (42113, "s", 0, "65535")
+    tifffile.imwrite(f"{stem}.tif", values, photometric="minisblack", planarconfig="contig", extratags=[tag])
+
+
+def ink(stem, i):
+    pixels = np.dstack([np.zeros((20, 26, 3)), stripes(i) > 0.6])
+    Image.fromarray((pixels * 255).astype("uint8")).save(f"{stem}.png")
+
+
+def dicom(stem, i):
+    scan, values = pydicom.Dataset(), (stripes(i) * 2000).astype("uint16")
+    values[:3] = 4000
+    scan.SOPClassUID = pydicom.uid.SecondaryCaptureImageStorage
+    scan.set_pixel_data(values, f"MONOCHROME{1 + i % 2}", 12)
+    scan.update({"RescaleSlope": 2, "RescaleIntercept": -1024, "PatientID": f"Miller{i}"})
+    scan.add_new("PixelPaddingValue", "US", 4000)
+    scan.save_as(f"{stem}.dcm", enforce_file_format=True)
+
+
+KINDS = {
+    "a range for each image": (exposed, {"range": "image"}),
+    "stacks": (stack, {"stack": "max"}),
+    "no-data": (with_nodata, {}),
+    "transparency": (ink, {}),
+    "dicom": (dicom, {}),
+    "mixed": (lambda stem, i: (exposed if i % 4 else ink)(stem, i), {}),
+    **{f"stack={way}": (stack, {"stack": way}) for way in ("auto", "first", "mean", "bands")},
+    "some bands": (with_nodata, {"bands": (5, 2), "range": "image"}),
+    "grey": (ink, {"channels": 1}),
+    "arrays": (lambda stem, i: np.save(stem, stripes(i, 5)), {}),
+    "arrays, bands first": (lambda stem, i: np.save(stem, stripes(i, 5).T), {}),
+    "deep png": (
+        lambda stem, i: Image.fromarray((stripes(i) * 900).astype("uint16")).save(f"{stem}.png"),
+        {},
+    ),
+}
+
+
+def written(kind, folder):
+    """Write the files of a kind, and return the settings for them."""
+    write, settings = KINDS[kind]
+    folder.mkdir()
+    for i in range(16):
+        write(folder / f"Miller{i}", i)
+    return {"name": str(folder), **settings}
+
+
+@pytest.mark.parametrize("library", ["onnx", "timm"])
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_example_gives_the_pixels_of_the_decoder_for_all_files(kind, library, tmp_path):
+    part = load_dataset(DataSettings(**written(kind, tmp_path / "data")), in_memory=False).train
+    transform = Transform(8, (0.0,) * part.channels, (1.0,) * part.channels, reading=part.reading)
+    example = example_for(library, transform, sample_files(part))
+    assert example.needs_stopgrad == ("stopgrad" in example.text) == (kind == "mixed")
+    raw = RawInput.of(part.reading) if library == "onnx" else None
+    for i, name in enumerate(part.ids):
+        exec(example.reader.code, names := {"np": np, "path": tmp_path / "data" / name})
+        pixels = torch.from_numpy(names["pixels"])
+        differences = (raw(pixels[None])[0] if raw else pixels.float()) - part[i]
+        assert differences.abs().mean() < 0.002  # a mean of slices may be rounded the other way
+
+
+@given(
+    scale=st.sampled_from([0, 0.1, 1, 200, 4000, 60000]),
+    offset=st.sampled_from([0, -500, 3000]),
+    mark=st.sampled_from([0, np.nan, -9999, 65535, -1e7, 1e20]),
+    rows=st.sampled_from([0, 3, 20]),
+    dtype=st.sampled_from(["float32", "int32"]),
+)
+def test_the_example_finds_the_range_of_an_image_as_the_decoder(scale, offset, mark, rows, dtype):
+    values = (offset + scale * stripes(0, 2).transpose(2, 0, 1)).astype("float32")
+    values[:, :rows] = mark
+    exec(OWN_RANGE, names := {"np": np})
+    assert (names["own_range"](values, dtype),) == own_range(values, dtype)
+
+
+def test_an_example_for_photographs_refuses_16_bits(tmp_path):
+    exposed(tmp_path / "deep", 0)
+    example = example_for("onnx", Transform(8, (0.0,), (1.0,)), [])
+    with pytest.raises(AssertionError, match="8-bit"):
+        exec(example.reader.code, {"np": np, "path": tmp_path / "deep.tif"})
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("quick_probes")
+@pytest.mark.parametrize("kind", list(KINDS)[:6])
+def test_the_example_gives_the_vectors_of_embed(kind, tmp_path, monkeypatch, embedding):
+    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    run, data = tmp_path / "run", tmp_path / "data"
+    sg.adapt(written(kind, data), run, sources=[{"weights": "patches", "size": 16}], views=2, quiet=True)
+    sg.embed(run, tmp_path / "v.npz", data, quiet=True)
+    exported, embedded = sg.export(run, "onnx"), embedding(tmp_path / "v.npz")
+    text = Path(exported["description"]).read_text()
+    assert "Miller" not in text
+    assert json.loads(text)["example_check"]["files"] >= 4
+    assert len(exported["notes"]) == (kind == "mixed")
+    monkeypatch.chdir(run / "exported")
+    for name, vector in zip(embedded["ids"], embedded["vectors"], strict=True):
+        lines = [line for line in json.loads(text)["example"] if not line.startswith("path =")]
+        exec("\n".join(lines), names := {"path": data / name})
+        assert np.linalg.norm(names["vectors"][0] - vector) < 0.01 * np.linalg.norm(vector)
+
+
+@pytest.mark.usefixtures("quick_probes")
+def test_a_training_writes_the_example_for_its_files_and_is_exported_without_them(
+    tmp_path, monkeypatch, stopgrad
+):
+    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    run, data = tmp_path / "run", tmp_path / "data"
+    small = {"view_size": 16, "epochs": 1, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
+    sg.pretrain(written("dicom", data), "simclr", run, encoder={"name": "resnet-s"}, quiet=True, **small)
+    assert "pydicom" in (run / "exported/config.json").read_text()
+    moved = shutil.move(data, tmp_path / "moved")
+    assert "--data" in stopgrad("export", run).out
+    assert stopgrad("export", run, "--data", data).status == 2
+    assert stopgrad("export", run, "--data", moved, "--json").json["notes"] == []
+    assert "pydicom" in (run / "exported/config.json").read_text()
