@@ -89,7 +89,8 @@ def resize_square(images: Tensor, size: int, how: Resize = PLAIN) -> Tensor:
     if how.fit == "squeeze":
         return _resized(images, size, size, how)
     longer = max(images.shape[-2:])
-    height, width = (max(1, side * size // longer) for side in images.shape[-2:])
+    # at least 2: a traced export cannot have a side of 1
+    height, width = (max(2, side * size // longer) for side in images.shape[-2:])
     return padded(_resized(images, height, width, how), size)
 
 

@@ -151,7 +151,7 @@ def checked_here(monkeypatch):
     [
         {},
         {"fit": "squeeze", "interpolation": "bicubic", "trim": (10, 25, 0, 30)},
-        {"fit": "pad", "trim": (0, 0, 20, 5)},
+        pytest.param({"fit": "pad", "trim": (0, 0, 20, 5)}, marks=pytest.mark.slow),
         pytest.param({"crop": 0.875, "trim": (10, 25, 0, 30)}, marks=pytest.mark.slow),
     ],
     ids=str,

@@ -86,7 +86,7 @@ def _cropped(pixels: Tensor, size: int, resize: Resize) -> Tensor:
 
 def _padded(pixels: Tensor, size: int, resize: Resize) -> Tensor:
     longer = cast(int, torch.sym_max(*pixels.shape[-2:]))
-    sides = [cast(int, torch.sym_max(1, side * size // longer)) for side in pixels.shape[-2:]]
+    sides = [cast(int, torch.sym_max(2, side * size // longer)) for side in pixels.shape[-2:]]
     return padded(_resized(pixels, sides, resize), size)
 
 
