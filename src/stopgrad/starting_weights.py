@@ -1,6 +1,6 @@
 """Starting weights of a run, if they are not random."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -10,14 +10,18 @@ from torch import Tensor, nn
 
 from stopgrad.config.runs import of_run
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.sources import IMAGENET_MEAN, IMAGENET_STD
 from stopgrad.errors import UsageError
 from stopgrad.files import whole_file
 from stopgrad.method import Learner
+from stopgrad.networks.descriptions import input_of, states_normalisation
 from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.networks.heads import build_projector
 from stopgrad.networks.hub import locate
+from stopgrad.networks.timm_names import arguments_of
 from stopgrad.networks.weight_files import file_in, read_weights
-from stopgrad.networks.weights import PRETRAINED, fill, timm_weights
+from stopgrad.networks.weights import PRETRAINED, fill_checked, timm_weights
+from stopgrad.shell import quote
 
 
 @dataclass(frozen=True)
@@ -31,10 +35,13 @@ class Start:
     encoder: Mapping[str, Tensor]
     projector: Mapping[str, Tensor]
     says: str = ""
+    doubts: tuple[str, ...] = ()
+    """Warnings of what may keep the weights from giving the features that they were trained for."""
+    choose_bands: bool = False
 
     def put_into(self, learner: Learner) -> None:
         """Load these weights into a learner. A projector with other shapes keeps its own weights."""
-        fill(self.source, learner.encoder, self.encoder)
+        fill_checked(self.source, learner.encoder, self.encoder, self.choose_bands)
         if _same(learner.projector, self.projector):
             learner.projector.load_state_dict(self.projector)
 
@@ -68,7 +75,14 @@ def read_start(settings: RunSettings) -> Start | None:
     if source is None:
         return None
     encoder = build_encoder(settings.encoder, settings.data.channels or 3, settings.view_size)
-    start = read_into(encoder, source)
+    start, name, data = read_into(encoder, source), settings.encoder.name, settings.data
+    if (
+        data.mean
+        and data.std
+        and lacks_normalisation(source, name)
+        and data.mean == input_of(source, name).get("mean")
+    ):
+        start = replace(start, doubts=(*start.doubts, guessed_normalisation(source, data.mean, data.std)))
     if not start.projector or settings.target is None:
         return start
     if not _same(build_projector(settings.projector, encoder.width), start.projector):
@@ -87,13 +101,33 @@ def read_into(encoder: Encoder, source: str) -> Start:
     """
     if source == PRETRAINED:
         weights = timm_weights(encoder)
-        return Start(source, weights, {}, fill("timm", encoder, weights))
+        return Start(source, weights, {}, *fill_checked("timm", encoder, weights), choose_bands=True)
     path, checkpoint, projector = locate(source), of_run(source), {}
     if checkpoint is None:
         weights = read_weights(file_in(path) if path.is_dir() else path)
     else:
         weights, projector = (_part(checkpoint["learner"], name) for name in ("encoder.body", "projector"))
-    return Start(source, weights, projector, fill(source, encoder, weights))
+    described = input_of(source, None) if checkpoint is None else checkpoint["settings"]
+    choose = "bands" not in arguments_of(described.get("encoder", {}).get("name"))
+    return Start(source, weights, projector, *fill_checked(source, encoder, weights, choose), choose)
+
+
+def lacks_normalisation(source: str, name: str | None) -> bool:
+    """Whether nothing says how images were normalised for some weights."""
+    return of_run(source) is None and not states_normalisation(source, name)
+
+
+def guessed_normalisation(source: str, mean: Sequence[float], std: Sequence[float]) -> str:
+    """Return the warning for `lacks_normalisation`, with the other usual values as an example."""
+    other = ((0.5,) * 3,) * 2 if tuple(mean) == IMAGENET_MEAN else (IMAGENET_MEAN, IMAGENET_STD)
+    used_mean, used_std, other_mean, other_std = (
+        f"[{','.join(f'{value:.4g}' for value in values)}]" for values in (mean, std, *other)
+    )
+    return (
+        f"{source} does not say how to normalise images; mean {used_mean} and std {used_std} are a guess. "
+        f"Set those of its training, as in --set {quote(f'data.mean={other_mean}')} "
+        f"--set {quote(f'data.std={other_std}')}"
+    )
 
 
 def _part(weights: Mapping[str, Tensor], name: str) -> dict[str, Tensor]:

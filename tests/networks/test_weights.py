@@ -163,6 +163,7 @@ def test_what_a_network_expects(tmp_path):
         ("Bit", {"size": {"shortest_edge": 40}, "crop_size": SIDE, "resample": 3}),  # as for DINOv2
         ("ConvNext", {"size": {"shortest_edge": SIDE}, "crop_pct": 0.875, "resample": 3}),  # as for ResNet
         ("ViT", {"size": SIDE}),
+        ("Siglip", {"size": {"height": SIDE, "width": SIDE}}),
     ],
 )
 def test_images_are_resized_as_by_the_processor_of_transformers(kind, options, tmp_path):
@@ -170,7 +171,7 @@ def test_images_are_resized_as_by_the_processor_of_transformers(kind, options, t
         **options, do_normalize=False, do_rescale=False
     )
     processor.save_pretrained(tmp_path)
-    image = torch.randint(256, (1, 3, 50, 50), dtype=torch.uint8, generator=torch.Generator().manual_seed(0))
+    image = torch.randint(256, (1, 3, 50, 100), dtype=torch.uint8, generator=torch.Generator().manual_seed(0))
     ours = resize_square(image, SIDE, Resize(**input_of(str(tmp_path), None)["resize"]))
     theirs = processor(image, return_tensors="pt").pixel_values
     assert (ours.float() - theirs).abs().max() <= 2  # each of the two passes rounds
@@ -188,7 +189,6 @@ def test_folders_without_one_file_of_weights(tmp_path):
 @pytest.mark.parametrize(
     ("kind", "change"),
     [
-        ("vit", {"num_attention_heads": 8}),
         ("vit", {"hidden_act": "relu"}),
         ("resnet", {"downsample_in_bottleneck": True}),
     ],

@@ -16,6 +16,7 @@ from stopgrad.networks.weights import PRETRAINED
 from stopgrad.run import ADAPT, RunFolder
 from stopgrad.runs.folder import check_resumed, holds_run
 from stopgrad.runs.images import resumed_data
+from stopgrad.starting_weights import lacks_normalisation
 from stopgrad.stored.exports import export_files
 
 Names = str | Path | Sequence[str | Path] | None
@@ -52,7 +53,7 @@ def settings_for(
         given["ignore"] = read_ignored(given["ignore"])
     asked = validate_adapt(given)
     if asked.data.mean or asked.data.std:
-        raise UsageError("data.mean, data.std: each network brings its own normalisation; remove them")
+        asked = validate_adapt(given := _normalising_sources(given, asked))
     if out is None or not holds_run(folder := RunFolder(out), resume):
         if "data" not in given:
             raise UsageError("adapt: needs --data, a folder of images")
@@ -69,6 +70,22 @@ def settings_for(
     now = now.but(sources=sources, images=min(now.images or 0, before.images or 0) or None)
     check_resumed(folder, before.but(device=now.device, keep_features=now.keep_features), now)
     return now
+
+
+def _normalising_sources(given: Mapping[str, Any], asked: AdaptSettings) -> dict[str, Any]:
+    """Move data.mean and data.std to the sources whose weights do not state theirs."""
+    sources = [one.model_dump(exclude_none=True) for one in asked.sources]
+    bare = [
+        one
+        for one in sources
+        if one["weights"] != PATCHES and lacks_normalisation(one["weights"], one.get("model"))
+    ]
+    if not bare:
+        raise UsageError("data.mean, data.std: each network brings its own normalisation; remove them")
+    for source in bare:
+        source.setdefault("mean", asked.data.mean)
+        source.setdefault("std", asked.data.std)
+    return {**given, "sources": sources, "data": {**dict(given["data"]), "mean": None, "std": None}}
 
 
 def _read(config: Path) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """The networks that features come from: find them, load them, and look at images with them."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import torch
@@ -17,11 +17,12 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, drawn, read, whole
 from stopgrad.evaluation.published import USUAL_SIZE, Published
 from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
-from stopgrad.networks.encoders import EncoderSettings, build_encoder, patch_size
+from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder, patch_size
 from stopgrad.networks.hub import HUB, Download, Unreachable, about
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.weights import PRETRAINED
-from stopgrad.starting_weights import read_into
+from stopgrad.progress import warn
+from stopgrad.starting_weights import guessed_normalisation, lacks_normalisation, read_into
 
 DEFAULTS = {"hf:facebook/dinov2-small": "apache-2.0", "hf:timm/resnet18.a1_in1k": "apache-2.0"}
 """The default networks, and the licences on their model cards. The patch features are added to them."""
@@ -38,6 +39,7 @@ class Found:
     settings: SourceSettings
     published: Published
     download: Download | None = None
+    warned: set[str] = field(default_factory=set, compare=False)
 
     @property
     def is_patches(self) -> bool:
@@ -69,12 +71,24 @@ class Found:
             encoder = build_encoder(own, channels, size)
             own, network = encoder.settings, encoder.body
             if weights:
-                read_into(encoder, self.published.weights)
+                self._read_into(encoder)
         source = Source(SourceName(own.name, own.stem, size), network.requires_grad_(False), channels)
         source.name = source.name._replace(layers=rule.layers_of(source.family))
         statistics = [for_channels(values, channels) for values in (self.published.mean, self.published.std)]
         _normalise(source, *torch.tensor(statistics))
         return source.to(memory_format=torch.channels_last)
+
+    def _read_into(self, encoder: Encoder) -> None:
+        """Load the weights, and warn once of each thing that may change their features."""
+        known, given = self.published, (self.settings.mean, self.settings.std)
+        if any(values and len(values) not in (3, encoder.channels) for values in given):
+            raise UsageError(f"{known.name}: mean and std need {encoder.channels} numbers, one a channel")
+        doubts = set(read_into(encoder, known.weights).doubts)
+        if not all(given) and lacks_normalisation(known.weights, known.encoder.name):
+            doubts.add(guessed_normalisation(known.name, known.mean, known.std))
+        for doubt in sorted(doubts - self.warned):
+            warn(doubt)
+        self.warned.update(doubts)
 
 
 def find_sources(given: Sequence[SourceSettings]) -> tuple[list[Found], list[str]]:
@@ -109,7 +123,9 @@ def _find(source: SourceSettings) -> Found:
         download = about(name, DEFAULTS.get(name))
     elif name != PRETRAINED and not Path(name).exists():
         raise UsageError(f"--weights {name}: no such file or folder; a model of the hub is hf:OWNER/NAME")
-    return Found(source, Published.of(name, source.model, download and download.folder), download)
+    published = Published.of(name, source.model, download and download.folder)
+    published = published._replace(mean=source.mean or published.mean, std=source.std or published.std)
+    return Found(source, published, download)
 
 
 def small_images(part: Part, size: int) -> Tensor:

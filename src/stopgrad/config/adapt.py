@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, ClassVar, Literal
 
-from pydantic import Field, ValidationError
+from pydantic import Field, PositiveFloat, ValidationError
 
 from stopgrad.config.flags import Device
 from stopgrad.config.messages import describe
@@ -29,6 +29,10 @@ class SourceSettings(Frozen):
     """As encoder.name of a training. null: the network that the weights name."""
     size: int | None = Field(None, ge=8, le=1024)
     """Side in pixels of the images that it gets. null: chosen for the images and the time."""
+    mean: tuple[float, ...] | None = Field(None, min_length=1)
+    """As data.mean, for this network. null: what its weights state, or else data.mean, or else a guess."""
+    std: tuple[PositiveFloat, ...] | None = Field(None, min_length=1)
+    """The same for data.std."""
 
 
 class AdaptSettings(StoredSettings):

@@ -1,6 +1,7 @@
 """Every automatic choice of a training, as a function of the facts. Nothing here reads a file or a device."""
 
 import math
+from collections.abc import Mapping
 from typing import Any, Literal, cast
 
 from stopgrad.catalog import lookup
@@ -98,7 +99,12 @@ def teacher(given: Teacher, resize: dict[str, Any], size: int, facts: Facts, wor
     size = given.size or image_size(weights, work, TEACHER_SIZE) or size
     stem, usual = weights.encoder.get("stem"), with_stem(EncoderSettings(name=name), size).stem
     stem = given.stem or (None if stem in (usual, "auto") else stem)
-    return given.but(name=name, size=size, stem=stem, resize={**weights.encoder.get("resize", {}), **resize})
+    return given.but(name=name, size=size, stem=stem, resize=resize_for(weights, resize))
+
+
+def resize_for(weights: Weights, chosen: Mapping[str, Any]) -> dict[str, Any]:
+    """Complete the chosen fields of `Resize`. Who names a crop, as runs before ``fit`` did, gets a crop."""
+    return {**weights.encoder.get("resize", {}), **({"fit": "crop"} if "crop" in chosen else {}), **chosen}
 
 
 def photographs(

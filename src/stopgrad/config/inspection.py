@@ -17,11 +17,11 @@ from stopgrad.data.arrangement import SIDE, Arrangement
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import DataSettings, Survey, load_dataset, survey
 from stopgrad.errors import names_checked
-from stopgrad.networks.descriptions import input_of, network_of
+from stopgrad.networks.descriptions import input_of, network_of, unreadable
 from stopgrad.networks.encoders import RESNETS, EncoderSettings, build_encoder, with_stem
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.structure import is_transformer
-from stopgrad.networks.timm_names import completed
+from stopgrad.networks.timm_names import arguments_of, completed
 from stopgrad.networks.weights import stem_in
 
 JUDGED = 768
@@ -86,12 +86,14 @@ def inspect_weights(source: str, name: str | None) -> Weights:
         return Weights(
             of_run=True,
             encoder=built.model_dump(include=kept),
-            data={"mean": mean, "std": std},
+            data=_statistics({"mean": mean, "std": std}, name, built.name),
             size=own["view_size"],
             projector=projector,
             reading=_reading(own["data"]),
         )
     known = input_of(source, name)
+    if "foreign" in known:
+        raise unreadable(source, known["foreign"])
     encoder = known.get("encoder", {})
     if name is not None and (whole := network_of(source, name)) != name:
         encoder = {"name": whole}
@@ -101,11 +103,23 @@ def inspect_weights(source: str, name: str | None) -> Weights:
         encoder = {}
     return Weights(
         encoder={**encoder, "resize": known.get("resize", {})},
-        data={key: known[key] for key in ("mean", "std") if key in known},
+        data=_statistics(known, name, known.get("encoder", {}).get("name")),
         size=known.get("size"),
         patch=known.get("patch", 1),
         reading=_reading(known.get("reading", {})),
     )
+
+
+def _statistics(known: Mapping[str, Any], name: str | None, trained: str | None) -> dict[str, Any]:
+    """Return mean and std, of the bands that ``name`` chooses among those of the ``trained`` network."""
+    found = {key: known[key] for key in ("mean", "std") if key in known}
+    bands = arguments_of(name).get("bands")
+    if not bands or "bands" in arguments_of(trained):
+        return found
+    return {
+        key: [values[band - 1] for band in bands] if max(bands) <= len(values) else values
+        for key, values in found.items()
+    }
 
 
 def _with_teacher(request: Request) -> Facts:

@@ -47,6 +47,8 @@ class Request:
             given["encoder"] = {key: value for key, value in encoder.items() if key != "name"}
         if facts.start is not None:
             given = merge(auto.of_weights(facts.start, _work(changes)), given)
+            if resize := section(encoder, "resize"):
+                given = merge(given, {"encoder": {"resize": auto.resize_for(facts.start, resize)}})
             stem = facts.start.encoder.get("stem")
             if encoder.get("stem") in ("auto", "cifar") and stem in CIFAR_STEMS and not _complete(changes):
                 given = merge(given, {"encoder": {"stem": stem}})  # the weights know which CIFAR stem

@@ -33,9 +33,10 @@ from stopgrad.networks.encoders import (
     build_encoder,
     with_stem,
 )
+from stopgrad.networks.timm_names import arguments_of
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.progress import phase
-from stopgrad.starting_weights import read_into
+from stopgrad.starting_weights import lacks_normalisation, read_into
 
 USUAL_SIZE = 224
 """Image size in pixels of weights that do not name theirs."""
@@ -73,6 +74,7 @@ class Published(NamedTuple):
     def frozen(self, bands: int = 3) -> "Prepared":
         """Load the network for images with so many bands; `UsageError` if the weights do not fit."""
         channels = len(self.mean) if {bands, len(self.mean)} <= {1, 3} else bands
+        channels = len(arguments_of(self.encoder.name).get("bands", ())) or channels
         encoder = build_encoder(self.encoder, channels, self.size)
         read_into(encoder, self.weights)
         return Prepared(encoder, self.mean, self.std)
@@ -85,6 +87,8 @@ def published_start(settings: RunSettings) -> Published | None:
         if weights is None or of_run(weights) is not None:
             return None
         published = Published.of(weights, settings.encoder.name)
+        if settings.data.mean and settings.data.std and lacks_normalisation(weights, settings.encoder.name):
+            published = published._replace(mean=settings.data.mean, std=settings.data.std)
     except UsageError:  # a resumed run does not need the original file
         return None
     own = with_stem(settings.encoder, settings.view_size)

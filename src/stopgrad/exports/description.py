@@ -14,6 +14,7 @@ from stopgrad.networks.encoders import (
     EncoderSettings,
     timm_call,
 )
+from stopgrad.networks.timm_names import arguments_of
 from stopgrad.resize import Resize
 from stopgrad.stored.exports import DESCRIPTION, WEIGHTS
 from stopgrad.stored.formats import EXPORT, KEY
@@ -83,6 +84,8 @@ def not_for_timm(settings: EncoderSettings) -> str | None:
         return f"build {settings.name} with a CIFAR stem"
     if settings.name.startswith((CONVNET_S, ADAPTED)):
         return f"build {settings.name}"
+    if "mlp_layer" in arguments_of(settings.name):
+        return "read mlp_layer from a file"
     if settings.resize.fit == "pad":
         return "pad images with their edges"
     return "trim the borders of images" if any(settings.resize.trim) else None

@@ -15,7 +15,7 @@ from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.frozen import Frozen
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.patches import PATCHES, PatchEncoder
-from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name
+from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
 from stopgrad.resize import PLAIN, Resize
 
 Stem = Literal["auto", "imagenet", "cifar", "solo-learn", "lightly"]
@@ -162,6 +162,7 @@ def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[s
         # each stage but the first halves the resolution: the first one is left empty, the others come later
         own = {**own, "channels": [64, *own["channels"][:-1]], "layers": [0, *own["layers"][:-1]]}
     arguments: dict[str, Any] = {"pretrained": False, "num_classes": 0, "in_chans": channels, **own}
+    arguments.pop("bands", None)
     if published_config(name).get("fixed_input_size"):
         arguments["img_size"] = image_size
     return name, arguments
@@ -191,7 +192,7 @@ def timm_model(encoder: str, channels: int, image_size: int) -> nn.Module:
     name, arguments = timm_call(encoder, channels, image_size)
     timm = require("timm", "vision")
     try:
-        model: nn.Module = timm.create_model(name, **arguments)
+        model: nn.Module = timm.create_model(name, **with_classes(arguments))
     except (
         ArithmeticError,
         AssertionError,

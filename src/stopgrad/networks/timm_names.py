@@ -1,7 +1,9 @@
 """Names of timm's networks: ``timm/ARCHITECTURE[.TAG][(ARGUMENT=VALUE,...)]``.
 
 The arguments are those of ``timm.create_model``, as Python literals. They are part of the name, so that
-teachers, adapted encoders and exports build the same network again.
+teachers, adapted encoders and exports build the same network again. Two arguments are not passed as they are:
+``mlp_layer`` names a class of ``timm.layers``, and ``bands`` says for each channel of the images which band
+of the weights it is, counted from 1.
 """
 
 import ast
@@ -14,6 +16,7 @@ from typing import Any
 from stopgrad.errors import UsageError, nearest, require
 
 TIMM_PREFIX = "timm/"
+MLP_LAYERS = ("Mlp", "GluMlp", "GatedMlp", "SwiGLU", "SwiGLUPacked")
 _NOT_ARCHITECTURE = re.compile(
     r"num_classes|in_chans|img_size|features_only|out_indices|device|dtype|model_name"
     r"|pretrained\w*|checkpoint_path|cache_dir|\w*drop\w*_rate"
@@ -33,7 +36,7 @@ def split_name(name: str) -> tuple[str, dict[str, Any]]:
     try:
         match ast.parse(f"f({rest}", mode="eval").body:
             case ast.Call(func=ast.Name(), args=[], keywords=words) if all(word.arg for word in words):
-                arguments = {str(word.arg): ast.literal_eval(word.value) for word in words}
+                arguments = {str(word.arg): _value(word) for word in words}
             case _:
                 raise ValueError(rest)
         json.dumps(arguments)  # an export stores them
@@ -44,7 +47,37 @@ def split_name(name: str) -> tuple[str, dict[str, Any]]:
         ) from None
     if refused := [key for key in arguments if _NOT_ARCHITECTURE.fullmatch(key)]:
         raise UsageError(f"encoder.name: {refused[0]} cannot be set in the name of a network; remove it")
+    bands = arguments.get("bands", [1])
+    if not (isinstance(bands, list | tuple) and bands and all(type(b) is int and b > 0 for b in bands)):
+        raise UsageError(
+            f"encoder.name: the bands in {name!r} must be numbers from 1 on, as in bands=[4,3,2]"
+        )
     return model, arguments
+
+
+def _value(word: ast.keyword) -> Any:
+    """Return a literal, or the name of a layer that is written as on model cards: ``torch.nn.SiLU``."""
+    if isinstance(word.value, ast.Name | ast.Attribute):
+        last = ast.unparse(word.value).rpartition(".")[2]
+        if word.arg == "mlp_layer":
+            return last
+        if word.arg == "act_layer" and last[0].isupper():
+            return last.lower()
+    return ast.literal_eval(word.value)
+
+
+def arguments_of(name: str | None) -> dict[str, Any]:
+    """Return the arguments in the name of any encoder. Only those of timm have some."""
+    return split_name(name)[1] if name and name.startswith(TIMM_PREFIX) else {}
+
+
+def with_classes(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Replace the name in ``mlp_layer`` by its class, which timm needs; `ValueError` if it has none."""
+    if (name := arguments.get("mlp_layer")) is None:
+        return dict(arguments)
+    if name not in MLP_LAYERS:
+        raise ValueError(f"mlp_layer must be one of {', '.join(MLP_LAYERS)}")
+    return {**arguments, "mlp_layer": getattr(require("timm.layers", "vision"), name)}
 
 
 def with_arguments(name: str, stored: Mapping[str, Any]) -> str:

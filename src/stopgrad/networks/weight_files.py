@@ -6,7 +6,7 @@ import pickle
 import re
 import warnings
 import zipfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from torch import Tensor
 
 from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
+from stopgrad.networks.transformers_weights import as_timm
 from stopgrad.stored.exports import FIRST_WEIGHTS
 
 FILES = ("model.safetensors", "pytorch_model.bin")
@@ -29,36 +30,6 @@ DESCRIPTIONS = ("config.json", "preprocessor_config.json")
 """Files next to the weights that describe the network and its images."""
 CONTAINERS = ("state_dict", "model_state_dict", "model")
 """Keys under which frameworks store the weights in a checkpoint."""
-
-
-def _next(layer: str) -> Callable[[re.Match[str]], str]:
-    """Add 1 to the number of a layer: timm counts the layers of a ResNet from 1, transformers from 0."""
-    return lambda found: f"{layer}{int(found[1]) + 1}"
-
-
-TRANSFORMERS: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
-    (r"\bembeddings\.(cls_token|mask_token|register_tokens)", r"\1"),
-    (r"\bembeddings\.position_embeddings", "pos_embed"),
-    (r"\bembeddings\.patch_embeddings\.projection", "patch_embed.proj"),
-    (r"\bencoder\.layer\.", "blocks."),
-    (r"\battention\.attention\.(query|key|value)", r"attn.\1"),
-    (r"\battention\.output\.dense", "attn.proj"),
-    (r"\blayernorm_before", "norm1"),
-    (r"\blayernorm_after", "norm2"),
-    (r"\bintermediate\.dense", "mlp.fc1"),
-    (r"(\bblocks\.\d+)\.output\.dense", r"\1.mlp.fc2"),
-    (r"\blayer_scale(\d)\.lambda1", r"ls\1.gamma"),
-    (r"\blayernorm\.", "norm."),
-    (r"\bembedder\.embedder\.convolution", "conv1"),
-    (r"\bembedder\.embedder\.normalization", "bn1"),
-    (r"\bencoder\.stages\.(\d+)\.layers", _next("layer")),
-    (r"\blayer\.(\d+)\.convolution", _next("conv")),
-    (r"\blayer\.(\d+)\.normalization", _next("bn")),
-    (r"\bshortcut\.convolution", "downsample.0"),
-    (r"\bshortcut\.normalization", "downsample.1"),
-)
-"""Patterns in the weight names of transformers' ViT, DINOv2 and ResNet, and their replacements for timm's
-names. Applied in order."""
 
 
 def shards_of(path: Path) -> list[Path]:
@@ -80,7 +51,7 @@ def shards_of(path: Path) -> list[Path]:
 
 
 def read_weights(path: Path) -> dict[str, Tensor]:
-    """Return the tensors of a checkpoint by name. Transformers' ViT, DINOv2 and ResNet get timm's names.
+    """Return the tensors of a checkpoint by name. Those of transformers' models get timm's names.
 
     Args:
         path: a file that ends in one of :data:`SUFFIXES`: a state dict, or a checkpoint with one inside.
@@ -91,7 +62,7 @@ def read_weights(path: Path) -> dict[str, Tensor]:
     """
     if not path.is_file():
         raise UsageError(f"{path}: no such file")
-    return _as_timm({key: w for shard in shards_of(path) for key, w in _read_shard(shard).items()})
+    return as_timm({key: w for shard in shards_of(path) for key, w in _read_shard(shard).items()})
 
 
 def _read_shard(path: Path) -> dict[str, Tensor]:
@@ -171,18 +142,3 @@ def _tensors(content: Mapping[Any, Any], prefix: str = "") -> Iterator[tuple[str
             yield f"{prefix}{key}", value
         elif isinstance(value, Mapping):
             yield from _tensors(value, f"{prefix}{key}.")
-
-
-def _as_timm(tensors: dict[str, Tensor]) -> dict[str, Tensor]:
-    """Replace transformers' names of the tensors by timm's."""
-    if not any(".attention.attention." in key or "embedder.embedder." in key for key in tensors):
-        return tensors
-    named = {}
-    for key, tensor in tensors.items():
-        for pattern, replacement in TRANSFORMERS:
-            key = re.sub(pattern, replacement, key)
-        named[key] = tensor
-    for key in [key for key in named if ".attn.query." in key]:
-        parts = [named.pop(key.replace(".query.", f".{part}.")) for part in ("query", "key", "value")]
-        named[key.replace(".query.", ".qkv.")] = torch.cat(parts)
-    return named

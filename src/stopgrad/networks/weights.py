@@ -6,11 +6,12 @@ weight and statistic of the encoder must be found with its shape, and the file m
 that encoder.
 """
 
+import math
 import sys
-from collections import Counter
+from collections import ChainMap, Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import accumulate
-from typing import NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 import torch
 from torch import Tensor, nn
@@ -26,8 +27,15 @@ from stopgrad.networks.encoders import (
     timm_call,
 )
 from stopgrad.networks.hub import downloading, locate
-from stopgrad.networks.timm_names import published_config
+from stopgrad.networks.timm_names import (
+    TIMM_PREFIX,
+    arguments_of,
+    published_config,
+    with_arguments,
+    with_classes,
+)
 from stopgrad.networks.weight_files import file_in, read_weights
+from stopgrad.shell import quote
 
 PRETRAINED = "pretrained"
 """Name for the weights that timm itself provides for a network."""
@@ -39,6 +47,18 @@ HEADS = {
 SLOW = ("momentum", "teacher", "target", "ema", "encoder_k")
 """Words in the prefix of a target network, which is not the network that learns."""
 COUNTER = "num_batches_tracked"
+REGISTERS = ("reg_token", "register_tokens", "storage_tokens")
+"""Names of a transformer's further tokens. All its other weights also fit a network without them."""
+HARMLESS = {
+    "mask_token",
+    "optimizer",
+    "text_model",
+    "text_projection",
+    "visual_projection",
+    "logit_scale",
+    "logit_bias",
+}
+"""What else may be left out without changing the features."""
 
 
 class Layout(NamedTuple):
@@ -79,6 +99,9 @@ def timm_weights(encoder: Encoder) -> dict[str, Tensor]:
     published = published_config(called)
     if not any(published.get(place) for place in ("hf_hub_id", "url", "file")):
         raise UsageError(f"timm has no weights for {name}; timm.list_pretrained() lists those that it has")
+    arguments = with_classes(arguments)
+    if "bands" in arguments_of(name):  # they are chosen later, from all that were published
+        del arguments["in_chans"]
     with downloading(f"timm's weights of {name}", published.get("hf_hub_id") or name):
         network = require("timm", "vision").create_model(called, **{**arguments, "pretrained": True})
     return dict(network.state_dict())
@@ -197,6 +220,11 @@ def load(
         UsageError: if a shape differs, or the checkpoint's encoder has more keys than the model.
     """
     own = needed(encoder)
+    if lacking := _lacking(own, weights, match):
+        raise UsageError(
+            f"{source}: its network has {' and '.join(lacking)}, which {model} lacks; "
+            f"use --model {quote(with_arguments(model, ChainMap(*lacking.values())))}"
+        )
     for key, wanted in own.items():
         theirs = weights[match.key(key)]
         if theirs.shape != wanted.shape:
@@ -229,16 +257,46 @@ def load(
     encoder.body.load_state_dict(state, strict=True)
 
 
+def _lacking(
+    own: Mapping[str, Tensor], weights: Mapping[str, Tensor], match: Match
+) -> dict[str, dict[str, Any]]:
+    """Return the parts of a trained transformer that ours lacks, each with timm's arguments that add it."""
+    lacking: dict[str, dict[str, Any]] = {}
+    found = next((name for name in REGISTERS if match.key(name) in weights), None)
+    if found and own.keys().isdisjoint(REGISTERS):
+        lacking["registers"] = {"reg_tokens": weights[match.key(found)].shape[1]}
+        positions = weights.get(match.key("pos_embed"))
+        if found == "register_tokens" or (
+            positions is not None and math.sqrt(positions.shape[1]).is_integer()
+        ):
+            lacking["registers"]["no_embed_class"] = True
+    first, second = "blocks.0.mlp.fc1.weight", "blocks.0.mlp.fc2.weight"
+    if first in own and second in own and len(own[first]) == own[second].shape[1]:
+        hidden, width = weights[match.key(first)].shape[:2]
+        if hidden == 2 * weights[match.key(second)].shape[1]:
+            ratio = round((hidden + 0.5) / width, 5)
+            lacking["gated layers"] = {"mlp_layer": "SwiGLUPacked", "act_layer": "silu", "mlp_ratio": ratio}
+    return lacking
+
+
 def fill(source: object, encoder: Encoder, weights: Mapping[str, Tensor]) -> str:
+    """Do `fill_checked`, and return its first line."""
+    return fill_checked(source, encoder, weights)[0]
+
+
+def fill_checked(
+    source: object, encoder: Encoder, weights: Mapping[str, Tensor], choose_bands: bool = True
+) -> tuple[str, tuple[str, ...]]:
     """Start an encoder from weights of the same network, trained with any image size and any channels.
 
     The first layer is adapted to the number of channels, and position embeddings to the size, as in timm.
     Names that timm can convert, such as those in the authors' own files, work too.
 
     If an error is raised, the encoder stays unchanged. ``source`` names the file in messages.
+    ``choose_bands`` is False for weights to which the ``bands`` in the encoder's name were applied before.
 
     Returns:
-        One line on what matched and what was left out.
+        One line on what matched and what was left out, and warnings of what may change the features.
 
     Raises:
         UsageError: as in `find` and `load`.
@@ -246,14 +304,29 @@ def fill(source: object, encoder: Encoder, weights: Mapping[str, Tensor]) -> str
     model, size = encoder.settings.name, "encoder.stem or view_size"
     weights, match, others = recognise(source, encoder, weights, model)
     own = needed(encoder)
-    fitted = _for_channels({key: weights[match.key(key)] for key in own}, own)
-    if any(fitted[key].shape != own[key].shape for key in own):
+    fitted, doubts = {key: weights[match.key(key)] for key in own}, []
+    first = next((key for key, w in own.items() if w.ndim == 4), None)
+    if first is not None and fitted[first].ndim == 4:
+        trained, channels = fitted[first].shape[1], own[first].shape[1]
+        if choose_bands and (bands := arguments_of(model).get("bands")):
+            fitted[first] = _of_bands(source, fitted[first], bands, channels)
+        elif trained != channels:
+            fitted[first] = require("timm.models", "vision").adapt_input_conv(
+                channels, fitted[first], trained
+            )
+            if trained not in (1, 3) and channels == encoder.channels:
+                doubts.append(_bands_unknown(source, model, trained, channels))
+    if any(fitted[key].shape != own[key].shape for key in own) and not _lacking(own, weights, match):
         fitted = {**fitted, **_converted(fitted, encoder.body)}
     load(source, encoder, {**weights, **{match.key(key): fitted[key] for key in own}}, match, model, size)
-    left = [*(prefix.rstrip(".") for prefix in others), *ignored(encoder, weights, match, others)]
+    unused = ignored(encoder, weights, match, others)
+    usual = HEADS | HARMLESS | _classifiers(encoder.body)
+    if not match.prefix and (odd := [name for name in unused if name not in usual]):
+        doubts.append(f"{source}: {model} does not use its weights {', '.join(odd)}")
+    left = [*(prefix.rstrip(".") for prefix in others), *unused]
     place = f" under '{match.prefix.rstrip('.')}'" if match.prefix else ""
     rest = f"; left out: {', '.join(left)}" if left else ""
-    return f"{match.found} of {len(own)} weights of {model} taken from {source}{place}{rest}"
+    return f"{match.found} of {len(own)} weights of {model} taken from {source}{place}{rest}", tuple(doubts)
 
 
 def ignored(
@@ -284,13 +357,25 @@ def _classifiers(body: nn.Module) -> set[str]:
     return {names} if isinstance(names, str) else set(names)
 
 
-def _for_channels(weights: dict[str, Tensor], own: Mapping[str, Tensor]) -> dict[str, Tensor]:
-    """Adapt the first convolution of the weights to the number of channels of our encoder."""
-    first = next((key for key, w in own.items() if w.ndim == 4), None)
-    if first is None or weights[first].ndim != 4 or weights[first].shape[1] == own[first].shape[1]:
-        return weights
-    adapt = require("timm.models", "vision").adapt_input_conv
-    return weights | {first: adapt(own[first].shape[1], weights[first], weights[first].shape[1])}
+def _of_bands(source: object, filters: Tensor, bands: list[int], channels: int) -> Tensor:
+    """Return the first convolution for some of its bands. It is scaled as in timm, to respond as strongly."""
+    trained = filters.shape[1]
+    if len(bands) != channels or max(bands) > trained:
+        raise UsageError(
+            f"{source}: bands={bands} in --model needs a number from 1 to {trained} for each of the "
+            f"{channels} channels of the images"
+        )
+    return filters[:, [band - 1 for band in bands]] * (trained / channels)
+
+
+def _bands_unknown(source: object, model: str, trained: int, channels: int) -> str:
+    way = "summed" if channels == 1 else "matched by position"
+    line = f"{source}: trained on {trained} bands, but the images have {channels}; its filters are {way}"
+    if model not in RESNETS and not model.startswith(TIMM_PREFIX):
+        return line
+    example = [4, 3, 2] if channels == 3 < trained else [1 + i % trained for i in range(channels)]
+    named = quote(with_arguments(model, {"bands": example}))
+    return f"{line}. Say which of its bands yours are, as in --model {named}"
 
 
 def _converted(weights: Mapping[str, Tensor], body: nn.Module) -> Mapping[str, Tensor]:

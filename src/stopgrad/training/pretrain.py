@@ -97,6 +97,8 @@ def run(
                 shown.note(line)
         if start is not None and shown.visible:
             shown.note(start.says)
+        for line in start.doubts if start is not None and fabric.is_global_zero else ():
+            shown.note(line)
         with phase("Loading the images"):
             session = Session.open(settings, fabric, start)
         if checkpoint is not None:

@@ -19,7 +19,7 @@ from stopgrad.networks.teacher import TeacherEncoder
 from stopgrad.parts.target import Teacher
 from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
-from stopgrad.starting_weights import read_into
+from stopgrad.starting_weights import lacks_normalisation, read_into
 from stopgrad.training.solved_layers import TEACHER_PAIRS, solve_last_layer
 
 LOOKED_AT = 2000
@@ -130,9 +130,12 @@ def fill_teacher(
         place = settings.teacher_key
         return f"the teacher has random weights, so there is nothing to learn from it: set {place}.weights"
     data = inspect_weights(chosen.weights, chosen.name).data
+    if settings.is_own_teacher and lacks_normalisation(chosen.weights, chosen.name) and settings.data.mean:
+        data = {}  # the run's values are the same guess, or the user's correction of it
     own = [for_channels(data.get(key, given), len(given)) for key, given in (("mean", mean), ("std", std))]
     teacher.normalise(own, (mean, std))
-    return f"the teacher: {read_into(teacher, chosen.weights).says}"
+    read = read_into(teacher, chosen.weights)
+    return "; ".join([f"the teacher: {read.says}", *read.doubts])
 
 
 def fit_projector(projector: nn.Module, features: Tensor, targets: Tensor) -> None:
