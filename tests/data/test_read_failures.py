@@ -11,7 +11,7 @@ from PIL import Image
 
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.decoding import failures
-from stopgrad.data.sources.decoding.decode import read_image
+from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
 from stopgrad.errors import ReadFailure
 
 VALUES = np.random.default_rng(0).integers(0, 256, (200, 200, 3), dtype=np.uint8)
@@ -112,3 +112,15 @@ def test_a_training_outlives_one_deleted_file_but_not_many(folder):
         part.decode(0)
     with pytest.raises(ReadFailure):
         part[5]
+
+
+def test_a_codec_that_fails_without_memory_is_not_believed(folder, monkeypatch):
+    def broken(_):
+        raise OSError("broken data stream when reading image file")
+
+    monkeypatch.setattr("PIL.ImageFile.ImageFile.load", broken)
+    with pytest.raises(UnreadableImage):
+        read_image(str(folder / "0.png"), 3)
+    monkeypatch.setattr(failures, "_BYTES_A_VALUE", 2**52)
+    with pytest.raises(ReadFailure, match="out of memory"):
+        read_image(str(folder / "0.png"), 3)

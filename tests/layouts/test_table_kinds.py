@@ -76,11 +76,13 @@ def test_a_merged_cell_counts_for_all_its_rows(root, tmp_path):
     assert labels_of(root, path)[:4] == ["a", "a", None, "b"]
 
 
-@pytest.mark.parametrize("marks", [("0.0", "1.0"), ("FALSE", "TRUE"), ("", "x")])
+@pytest.mark.parametrize("marks", [("0.0", "1.0"), ("0,000", "1E+00"), ("FALSE", "TRUE"), ("", "x")])
 def test_one_column_for_each_class(marks, root, table):
     cells = ["\t".join(marks[label == one] for one in "abc") for label in ABC]
     assert labels_of(root, table("a\tb\tc", [*cells, "14\t13\t13"], [*NAMES, "Total"])) == ABC
     assert labels_of(root, table("a\tb\tc", ["1\t1\t0", *cells[1:]])) == [None, *ABC[1:]]
+    with pytest.raises(UsageError, match="line 2: '#REF!' is neither"):
+        read(root, labels=table("a\tb\tc", ["#REF!\t0\t0", *cells[1:]]))
 
 
 def test_independent_findings_are_not_one_hot(root, table):

@@ -29,6 +29,7 @@ from torch import Tensor
 
 from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
+    raise_if_no_room,
     watched,
 )
 from stopgrad.data.sources.decoding.formats import arrays, channel_files, dicom, jpeg2000, nifti, tiff
@@ -72,6 +73,7 @@ SUFFIXES = frozenset(
 #: (height, width) of an upright image -> the factor (1, 2, 4 or 8) by which its sides may be divided
 Shrink = Callable[[int, int], int]
 Header = tuple[int, int, Form, tuple[int, ...]]
+_UNKNOWN_SIZE = 1 << 26  # values that are assumed before the header is read: WebP takes its memory for that
 _SMALL = 1 << 16  # for files up to this many bytes, Pillow's header takes about as long as the decoding
 _SMALL_PIXELS = 1 << 22  # a small file that claims more pixels is left to Pillow, which limits their number
 
@@ -215,22 +217,25 @@ def open_raster(source: str | IO[bytes], reading: Reading | None = None) -> Iter
 @contextmanager
 def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[bytes], "Image | Raster"]]:
     """Open an image and yield its file and the image. Exceptions become those of `read_image`."""
-    images, head = pillow(), b""
+    images, head, values = pillow(), b"", _UNKNOWN_SIZE
     try:
         with watched(source) if isinstance(source, str) else source as file, ExitStack() as stack:
             if not (head := file.read(dicom.HEAD)):
                 raise ValueError("empty file")
             file.seek(0)
             if decoder > 1 and (raster := _raster(file, head, stack)) is not None:
+                values = raster.height * raster.width * raster.form.bands
                 yield file, raster
                 return
             with images.open(file) as image:
                 check_size(image.height, image.width)
+                values = image.height * image.width * 4
                 yield file, image
     # decoders raise many exceptions on damaged input: OSError, SyntaxError, ValueError, RuntimeError,
     # struct.error, IndexError, DecompressionBombError ...
     except Exception as error:
         raise_if_machine(error, source)
+        raise_if_no_room(values, source)
         reason = _reason(source, error)
         if dicom.starts_as_dicom(head) and not isinstance(error, MissingExtra):
             # pydicom quotes damaged elements, which may reach into the patient's name

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO, Any
 
+import numpy as np
+
 from stopgrad.errors import ReadFailure
 
 _NO_MEMORY = re.compile(
@@ -18,6 +20,7 @@ _NO_MEMORY = re.compile(
 """How decoders that raise no `MemoryError` say it."""
 _OF_CONTENT = (None, errno.EINVAL, errno.EOVERFLOW, errno.EISDIR, errno.ENAMETOOLONG)
 """Decoders raise `OSError` without a number, and a damaged header can lead to an impossible position."""
+_BYTES_A_VALUE = 8
 _CHECKED_READ = 1 << 24
 
 
@@ -43,6 +46,14 @@ def raise_if_machine(error: BaseException | None, source: object) -> None:
         ):
             raise _failure(error, name) from error
         error = error.__cause__
+
+
+def raise_if_no_room(values: int, source: object) -> None:
+    """Raise `ReadFailure` if there is no memory to decode so many values. Some codecs call that damage."""
+    try:
+        np.empty(values * _BYTES_A_VALUE, np.uint8)  # only reserved, never used
+    except MemoryError as error:
+        raise_if_machine(error, source)
 
 
 def _failure(error: OSError, name: str) -> ReadFailure:

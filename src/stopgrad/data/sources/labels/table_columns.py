@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import chain
 
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
@@ -74,8 +75,12 @@ class Columns:
         return "folder" in self.places and heading(self.titles[self.places["folder"]]) in _FOLDERS
 
 
+@lru_cache(maxsize=256)
 def _mark(cell: str) -> str:
-    return _plain(cell).casefold()
+    try:
+        return f"{float(cell.replace(',', '.')):.15g}"
+    except ValueError:
+        return cell.casefold()
 
 
 def _is_mark(cell: str) -> bool:
@@ -232,7 +237,7 @@ class _Search(Columns):
         unused = [at for at in sorted([*self.left(), *empty]) if at not in self.places.values()]
         # a row of totals names no image
         rows = [row for row in self.rows if self.files.knows(row[self.places["image"]])] or self.rows
-        return [at for at in unused if all(_is_mark(row[at]) for row in rows)]
+        return [at for at in unused if sum(_is_mark(row[at]) for row in rows) >= 0.95 * len(rows)]
 
     def find_folders(self) -> None:
         """Find a column with the folder of each file. It may have another role too."""
