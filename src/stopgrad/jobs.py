@@ -265,7 +265,12 @@ def probe(
         )
     figures = probe_with_copies(loaded.encoder, loaded.embedder, dataset, loaded.settings.evaluation)
     about = {"run": str(run), "data": settings.name, "step": loaded.step}
-    return {**about, **figures, "read": what_was_read(dataset), "skipped": skipped}
+    return {
+        **about,
+        **figures,
+        "read": what_was_read(dataset, loaded.embedder.resize.fit),
+        "skipped": skipped,
+    }
 
 
 @names_checked()

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+import stopgrad as sg
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources import load_all, load_dataset
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
@@ -74,3 +75,19 @@ def test_cellpose_outputs(tmp_path):
     write(tmp_path, "a.tif", "a_cp_masks.png", "a_flows.tif", "a_cp_output.png", "lava_flows.tif")
     assert list(read(tmp_path)[0]) == ["a.tif", "lava_flows.tif"]
     assert len(read(tmp_path, rules=3)[0]) == 5
+
+
+@pytest.mark.usefixtures("quick_probes")
+def test_embed_and_the_export_join_the_channels_of_a_new_folder(tmp_path):
+    for name in ("data", "new"):
+        plate(folder := tmp_path / name, "w1,w2", dtype="uint16")
+    data = {"name": str(tmp_path / "data"), "channel_files": "w1,w2"}
+    sg.pretrain(
+        data, out=(run := tmp_path / "run"), recipe="digits-smoke", epochs=1, batch_size=2, quiet=True
+    )
+    sg.embed(run, out := tmp_path / "v.npz", folder, quiet=True)
+    Image.fromarray(VALUES[0, 3].astype("uint16")).save(folder / "field0_w2.png")
+    assert sg.embed(run, out, folder, quiet=True)["reused"] == 9
+    encoder = sg.load_encoder(run / "exported")
+    expected = encoder(encoder.transform(np.dstack(VALUES[0, [0, 3]]).astype("uint16"))[None]).detach()
+    np.testing.assert_allclose(np.load(out)["vectors"][:1], expected, atol=1e-5 * float(expected.max()))

@@ -44,3 +44,15 @@ def test_the_training_embed_and_the_export_agree(pages, stopgrad, quick_probes, 
         with np.load(tmp_path / "v.npz") as file:
             vectors = dict(zip(file["ids"], file["vectors"], strict=True))
         np.testing.assert_allclose([vectors[name] for name in shown.ids], wanted, atol=1e-5)
+
+
+@pytest.mark.parametrize("fit", ["crop", "pad"])
+def test_content_at_the_edge(fit, pages, quick_probes, tmp_path):
+    """The pages differ only in their heads. A crop says that it loses them, and its advice works."""
+    summary = sg.pretrain(
+        pages, out=tmp_path, fit=fit, recipe="digits-smoke", epochs=1, batch_size=4, quiet=True
+    )
+    embedded = sg.embed(tmp_path, tmp_path / "v.npz", pages, quiet=True)
+    for notes in (summary["read"]["notes"], embedded["notes"]):
+        assert any("leaves out 67 % of 24 images" in note for note in notes) == (fit == "crop")
+    assert (np.ptp(np.load(tmp_path / "v.npz")["vectors"], axis=0).max() < 1e-5) == (fit == "crop")

@@ -39,6 +39,8 @@ class Images:
     skipped: tuple[Skipped, ...]
     notes: tuple[str, ...]
     selection: PartName = "all"
+    oblong: tuple[int, float] = (0, 0.0)
+    """As `Partition.oblong`, if these are all images of the data."""
 
     @classmethod
     def find(cls, settings: DataSettings, named: bool, part: PartName) -> "Images":
@@ -58,7 +60,8 @@ class Images:
     @classmethod
     def _of_files(cls, settings: DataSettings) -> "Images":
         found = load_all(settings)
-        return cls(found.images, found.classes, found.split, found.skipped, found.partition.notes)
+        notes, oblong = found.partition.notes, found.partition.oblong
+        return cls(found.images, found.classes, found.split, found.skipped, notes, oblong=oblong)
 
     @classmethod
     def _joined(cls, dataset: Dataset) -> "Images":

@@ -15,6 +15,7 @@ import numpy as np
 
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.sources.describe import crop_notes
 from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import fingerprint, keys_of
@@ -69,6 +70,7 @@ def run(
             recognised, unreadable = _compute(rounds, len(missing), saved, keys, fabric)
         with phase("Writing the file", kept=False):
             written = on_first(fabric, partial(_write, images, unreadable, saved, keys, backup))
+    written["notes"] = [*crop_notes(images.oblong, loaded.embedder.resize.fit), *written["notes"]]
     return {**written, "reused": reused + recognised} if fabric.is_global_zero else {}
 
 

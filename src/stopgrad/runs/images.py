@@ -10,13 +10,14 @@ from pydantic import ValidationError
 
 from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings
-from stopgrad.data.sources.describe import describe
+from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
 from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
 from stopgrad.progress import display
+from stopgrad.resize import Fit
 from stopgrad.run import RunFolder
 
 log = logging.getLogger(__name__)
@@ -28,9 +29,9 @@ def store_splits(folder: RunFolder, dataset: Dataset, settings: DataSettings) ->
         keep_splits(folder.splits, dataset.partition, settings.workers)
 
 
-def what_was_read(dataset: Dataset) -> dict[str, Any] | None:
-    """Return the entry ``read`` of a summary; None for a data set with fixed parts."""
-    return None if dataset.partition is None else dataset.partition.to_dict()
+def what_was_read(dataset: Dataset, fit: Fit = "squeeze") -> dict[str, Any] | None:
+    """Return the entry ``read`` of a summary, for an encoder's ``fit``; None for a set with fixed parts."""
+    return None if dataset.partition is None else with_crop_notes(dataset.partition.to_dict(), fit)
 
 
 def log_read(dataset: Dataset, show: bool) -> None:
@@ -91,7 +92,7 @@ def run_data(
     settings = (
         settings.read_as(own.reading) if same and folder_of(own) else settings
     )  # added files may differ
-    if kept is not None and (changes or {}).get("labels") not in (None, settings.labels):
-        settings = settings.but(rules=RULES)  # a new table is read as in a new run
+    if settings.rules > 1 and (changes or {}).get("labels") not in (None, settings.labels):
+        settings = settings.but(rules=RULES)  # a new table gets the present rules; 1 also decides pixels
     with following(kept if same else None):
         yield with_changes(settings, changes or {})

@@ -72,6 +72,8 @@ def write_summary(
         outcome: all other results.
     """
     found = diagnosis.to_dict()
+    # adapt crops only if it is told to
+    fit = settings.encoder.resize.fit if isinstance(settings, RunSettings) else "squeeze"
     summary = {
         **RunSummary(method=settings.method, data=settings.data.name, seed=settings.seed),
         **{name: nodes["z"][name] for name in ("std", "effective_rank", "alignment", "uniformity")},
@@ -79,7 +81,7 @@ def write_summary(
         **outcome,
         **{name: found[name] for name in ("verdict", "first_bad_step", "cause", "evidence", "fixes")},
         **nodes,
-        **RunSummary(read=what_was_read(dataset), skipped=[asdict(file) for file in dataset.skipped]),
+        **RunSummary(read=what_was_read(dataset, fit), skipped=[asdict(file) for file in dataset.skipped]),
         **RunSummary(run=str(folder.path), stopgrad=VERSION),
     }
     summary = SUMMARY.stamped(summary)

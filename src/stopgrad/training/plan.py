@@ -11,7 +11,7 @@ from typing import Any
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Skipped
-from stopgrad.data.sources.describe import describe
+from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
 from stopgrad.progress import clock
@@ -281,7 +281,7 @@ class Plan:
         shrunk = "" if stored is None else f", shrunk to {stored}x{stored} pixels"
         return [
             f"{self.images:,} images to train on and {self.held_out:,} to evaluate with{shrunk}",
-            *describe(self.read, self.skipped),
+            *describe(with_crop_notes(self.read, self.settings.encoder.resize.fit), self.skipped),
             f"{own.method} trains {own.encoder.name} ({self.weights / 1e6:.1f} million weights) at "
             f"{own.view_size}x{own.view_size} pixels for {own.epochs} epoch{'s' if own.epochs > 1 else ''}",
             *self._assumptions(),

@@ -1,10 +1,12 @@
 """What was read, in a few lines for plans and logs."""
 
 from collections.abc import Sequence
+from typing import Any
 
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parts import Skipped, summarise
 from stopgrad.files import JsonObject
+from stopgrad.resize import Fit
 
 
 def describe(read: JsonObject | None, skipped: Sequence[Skipped] = ()) -> list[str]:
@@ -25,3 +27,19 @@ def describe(read: JsonObject | None, skipped: Sequence[Skipped] = ()) -> list[s
         *([f"skipped: {summarise(skipped)}"] if skipped else []),
         *(f"note: {note}" for note in read["notes"]),
     ]
+
+
+def crop_notes(oblong: Sequence[float], fit: Fit) -> list[str]:
+    """Return a note on what an encoder that crops does not see, given `Partition.oblong`."""
+    count, share = oblong
+    if fit != "crop" or not count:
+        return []
+    return [
+        f"the encoder sees only the middle square, which leaves out {100 * share:.0f} % of "
+        f"{counted(int(count))}; a run with --fit squeeze or --fit pad sees everything"
+    ]
+
+
+def with_crop_notes(read: JsonObject | None, fit: Fit) -> dict[str, Any]:
+    """Add `crop_notes` to `Partition.to_dict`. An empty one stays empty."""
+    return {**read, "notes": [*crop_notes(read["oblong"], fit), *read["notes"]]} if read else {}

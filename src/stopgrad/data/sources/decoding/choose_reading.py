@@ -100,7 +100,8 @@ class _Files:
 
     def with_slices(self, reading: Reading) -> Reading:
         """Take the last axis of arrays for slices, if ``stack`` is given and finds no others."""
-        if reading.channels not in (None, 1) or not self.without_slices(reading):
+        is_open = reading.channels is None or (reading.channels == 1 and reading.range is None)
+        if not is_open or not self.without_slices(reading):
             return reading
         form, rows = next(iter(self.groups.items()))
         is_volume = form.bands > 4 and self.store.name(int(rows[0])).lower().endswith(".npy")

@@ -72,7 +72,14 @@ def partition_of(found: Found, rows: dict[str, Ints], labelled: bool, notes: Ite
         pixels=found.contents.says,
         measurements=found.measurements,
         losses=found.contents.losses,
+        oblong=_oblong(found.checks.height[everything], found.checks.width[everything]),
     )
+
+
+def _oblong(heights: Ints, widths: Ints) -> tuple[int, float]:
+    outside = 1 - np.minimum(heights, widths) / np.maximum(heights, widths)
+    shares = outside[outside.round(2) > 0.25]
+    return len(shares), round(float(shares.mean()), 2) if len(shares) else 0.0
 
 
 def by_permutation(rows: dict[str, Ints], count: int) -> dict[str, Ints]:

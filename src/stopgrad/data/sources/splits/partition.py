@@ -33,6 +33,7 @@ class Partition:
         pixels: bands, number types and range, in one line.
         measurements: for each row of the store its value or NaN, if a table has these instead of classes.
         losses: what the range takes from the images, if there is one.
+        oblong: how many images are longer than 4 to 3, and their mean share outside the middle square.
     """
 
     store: Store
@@ -47,6 +48,7 @@ class Partition:
     pixels: str = ""
     measurements: NDArray[np.float64] | None = None
     losses: RangeLosses | None = None
+    oblong: tuple[int, float] = (0, 0.0)
 
     @property
     def notes_so_far(self) -> list[str]:
@@ -79,6 +81,7 @@ class Partition:
             "groups": self.groups,
             "rows_without_file": self.rows_without_file,
             "pixels": self.pixels,
+            "oblong": list(self.oblong),
             "notes": self.notes_so_far,
         }
 
