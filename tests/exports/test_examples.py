@@ -59,6 +59,12 @@ def dicom(stem, i):
     scan.save_as(f"{stem}.dcm", enforce_file_format=True)
 
 
+def channels(stem, i):
+    for k in (1, 2):
+        exposed(f"{stem}_w{k}", i + k)
+
+
+READ_BY_US = ("mixed", "channel files", "slices last")
 KINDS = {
     "a range for each image": (exposed, {"range": "image"}),
     "stacks": (stack, {"stack": "max"}),
@@ -71,6 +77,8 @@ KINDS = {
     "grey": (ink, {"channels": 1}),
     "arrays": (lambda stem, i: np.save(stem, stripes(i, 5)), {}),
     "arrays, bands first": (lambda stem, i: np.save(stem, stripes(i, 5).T), {}),
+    "channel files": (channels, {"channel_files": "w1,w2"}),
+    "slices last": (lambda stem, i: np.save(stem, stripes(i, 7)), {"stack": "max"}),
     "deep png": (
         lambda stem, i: Image.fromarray((stripes(i) * 900).astype("uint16")).save(f"{stem}.png"),
         {},
@@ -93,7 +101,7 @@ def test_the_example_gives_the_pixels_of_the_decoder_for_all_files(kind, library
     part = load_dataset(DataSettings(**written(kind, tmp_path / "data")), in_memory=False).train
     transform = Transform(8, (0.0,) * part.channels, (1.0,) * part.channels, reading=part.reading)
     example = example_for(library, transform, sample_files(part))
-    assert example.needs_stopgrad == ("stopgrad" in example.text) == (kind == "mixed")
+    assert example.needs_stopgrad == ("stopgrad" in example.text) == (kind in READ_BY_US)
     raw = RawInput.of(part.reading) if library == "onnx" else None
     for i, name in enumerate(part.ids):
         exec(example.reader.code, names := {"np": np, "path": tmp_path / "data" / name})

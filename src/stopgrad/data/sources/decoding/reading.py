@@ -88,7 +88,7 @@ class Reading(Frozen):
         if self.bands and self.count not in (1, len(self.bands)) and (self.count, len(self.bands)) != (3, 1):
             raise ValueError(f"{len(self.bands)} bands do not give {self.count} channels; remove channels")
         newer = self.bands or self.range not in (None, "image") or self.nodata is not None
-        newer = newer or self.channel_files or self.bands_are_slices
+        newer = newer or bool(self.channel_files) or self.bands_are_slices
         if self.decoder == 1 and (newer or self.stack != "auto" or self.count not in (1, 3)):
             raise ValueError("decoder 1 reads only grey and colour at a fixed scale; set data.decoder=2")
         return self

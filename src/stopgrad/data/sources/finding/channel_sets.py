@@ -59,7 +59,7 @@ def with_joined_channels(index: Index, settings: DataSettings) -> Index:
         return index
     store, files = index.store, index.checks
     rows = {store.paths[row]: row for row in files.readable.tolist()}
-    sets = {tuple(paths): row for path, row in rows.items() if (paths := channel_paths(path, channels))}
+    sets = {tuple(named): row for path, row in rows.items() if (named := channel_paths(path, channels))}
     if rows and not sets:
         raise UsageError(f"data.channel_files={','.join(channels)}: no file of {store.place} has such a name")
     images, skipped = copy.deepcopy(files), []
