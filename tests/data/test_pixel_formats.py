@@ -453,3 +453,9 @@ def test_the_share_of_clipped_pixels_leaves_out_no_data_and_an_empty_border():
     losses = []
     read_image(io.BytesIO(written(np.save, values)), Reading(range=(100, 200)), on_loss=losses.append)
     assert losses == [(0.3, False)]
+
+
+@pytest.mark.parametrize(("top", "warned"), [(4095, True), (65535, False)])
+def test_8_bits_suit_only_an_encoder_with_a_customary_range(top, warned, recwarn):
+    pixels_of(last(picture()).astype("uint8"), Reading(range=(0, top)))
+    assert bool(recwarn.list) == warned

@@ -18,7 +18,7 @@ from stopgrad.data.sources.decoding.decode import (
 from stopgrad.data.sources.decoding.formats.arrays import from_array
 from stopgrad.data.sources.decoding.formats.raster import Values, check_size
 from stopgrad.data.sources.decoding.range_losses import ADVICE, FLATTENED, RangeLoss
-from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.sources.decoding.reading import TYPES, Reading
 from stopgrad.errors import ReadFailure, UsageError
 
 if TYPE_CHECKING:
@@ -64,7 +64,9 @@ def pixels_of(picture: "str | Path | Image | Values | Tensor", reading: Reading)
 def _of_range(losses: list[RangeLoss], reading: Reading) -> str | None:
     """Say what the range did to a picture. Python shows each text once, so there are only few of them."""
     if not losses:
-        has_range = reading.range not in (None, "image")
+        # a run that had 8-bit pictures too has a customary range, which suits them
+        spans = {span for dtype in TYPES for span in reading.spans_of(dtype) or ()}
+        has_range = not spans <= {(0, 1), (0, 255), (0, 65535)}
         return "the encoder's range is not applied to a picture of this number type" if has_range else None
     if not (loss := losses[0]).matters:
         return None
