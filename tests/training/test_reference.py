@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.config.parse import assignment, merge
 from stopgrad.config.reference import groups, page
 from stopgrad.config.resolve import resolve
@@ -54,6 +55,16 @@ def test_defaults_are_as_said():
     assert checked > 50
 
 
+def test_the_settings_of_adapt_are_explained_with_their_own_defaults():
+    top, sources, *_ = groups("adapt")
+    assert [setting.path for setting in top.settings] == list(AdaptSettings.model_fields)
+    assert (sources.settings[0].path, sources.settings[0].default) == ("sources[].weights", "needed")
+    for setting in top.settings:
+        assert setting.says.endswith(".")
+        if setting.default:
+            assert validate_adapt(assignment(f"{setting.path}={setting.default}")) == AdaptSettings()
+
+
 def test_a_part_a_single_one_and_none():
     assert [group.path for group in groups("optimizer")] == ["optimizer", "optimizer.predictor"]
     (only,) = groups("optimizer.lr")
@@ -67,5 +78,5 @@ def test_the_page_is_that_of_the_code():
     text = (Path(__file__).parents[2] / "docs/reference/settings.md").read_text()
     assert text == page(text), "run `make settings`"
     rows = [line for line in text.splitlines() if line.startswith("| `")]
-    assert len(rows) == len(ALL)
+    assert len(rows) == len(ALL) + sum(len(group.settings) for group in groups("adapt"))
     assert all(line.replace("\\|", "").count("|") == 5 for line in rows)

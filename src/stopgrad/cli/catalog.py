@@ -79,12 +79,12 @@ def settings(
     path: Annotated[
         str,
         typer.Argument(
-            help="What to explain, such as optimizer or optimizer.lr. Default: the top-level settings."
+            help="What to explain, such as optimizer, optimizer.lr or adapt. Default: the top-level settings."
         ),
     ] = "",
     as_json: Json = False,
 ) -> None:
-    """Explain the settings of `stopgrad pretrain`. Change them with --set or --config."""
+    """Explain the settings of `stopgrad pretrain` and `adapt`. Change them with --set or --config."""
     from stopgrad.config.reference import groups
 
     found = groups(path)

@@ -14,6 +14,7 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from stopgrad.catalog import CATALOG
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.auto import photographs
 from stopgrad.config.layers import KINDS
 from stopgrad.config.messages import models_in, tag_field
@@ -28,6 +29,7 @@ NAMES = {str: "text", int: "whole number", float: "number", bool: "true or false
 
 MADE = "<!-- made by: make settings -->\n"
 """Marks the start of the generated part of the page."""
+ADAPT = "adapt"
 LAST = (*OPTIONS, "views")
 WHOLE = ("pairing[", "views.")
 """Settings that the user always gives as a whole, so that recipes add no defaults."""
@@ -53,7 +55,8 @@ class Group:
 
     Attributes:
         path: path of the object, empty for the top level; "[]" stands for each entry of a list.
-        kind: for example "kind=ema", if the object has several kinds with different settings; else empty.
+        kind: for example "kind=ema", if the object has several kinds with different settings, or
+            "stopgrad adapt" for the settings of this command; else empty.
     """
 
     path: str
@@ -70,12 +73,16 @@ class Group:
 def groups(path: str = "") -> list[Group]:
     """Return all settings, or those at and below a path, grouped by object. The method's parts come last.
 
+    They are those of a training. The path "adapt" gives those of `stopgrad adapt` instead.
+
     Raises:
         UsageError: for an unknown path; the message suggests the nearest one.
 
     >>> [setting.path for group in groups("schedule") for setting in group.settings]
     ['schedule.name', 'schedule.warmup_epochs', 'schedule.final']
     """
+    if path == ADAPT:
+        return _of_adapt()
     known = sorted(_groups("", RunSettings), key=lambda group: re.split(r"\W", group.path)[0] in LAST)
     if not path:
         return known
@@ -93,7 +100,7 @@ def groups(path: str = "") -> list[Group]:
 def page(text: str) -> str:
     """Return the page with tables of all settings after its line `MADE`."""
     lines = [text.partition(MADE)[0] + MADE]
-    for group in groups():
+    for group in (*groups(), *groups(ADAPT)):
         lines += [f"## {group.title}", "", _escaped(group.says), ""]
         if group.settings:
             lines += ["| setting | values | default | |", "|---|---|---|---|"]
@@ -105,12 +112,18 @@ def page(text: str) -> str:
     return "\n".join(lines).rstrip() + "\n"
 
 
-def _groups(path: str, model: type[BaseModel], kind: str = "") -> Iterator[Group]:
+def _of_adapt() -> list[Group]:
+    """Return the settings of `stopgrad adapt`. Those below ``data`` are listed with a training's."""
+    found = _groups("", AdaptSettings, recipes=False)
+    return [replace(group, kind="stopgrad adapt") for group in found if not group.path.startswith("data")]
+
+
+def _groups(path: str, model: type[BaseModel], kind: str = "", recipes: bool = True) -> Iterator[Group]:
     fields = {
         name: field for name, field in model.model_fields.items() if not kind or name != tag_field(model)
     }
     prefix = f"{path}." if path else ""
-    settings = tuple(_setting(f"{prefix}{name}", field) for name, field in fields.items())
+    settings = tuple(_setting(f"{prefix}{name}", field, recipes) for name, field in fields.items())
     says = " ".join((model.__doc__ or "").partition("\n\n")[0].split())  # the first paragraph
     yield Group(path, kind, says, settings)
     shown = []
@@ -122,17 +135,20 @@ def _groups(path: str, model: type[BaseModel], kind: str = "") -> Iterator[Group
         for one in inner:
             tag = tag_field(one) if len(inner) > 1 else None
             own = "" if tag is None else f"{tag}={one.model_fields[tag].default}"
-            yield from _groups(f"{prefix}{name}{'[]' if _is_list(field.annotation) else ''}", one, own)
+            yield from _groups(
+                f"{prefix}{name}{'[]' if _is_list(field.annotation) else ''}", one, own, recipes
+            )
 
 
-def _setting(path: str, field: FieldInfo) -> Setting:
+def _setting(path: str, field: FieldInfo, recipes: bool) -> Setting:
+    """Describe a field. ``recipes`` says whether its command takes defaults from recipes."""
     bounds, models = _bounds(field.metadata), models_in(field.annotation)
     values = _values(field.annotation) + (f", {bounds}" if bounds else "")
     if values == "settings":
         default = ""
-    elif path.startswith(WHOLE) and field.is_required():
+    elif field.is_required() and (path.startswith(WHOLE) or not recipes):
         default = "needed"
-    elif field.is_required() or models or path in _set_by_recipes():
+    elif recipes and (field.is_required() or models or path in _set_by_recipes()):
         default = "by the recipe"
     else:
         default = _yaml(field.default)
