@@ -78,6 +78,7 @@ nav:
       - reference/verdicts.md
       - reference/formats.md
       - reference/compatibility.md
+      - reference/glossary.md
   - Measurements:
       - measurements/adapt.md
       - measurements/accuracy.md
@@ -107,6 +108,12 @@ nav:
           - papers/zhang2022.md
           - results/photographs.md
           - results/features.md
+      - The ledger:
           - results/ledger.md
+          - results/ledger/tian2021.md
+          - results/ledger/halvagal2023.md
+          - results/ledger/raft2021.md
+          - results/ledger/zhang2022.md
+          - results/ledger/stopgrad.md
   - Development:
       - Architecture: architecture.md

@@ -34,12 +34,21 @@ def test_check_passes_on_what_write_wrote(pages):
     assert (pages / "ledger.html").stat().st_size > 10**6
 
 
+def test_each_paper_has_a_page_that_the_overview_links_to(pages):
+    overview = (pages / "ledger.md").read_text()
+    assert "-made" not in overview
+    assert "- rules corrected after their first results: 0 of 2\n" in overview
+    for paper in ("tian2021", "zhang2022"):
+        assert f"](ledger/{paper}.md)" in overview
+        assert re.findall(r"### (.*)", (pages / f"ledger/{paper}.md").read_text()) == [f"{paper}-made"]
+
+
 def test_photographs_stand_beside_digits_and_the_page_says_where_they_disagree(pages, store, fill):
     photographs = replace(SCALES["photographs"], images="24 images, 2 classes, abc")
     spread = {"z.collapsed": 0.0, "linear_probe": 0.25}
     fill(trained().at(photographs), numbers=NUMBERS | {("plain", s): spread for s in (1, 2)})
     assert command.main(["--store", "store", "--write"]) == 0
-    page = (pages / "ledger.md").read_text()
+    page = "".join(path.read_text() for path in pages.rglob("*.md"))
     assert cells(page, "[zhang2022-made](#zhang2022-made)")[2:4] == ["holds", "does not hold here"]
     assert cells(page, "[zhang2022-made](#zhang2022-made)")[-2:] == ["6 min", "6 min"]
     assert f"- time on photographs: {(4 * 90 + 2) / 3600:.3g} hours of a core" in page
@@ -64,7 +73,7 @@ def test_a_second_store_gets_a_page_with_its_own_photographs(pages, store, fill,
     monkeypatch.setattr(command, "EXPERIMENTS", {claim.id: claim})
     fill(claim.at(replace(SCALES["photographs"], images="our images")))
     assert command.main(["--store", "store", "--write"]) == 0
-    ours = {path: path.read_text() for path in pages.iterdir()}
+    ours = {path: path.read_text() for path in pages.rglob("*.*")}
     assert claim.compared in ours[pages / "ledger.html"]
 
     second = TrialStore(Path("second"), store.source, store.environment)
@@ -80,7 +89,7 @@ def test_a_second_store_gets_a_page_with_its_own_photographs(pages, store, fill,
     assert ">25.0 ± 0.0 %</td>" in page
     assert "our images" not in page
     assert claim.compared not in page
-    assert {path: path.read_text() for path in pages.iterdir()} == ours
+    assert {path: path.read_text() for path in pages.rglob("*.*")} == ours
 
 
 @pytest.mark.parametrize("second", ["store", "missing"])
@@ -95,7 +104,7 @@ def test_check_names_the_first_difference_after_one_number_changed(pages, store,
     change(store, "0.00789", "0.00678")
     assert command.main(["--store", "store", "--check"]) == 1
     said = capsys.readouterr().err
-    assert "ledger.md" in said
+    assert "tian2021.md" in said
     assert any(line.startswith("-") and "0.00789" in line for line in said.splitlines())
     assert any(line.startswith("+") and "0.00678" in line for line in said.splitlines())
 
@@ -124,7 +133,7 @@ def test_a_papers_own_page_keeps_its_words_and_gets_the_verdicts(pages, store, c
     for _ in range(2):
         assert command.main(["--store", "store", "--write"]) == 0
         assert own.read_text().startswith("# Words\n\nof mine\n\n## Its ledger\n")
-        assert own.read_text().count("](../results/ledger.md#zhang2022-") == 1
+        assert own.read_text().count("](../results/ledger/zhang2022.md#zhang2022-") == 1
         assert "outdated" not in own.read_text()
     assert command.main(["--store", "store", "--check"]) == 0
 

@@ -25,7 +25,7 @@ from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
 from stopgrad.shell import escape_unprintable, quote
 
-PAGE = Path("docs/results/ledger.md")
+PAGE = Path("docs/results") / markdown.OVERVIEW
 HTML = PAGE.with_suffix(".html")
 PAPERS = Path("docs/papers")
 """Folder with a page for each paper. The verdicts on a paper's claims are written into its page."""
@@ -37,7 +37,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--store", type=Path, default=DEFAULT, help="folder of finished trials")
     what = parser.add_mutually_exclusive_group()
     what.add_argument(
-        "--write", action="store_true", help=f"write {PAGE}, {HTML} and the verdicts in {PAPERS}"
+        "--write", action="store_true", help=f"write the ledger in {PAGE.parent} and the verdicts in {PAPERS}"
     )
     what.add_argument(
         "--check", action="store_true", help="exit with 1 if a page is not what the store gives"
@@ -99,7 +99,7 @@ def pages(rows: Sequence[Row]) -> dict[Path, str]:
     Raises:
         UsageError: if a paper's page has no heading for its claims.
     """
-    found = {PAGE: markdown.render(rows), **record.files(rows)}
+    found = {PAGE.parent / name: text for name, text in markdown.pages(rows).items()} | record.files(rows)
     for name, own in tables.by_paper(rows).items():
         path = PAPERS / f"{name}.md"
         if path.is_file():

@@ -1,4 +1,4 @@
-"""The ledger as Markdown: `docs/results/ledger.md`."""
+"""The ledger as Markdown: an overview, `docs/results/ledger.md`, and a page for each paper."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -19,22 +19,46 @@ not computed: a language model wrote them after the runs.
 The pictures are on the HTML page that the same command writes. [On photographs](photographs.md) shows how to
 test a claim on your own images."""
 
-LEDGER = "../results/ledger.md"
-"""Link from a paper's own page to the ledger."""
+OVERVIEW = "ledger.md"
+RESULTS = "../results"
+"""Link from a paper's own page to the folder of the ledger."""
 CLAIMS = "\n## Its ledger\n"
 """Heading in a paper's own page. The command writes everything below it."""
 
 
+def pages(rows: Sequence[Row]) -> dict[str, str]:
+    """Return path below docs/results -> text of the overview, and of the page for each paper's numbers."""
+    papers = tables.by_paper(rows)
+    return {OVERVIEW: _overview(rows)} | {_path(name): _numbers(name, own) for name, own in papers.items()}
+
+
 def render(rows: Sequence[Row]) -> str:
-    """Return the whole page; the same rows give the same text."""
+    """Return all pages as one text; the same rows give the same text."""
+    return "\n".join(pages(rows).values())
+
+
+def _path(paper: str) -> str:
+    return f"ledger/{paper}.md"
+
+
+def _overview(rows: Sequence[Row]) -> str:
+    links = "\n".join(f"- [{plain(tables.NAMES[name])}]({_path(name)})" for name in tables.by_paper(rows))
     facts = "\n".join(f"- {plain(name)}: {plain(value)}" for name, value in tables.facts(rows))
-    blocks = [HEAD, facts, table(tables.counts(rows))]
-    for paper, own in tables.by_paper(rows).items():
-        blocks += [f"## {plain(tables.NAMES[paper])}", table(tables.claims(own), link="")]
-        blocks += [block for row in own for block in _experiment(row)]
+    blocks = [HEAD, links, table(tables.counts(rows)), facts]
     blocks += [f"## {theory_vs_runs.HEADING}", plain(theory_vs_runs.ABOUT)]
     for heading, text, numbers, _ in theory_vs_runs.content(rows):
         blocks += [f"### {heading}", plain(text), *map(table, numbers)]
+    return "\n\n".join(blocks) + "\n"
+
+
+def _numbers(paper: str, rows: Sequence[Row]) -> str:
+    blocks = [
+        f"# {plain(tables.NAMES[paper])}",
+        f"Written by `{tables.COMMAND}`. [The overview](../{OVERVIEW}) says how to read this page.",
+        table(tables.claims(rows), link=""),
+        "## Claims",
+        *(block for row in rows for block in _experiment(row)),
+    ]
     return "\n\n".join(blocks) + "\n"
 
 
@@ -49,8 +73,9 @@ def paper(page: str, rows: Sequence[Row]) -> str:
         raise UsageError(f"no heading '{CLAIMS.strip()}', under which the paper's claims are written")
     head = ("claim", "", tables.FIRST, *(f"on {scale}" for scale in tables.scales(rows)))
     claims = tables.Table(head, tuple(line[: len(head)] for line in tables.claims(rows).rows))
-    said = f"Written by `{tables.COMMAND}`; the numbers are in [the ledger]({LEDGER})."
-    return f"{words}{heading}\n{said}\n\n{table(claims, link=LEDGER)}\n"
+    ledger = f"{RESULTS}/{_path(rows[0].experiment.paper)}"
+    said = f"Written by `{tables.COMMAND}`; the numbers are in [the ledger]({ledger})."
+    return f"{words}{heading}\n{said}\n\n{table(claims, link=ledger)}\n"
 
 
 def plain(text: str) -> str:
