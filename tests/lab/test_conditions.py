@@ -2,11 +2,15 @@
 
 import pytest
 
-from stopgrad.lab.ledger.rules import After, All, HoldsIf
+from stopgrad.lab.ledger.rules import After, All, Given, HoldsIf
 from stopgrad.lab.papers import EXPERIMENTS
 
 # their conditions say how the same quantity is measured
-OTHER_MEASURE = {"raft2021-fig3": {"entropy"}, "zhang2022-bn": {"z.healthy"}}
+OTHER_MEASURE = {
+    "raft2021-fig3": {"entropy"},
+    "zhang2022-bn": {"z.healthy"},
+    "zhang2022-fig5c": {"lowest", "peak"},
+}
 CONDITIONAL = [
     (name, rule)
     for name, claim in EXPERIMENTS.items()
@@ -19,8 +23,8 @@ def demands(rule):
     """Measure, kind and limits of each check, without its arms."""
     if isinstance(rule, All):
         return set().union(*map(demands, rule.rules))
-    if isinstance(rule, HoldsIf | After):
-        return demands(rule.check if isinstance(rule, After) else rule.conditional)
+    if isinstance(rule, HoldsIf | After | Given):
+        return demands(rule.conditional if isinstance(rule, HoldsIf) else rule.check)
     limits = [getattr(rule, name, None) for name in ("by", "margin", "low", "high", "fraction")]
     return {(measure, type(rule), *limits) for _, measure in rule.reads()}
 

@@ -18,8 +18,10 @@ def test_the_committed_trials_are_reused():
     """If this fails, a default or a recipe has changed, or the function of a claim has moved."""
     store = TrialStore(Path(__file__).parents[2] / DEFAULT)
     scale = replace(SCALES["photographs"], images=store.images)
-    one_a_paper = ("tian2021-fig2", "halvagal2023-isoloss", "raft2021-tbl1", "zhang2022-tbl1")
-    jobs = runner.plan([*EXPERIMENTS.values(), *(EXPERIMENTS[name].at(scale) for name in one_a_paper)], 1)
+    on_photographs = ("tian2021-fig2", "raft2021-tbl1", "zhang2022-tbl1")
+    jobs = runner.plan([*EXPERIMENTS.values(), *(EXPERIMENTS[name].at(scale) for name in on_photographs)], 1)
+    at_one_rate = replace(EXPERIMENTS["halvagal2023-isoloss"], rule_at={})
+    jobs |= runner.plan([at_one_rate.at(scale)], 1)
     features = replace(SCALES["features"], images=store.images_of_features)
     on_features = ("tian2021-tbl3", "raft2021-lpi", "zhang2022-tbl2")
     jobs |= runner.plan([EXPERIMENTS[name].at(features) for name in on_features], 1)

@@ -13,8 +13,10 @@ from stopgrad.lab.ledger.rules import (
     CONDITIONAL,
     FAILS,
     HOLDS,
+    UNREACHABLE,
     After,
     All,
+    Given,
     Greater,
     HoldsIf,
     Indistinguishable,
@@ -37,12 +39,12 @@ THEOREMS = {"thm4.1": HOLDS, "thm5.1": HOLDS, "remark": CONDITIONAL, "appi": CON
 
 
 def test_all_ids_are_there():
-    assert BY_ID.keys() == {*TRAINED, *TRAINING_INSIDE, *THEOREMS}
+    assert BY_ID.keys() == {*TRAINED, *TRAINING_INSIDE, *THEOREMS, "collapse"}
 
 
 def parts(rule):
     """The comparisons that a claim rests on; of a condition, those under it."""
-    if isinstance(rule, After):
+    if isinstance(rule, After | Given):
         return parts(rule.check)
     if isinstance(rule, HoldsIf):
         return parts(rule.conditional)
@@ -135,6 +137,25 @@ def test_a_condition_excuses_another_beta_but_no_part_of_a_claim(name, part):
         numbers = against(part, numbers)
     assert part in general(BY_ID[name].rule)
     assert BY_ID[name].rule.judge(numbers).outcome == (CONDITIONAL if name == "fig5" else FAILS)
+
+
+def test_an_encoder_that_starts_uniform_cannot_refute_that_training_spreads_it():
+    numbers = papers(BY_ID["fig5"])
+    numbers[START.name] = {seed: {"h.uniformity": -2.5} for seed in numbers[START.name]}
+    assert BY_ID["fig5"].rule.judge(numbers).outcome == UNREACHABLE
+
+
+@pytest.mark.parametrize("name", ["tbl1", "fig4", "collapse"])
+def test_an_encoder_that_does_not_crowd_refutes_the_claim_except_on_features(name):
+    claim = BY_ID[name]
+    numbers = papers(claim)
+    for row in numbers["BYOL, none"].values():
+        row["z.collapsed"] = 1.0
+    assert claim.rule.judge(numbers).outcome == HOLDS
+    for row in numbers["BYOL, none"].values():
+        row |= {"h.uniformity": -2.5, "linear_probe": 0.5}
+    assert claim.rule.judge(numbers).outcome == FAILS
+    assert claim.rule_at["features"].judge(numbers).outcome == UNREACHABLE
 
 
 def same_for_all(experiment, **of_arm):

@@ -14,6 +14,7 @@ from stopgrad.lab.ledger.rules import (
     All,
     Always,
     Collapses,
+    Given,
     Greater,
     HoldsIf,
     Indistinguishable,
@@ -37,6 +38,24 @@ def numbers(measure="m", seeds=True, **arms):
 
 def outcome(rule, given):
     return rule.judge(given).outcome
+
+
+@pytest.mark.parametrize(
+    ("premise", "outcomes"),
+    [
+        (1, [HOLDS, UNDECIDED, FAILS]),
+        (0, [HOLDS, UNDECIDED, UNDECIDED]),
+        (-1, [HOLDS, UNREACHABLE, UNREACHABLE]),
+    ],
+)
+def test_a_check_fails_only_if_its_premise_holds(premise, outcomes):
+    rule = Given(Within("premise", "m", low=0), Within("effect", "m", low=0))
+    assert rule.arms() == {"premise", "effect"}
+    assert [outcome(rule, numbers(premise=premise, effect=effect)) for effect in (1, 0, -1)] == outcomes
+
+
+def test_a_claim_is_not_refuted_if_its_condition_cannot_be_tested():
+    assert outcome(HoldsIf("c", Within("a", "m", low=0), Unreachable("why")), numbers(a=-1)) == UNREACHABLE
 
 
 def test_greater_needs_an_interval_above_zero():

@@ -20,7 +20,7 @@ from stopgrad.lab.ledger import runner, scale
 from stopgrad.lab.ledger.control import untrained
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.scale import SCALES
-from stopgrad.lab.ledger.schema import EPOCHS, Arm, Experiment
+from stopgrad.lab.ledger.schema import EPOCHS, FULL_SCALES, Arm, Experiment
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.zhang2022.tbl6 import bias_to_center
 
@@ -63,6 +63,10 @@ def test_arms_at_a_scale_differ_where_they_do_on_digits():
         here = experiment.trials(1)
         there = experiment.at(SCALES["cifar10"]).trials(1)
         assert len({of[1].identity for of in here.values()}) == len({of[1].identity for of in there.values()})
+
+
+def test_the_claims_know_which_scales_are_full():
+    assert list(FULL_SCALES) == WHOLE
 
 
 def test_the_papers_recipes():
@@ -139,7 +143,8 @@ def test_runs_on_photographs_are_short_and_follow_the_papers():
     for experiment in TRAINING:
         epochs = PHOTOGRAPHS.base(experiment.paper)["epochs"]
         for arm, settings in settings_of(experiment, "photographs").items():
-            asked = next(a.changes.get("epochs", EPOCHS) for a in experiment.arms if a.name == arm)
+            arms = (*experiment.arms, *experiment.arms_at.get("photographs", ()))
+            asked = next(a.changes.get("epochs", EPOCHS) for a in arms if a.name == arm)
             assert settings.epochs == max(1, round(asked * epochs / EPOCHS))
             assert (settings.device, settings.precision, settings.threads) == ("auto", "fp32", 1)
     # 0.03 and 4e-4 with four times our loss, at a constant rate, from a target of its own
@@ -168,7 +173,7 @@ def test_on_photographs_only_what_the_rule_reads_is_run_with_three_seeds():
         there = experiment.at(PHOTOGRAPHS)
         if experiment.trains:
             assert {arm.name for arm in there.arms} == there.rule.arms()
-            assert there.seeds == experiment.seeds[:3]
+            assert there.seeds == experiment.seeds[:3] or experiment.id == "tian2021-tbl9"
         else:
             assert there is experiment
     symmetric = "eta 0.003, symmetric"
@@ -187,7 +192,7 @@ def test_exact_trials_are_the_same_and_the_untrained_encoder_is_that_of_the_scal
     assert all(job.minutes > 0 for job in jobs.values())
     # papers with the same encoder have the same one on photographs
     several = [EXPERIMENTS[name].at(PHOTOGRAPHS) for name in ("tian2021-tbl9", "zhang2022-tbl2")]
-    assert sum(job.trial.function is untrained for job in runner.plan(several).values()) == 3
+    assert sum(job.trial.function is untrained for job in runner.plan(several, 3).values()) == 3
 
 
 def packed(path, folder, files):

@@ -94,10 +94,11 @@ def test_the_papers_own_numbers_support_its_claim_and_their_mirror_images_do_not
     # the order on digits is not ImageNet's numbers
     supported = CONDITIONAL if name == "tian2021-tbl9" else HOLDS
     assert experiment.rule.judge(papers(experiment)).outcome == supported
-    assert experiment.rule.judge(papers(experiment, sign=-1)).outcome == FAILS
+    rule = experiment.rule_at.get("stl10", experiment.rule)
+    assert rule.judge(papers(experiment, sign=-1)).outcome == FAILS
     # noise alone rules out a crash, but not a small gain
     flat = FAILS if name in ("tian2021-tbl3", "tian2021-tbl3-mlp", "tian2021-tbl5") else UNDECIDED
-    assert experiment.rule.judge(papers(experiment, sign=0)).outcome == flat
+    assert rule.judge(papers(experiment, sign=0)).outcome == flat
 
 
 def only(experiment, chosen):
@@ -144,7 +145,18 @@ def test_a_smaller_effect_than_a_crash_refutes_the_claim(name):
         arm: {seed: {PROBE: 0.8 * flat[arm][seed][PROBE] + 0.2 * v[PROBE]} for seed, v in of_seed.items()}
         for arm, of_seed in full.items()
     }
-    assert experiment.rule.judge(numbers).outcome == FAILS
+    assert experiment.rule_at.get("stl10", experiment.rule).judge(numbers).outcome == FAILS
+
+
+@pytest.mark.parametrize("name", ["tian2021-tbl5", "tian2021-fig6"])
+@pytest.mark.parametrize(("symmetric", "outcome"), [(0.4, FAILS), (0.7, UNREACHABLE)])
+def test_a_rescue_can_fail_only_where_something_crashes(name, symmetric, outcome):
+    claim = TRAINED[name]
+    rows = {
+        arm.name: {PROBE: symmetric if arm.changes.get("predictor", {}).get("symmetric") else 0.7}
+        for arm in claim.arms
+    }
+    assert claim.rule.judge(seeded(rows, claim.seeds)).outcome == outcome
 
 
 def test_freq_5_no_better_than_freq_1_refutes_the_claim():
@@ -175,7 +187,12 @@ def test_directpred_may_beat_two_layers_but_not_fall_behind():
     ],
 )
 def test_figure_6_is_decided_by_the_gain_over_alpha_p_1(theory, group, outcome):
-    gains = {"alpha_p 1": 0.0, "alpha_p 5": theory, "alpha_p 5, decay of a group": group}
+    gains = {
+        "free, alpha_p 1": 0.3,
+        "alpha_p 1": 0.0,
+        "alpha_p 5": theory,
+        "alpha_p 5, decay of a group": group,
+    }
     noise = random.Random(0)
     numbers = {
         arm: {seed: {PROBE: 0.4 + gain + noise.gauss(0, 0.002)} for seed in (1, 2, 3, 4, 5)}

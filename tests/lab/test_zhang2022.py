@@ -4,7 +4,7 @@ import pytest
 import torch
 from torch.nn.functional import normalize
 
-from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS
+from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.papers.zhang2022 import (
     covariance,
@@ -64,7 +64,10 @@ PICTURES = {
     },
     "zhang2022-fig5a": {arm: {"eta_p": -0.5, "eta_z": 0.2} for arm in ("SimSiam", "no final BN")},
     "zhang2022-fig5b": {name: {"gain": 0.6} for name, _, _ in READINGS},
-    "zhang2022-fig5c": {"all": {"lowest": 0.6, "peak": 0.1, "o_e": 0.0, "length": 0.05}},
+    "zhang2022-fig5c": {
+        "all": {"lowest": 0.6, "peak": 0.1, "o_e": 0.0, "length": 0.05, "own": 0.9},
+        **{end.name: {"own": 0.6, "o_e": 0.0} for end in fig5c.ENDS},
+    },
     "zhang2022-fig6": {
         "SimSiam": {"covariance": 1.0, "fall": 0.5},
         "InfoNCE": {"covariance": 1.0, "fall": 0.5},
@@ -75,6 +78,7 @@ PICTURES = {
     },
     "zhang2022-mse": {"SimSiam": {PROBE: 0.67}, "unnormalised MSE": {PROBE: 0.4}},
     "zhang2022-tbl5": {
+        "one FC, tanh, with bias": {PROBE: 0.65, **vectors(FINE)},
         "one FC, tanh(W)": {PROBE: 0.65, **vectors(FINE)},
         f"bias{NO_BN}": {PROBE: 0.5, **vectors(FINE)},
     },
@@ -146,7 +150,7 @@ ALL_LOST, ALL_FINE = vectors(LOST), vectors(FINE)
         ("fig5a", {"SimSiam": {"eta_p": 0.5}}),
         ("fig5a", {"no final BN": {"product_error": 0.1}}),
         ("fig5b", {"batch-normalised": {"gain": -0.3}}),
-        ("fig5c", {"all": {"lowest": 0.2}}),
+        ("fig5c", {"all": {"lowest": 0.2}, "trained at 0.05": {"own": 0.2}}),
         ("fig5c", {"all": {"o_e": 0.1}}),
         ("fig6", {"InfoNCE without r_e": {"covariance": 0.5}}),
         ("fig8", {"temperature 5": {"covariance": 1.0}}),
@@ -163,10 +167,10 @@ ALL_LOST, ALL_FINE = vectors(LOST), vectors(FINE)
         ("tbl3", {"without r_e": {PROBE: 0.36}}),
         ("tbl4", in_both_readings("o_e", {PROBE: 0.7})),
         ("fig5a", {"SimSiam": {"eta_z": -0.2}}),
-        ("fig5c", {"all": {"peak": 1.0}}),
+        ("fig5c", {"all": {"peak": 1.0}, "trained at 1": {"own": 0.95}}),
         ("fig6", {"SimSiam": {"fall": 0.0}}),
         ("fig8", {"temperature 5": {PROBE: 0.8}}),
-        ("tbl5", {"one FC, tanh": {PROBE: 0.4}}),
+        ("tbl5", {"one FC, tanh": {PROBE: 0.4}, "one FC, tanh, with bias": {PROBE: 0.4}}),
         ("infonce", {"without r_e": {PROBE: 0.75}}),
     ],
 )
@@ -183,6 +187,8 @@ def test_numbers_against_the_claim_refute_it(name, rows):
         ("tbl4", {"r_e": ALL_LOST}),
         ("fig5b", {"l2-normalised": {"gain": 0.0}}),
         ("tbl5", {"bias": ALL_LOST}),
+        ("tbl5", {"one FC, tanh": {PROBE: 0.4}}),
+        ("fig5c", {"all": {"peak": 1.0}}),
         ("tbl6", {"MLP": {"cosine": 0.1}}),
         ("bn", {"l2, BN, MSE": ALL_LOST}),
     ],
@@ -215,6 +221,14 @@ def test_other_methods_keep_the_centre_out_of_the_gradient(seed):
         wrong = {"center_pull": naive["center_pull"], "centred_target": 0.5, "least": 0.1}[part.measure]
         changed = {None: numbers[part.arm][None] | {part.measure: wrong}}
         assert rule.judge({**numbers, part.arm: changed}).outcome == FAILS, str(part)
+
+
+@pytest.mark.parametrize(("steps", "outcome"), [(2_106, UNDECIDED), (175_000, FAILS)])
+def test_only_long_runs_refute_tables_5_and_6(steps, outcome):
+    bad = {PROBE: 0.4, "cosine": 0.1, "steps": steps}
+    for name, worse in (("tbl5", "one FC"), ("tbl6", "MLP")):
+        rows = {arm.name: bad if worse in arm.name else {"steps": steps} for arm in BY_ID[name].arms}
+        assert judge(name, rows=rows) == outcome
 
 
 def test_arms_that_papers_share_are_one_trial():

@@ -185,6 +185,14 @@ def test_tanh_in_place_bounds_the_weights_and_pulls_them_to_zero():
     torch.testing.assert_close(predictor.linear.weight.detach(), signs * expected, rtol=0.01, atol=0)
 
 
+@pytest.mark.parametrize("reading", ["in-place", "reparameterised"])
+def test_tanh_leaves_the_bias_alone(reading):
+    predictor = TanhFc(reading=reading, bias=True, normalise=False).build(DIM)
+    torch.nn.init.constant_(predictor.linear.bias, 3.0)
+    predictor.after_step(())
+    assert predictor(torch.zeros(1, DIM)).tolist() == [[3.0] * DIM]
+
+
 def test_tanh_reparameterised_bounds_what_is_applied_and_leaves_the_weight():
     predictor = TanhFc(reading="reparameterised").build(DIM).double()
     nn.init.normal_(predictor.linear.weight, std=2)

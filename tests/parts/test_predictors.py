@@ -46,6 +46,7 @@ PREDICTORS = [
     Bias(normalise=False),
     TwoFc(hidden=16),
     TanhFc(),
+    TanhFc(bias=True),
     TanhFc(reading="reparameterised"),
     Spectral(),
     Spectral(eps_form="text"),

@@ -22,15 +22,15 @@ def reproduce(
     names: Annotated[
         list[str],
         typer.Argument(
-            metavar="list | all | ID...", help="Experiments to run. 'list' only shows their names."
+            metavar="list | all | headlines | ID...",
+            help="Experiments to run. 'list' only shows their names. 'headlines' are the main ones.",
         ),
     ],
     seeds: Annotated[
         int | None,
         typer.Option(
             min=1,
-            help="Number of seeds for each training. Default: 5, 3 on photographs, 5 or 10 on features, "
-            "2 with --quick.",
+            help="Number of seeds for each training. Default: as 'list' shows, or 2 with --quick.",
         ),
     ] = None,
     jobs: Annotated[
@@ -80,7 +80,7 @@ def reproduce(
     An experiment consists of trials. Finished trials are reused, also after an upgrade.
     Exit status 1 if a trial failed.
     """
-    from stopgrad.lab.papers import EXPERIMENTS
+    from stopgrad.lab.papers import EXPERIMENTS, HEADLINES
 
     there = _scale(scale, data_dir, download, quick)
     if names == ["list"]:
@@ -88,8 +88,10 @@ def reproduce(
         return
     if names == ["all"]:
         names = list(EXPERIMENTS)
+    if names == ["headlines"]:
+        names = list(HEADLINES)
     if strangers := [name for name in names if name not in EXPERIMENTS]:
-        raise unknown("reproduce", strangers[0], ["list", "all", *EXPERIMENTS])
+        raise unknown("reproduce", strangers[0], ["list", "all", "headlines", *EXPERIMENTS])
     chosen = [EXPERIMENTS[name] for name in dict.fromkeys(names)]
 
     from stopgrad.lab.ledger import runner

@@ -30,6 +30,10 @@ STEPS = "steps"
 """The measure that gives the length of a training, see `After`."""
 NARROWED = "a condition left out a part of the claim, and all parts must now hold"
 """`Experiment.corrected` of claims that had such a condition, see `HoldsIf`."""
+WAITS = "runs that were too short for an effect counted against it"
+"""`Experiment.corrected` of claims that got an `After` later."""
+UNFAIR = "a set-up that cannot show an effect counted against it"
+"""`Experiment.corrected` of claims that got a `Given` later."""
 
 
 @dataclass(frozen=True)
@@ -341,6 +345,66 @@ class After(DecisionRule):
 
 
 @dataclass(frozen=True)
+class Given(DecisionRule):
+    """A check of an effect that only some set-ups can show, such as the rescue of a run that crashes.
+
+    The check can fail only if ``premise`` holds. If the premise fails, the effect is not reachable. For a
+    set-up that is known not to show it, the premise is `Unreachable`. A check that passes needs no premise.
+    """
+
+    premise: DecisionRule
+    check: DecisionRule
+
+    def __str__(self) -> str:
+        return f"{self.check} (it can fail only if this premise holds: {self.premise})"
+
+    def reads(self) -> tuple[tuple[str, str], ...]:
+        """See `DecisionRule.reads`."""
+        return self.check.reads() + self.premise.reads()
+
+    def _decide(self, numbers: Numbers) -> Verdict:
+        verdict, premise = self.check.judge(numbers), self.premise.judge(numbers)
+        if {verdict.outcome, premise.outcome} & {HOLDS, CONDITIONAL}:
+            return verdict
+        if premise.outcome == UNDECIDED:
+            why = f"{verdict.why}, and it is open whether this set-up can show the effect ({premise.why})"
+            return replace(premise, why=why, statistics=verdict.statistics)
+        why = f"{verdict.why}, but this set-up cannot show the effect ({premise.why})"
+        return Verdict(UNREACHABLE, why, verdict.statistics)
+
+
+@dataclass(frozen=True)
+class Tuned(DecisionRule):
+    """A check of methods, each at the best of several settings.
+
+    ``candidates`` gives the arms for each name that ``check`` reads. The arm with the highest mean of
+    ``measure`` is chosen, so this measure must come from other images than those of the check.
+    """
+
+    candidates: Mapping[str, tuple[str, ...]]
+    measure: str
+    check: DecisionRule
+
+    def __str__(self) -> str:
+        return f"with the arm of each method that has the highest {self.measure}: {self.check}"
+
+    def reads(self) -> tuple[tuple[str, str], ...]:
+        """See `DecisionRule.reads`."""
+        read = (*self.check.reads(), *((name, self.measure) for name in self.candidates))
+        return tuple((arm, measure) for name, measure in read for arm in self.candidates[name])
+
+    def _decide(self, numbers: Numbers) -> Verdict:
+        def score(arm: str) -> float:
+            return fmean(_values(numbers, arm, self.measure).values())
+
+        chosen = {name: max(arms, key=score) for name, arms in self.candidates.items()}
+        verdict = self.check.judge({name: numbers[arm] for name, arm in chosen.items()})
+        named = ", ".join(f'"{arm}"' for arm in chosen.values())
+        why = f"{self.measure} chose {named}; {verdict.why}"
+        return replace(verdict, why=why, statistics=verdict.statistics | {"chosen": chosen})
+
+
+@dataclass(frozen=True)
 class All(DecisionRule):
     """All of the rules hold.
 
@@ -423,6 +487,8 @@ class HoldsIf(DecisionRule):
         outcome = general.outcome
         if conditional.outcome == UNDECIDED and outcome != UNDECIDED:
             outcome, why = UNDECIDED, f"{why} ({conditional.why})"
+        elif conditional.outcome == UNREACHABLE and outcome == FAILS:
+            outcome, why = UNREACHABLE, f"{why} ({conditional.why})"
         uncertain = general.uncertain or conditional.uncertain
         return Verdict(outcome, why, statistics, uncertain, general.too_short or conditional.too_short)
 

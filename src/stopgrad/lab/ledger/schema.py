@@ -25,6 +25,9 @@ Kind = Literal["training", "exact"]
 SEEDS = (1, 2, 3, 4, 5)
 """Seeds of training experiments."""
 
+FULL_SCALES = ("cifar10", "cifar100", "stl10", "tiny-imagenet", "imagenet")
+"""The scales whose runs are as long as the papers'."""
+
 QUICK_SEEDS = 2
 QUICK: dict[str, Any] = {
     "recipe": "digits-smoke", "data": {"limit": 1024}, "epochs": 4, "evaluation": {"images": 256},
@@ -192,7 +195,7 @@ class Experiment:
         rule_at: name of a scale -> the rule there, if it cannot be ``rule``.
         corrected: what was wrong with arms or rule when results were first seen, and is right now; empty if
             they are as before the first run.
-        tried: if the claim fails or is undecided on digits: what was tried, what came out, and what was not
+        tried: if the claim is not confirmed on digits: what was tried, what came out, and what was not
             tried. It is written after the run, and decides nothing.
         compared: how our runs on photographs differ from those on digits, and why. It is written after the
             run too.

@@ -14,6 +14,7 @@ from stopgrad.lab.ledger.rules import (
     DecisionRule,
     HoldsIf,
     Outcome,
+    Tuned,
     Verdict,
 )
 from stopgrad.lab.ledger.scale import SCALES
@@ -26,14 +27,15 @@ from stopgrad.lab.page import measures
 COMMAND = "python -m stopgrad.lab.page --write"
 ABOUT = """\
 Every theorem, table and figure of the papers is an experiment. Its rule was fixed before the run, and only
-the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong. Networks
-are trained on digits; other scales have a column of their own. None is the papers' setting. A claim is
-undecided if an interval lies on both sides of its limit, or if the runs are too short for the effect. This
-verdict was added after the results on digits and photographs were known. The papers' numbers stand beside
-ours. Accuracies are from linear probes on test images. ± is the standard deviation
-over seeds. Intervals are 95 % confidence intervals, of paired differences where two arms are compared. They
-come from the bootstrap, or from Student's t for fewer than 5 seeds. A low accuracy never counts as
-collapse. Times are for one core. Click on a claim to see the numbers that decided."""
+the rule gives the verdict. If a rule had to be corrected later, the experiment says what was wrong.
+Networks are trained on digits; other scales have a column of their own. None is the papers' setting. A
+claim is undecided if an interval lies on both sides of its limit, or if the runs are too short for the
+effect. It is not reachable if the set-up cannot show the effect. Both distinctions were made after the
+results on digits and photographs were known. The papers' numbers stand beside ours. Accuracies are from
+linear probes on test images. ± is the standard deviation over seeds. Intervals are 95 % confidence
+intervals, of paired differences where two arms are compared. They come from the bootstrap, or from
+Student's t for fewer than 5 seeds. A low accuracy never counts as collapse. Times are for one core. Click
+on a claim to see the numbers that decided."""
 NAMES = {
     "tian2021": "Tian et al. 2021 (DirectPred)",
     "halvagal2023": "Halvagal et al. 2023 (IsoLoss)",
@@ -103,7 +105,9 @@ def facts(rows: Sequence[Row]) -> tuple[tuple[str, str], ...]:
     seeds = sorted({seed for row in rows for arm in row.records.values() for seed in arm if seed is not None})
     days = sorted(record.finished for record in found)
     missing = len(frozenset().union(*(row.missing for row in rows)))
+    corrected = sum(bool(row.experiment.corrected) for row in rows)
     return (
+        ("rules corrected after their first results", f"{corrected} of {len(rows)}"),
         ("trials", f"{len(found)}" + (f", {missing} are missing" if missing else "")),
         ("seeds of training", ", ".join(map(str, seeds)) or NONE),
         ("time", _hours(found)),
@@ -158,9 +162,12 @@ def why(row: Row) -> str:
 def notes(row: Row) -> dict[str, str]:
     """Return heading -> text of the notes that were added after the runs, if they apply to the verdicts."""
     there = row.photographs
+    unconfirmed = outcome(row) in (FAILS, UNREACHABLE, UNDECIDED)
     found = {
-        "What was tried on digits": row.experiment.tried if outcome(row) in (FAILS, UNDECIDED) else "",
-        "Digits and photographs": row.experiment.compared if there and there.verdict else "",
+        "What was tried on digits": row.experiment.tried if unconfirmed else "",
+        "Digits and photographs": row.experiment.compared
+        if there and (there.verdict or there.so_far)
+        else "",
     }
     return {heading: text for heading, text in found.items() if text}
 
@@ -336,6 +343,9 @@ def _parts(
         yield from _parts(rule.general, statistics.get("general"), depth + 1)
         yield Part(depth, f"under the condition '{rule.condition}'")
         yield from _parts(rule.conditional, statistics.get("conditional"), depth + 1, above)
+    elif isinstance(rule, Tuned):
+        yield Part(depth, f"with the arm of each method that has the highest {rule.measure}")
+        yield from _parts(rule.check, verdict, depth + 1)
     elif verdict and statistics:
         yield Part(depth, verdict["why"], reached)
     else:  # there are no numbers: not run yet, diverged, or not reachable

@@ -11,6 +11,15 @@ from types import ModuleType
 
 from stopgrad.lab.ledger.schema import Experiment
 
+HEADLINES = (
+    "stopgrad-methods",
+    "zhang2022-tbl2",
+    "tian2021-tbl9",
+    "halvagal2023-isoloss",
+    "raft2021-collapse",
+)
+"""The claims of `stopgrad reproduce headlines`: the collapse, and a main result of each paper."""
+
 
 def collect(package: ModuleType) -> dict[str, Experiment]:
     """Return the experiments in all files of a package by id, fig2 before fig10."""

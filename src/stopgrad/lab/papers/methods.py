@@ -2,7 +2,7 @@
 
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.rules import All, Collapses, Greater, Pooled
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Trained
 
 PROBE = "linear_probe"
 LEARNING = ("directpred", "simsiam", "byol")
@@ -11,7 +11,7 @@ COLLAPSE = (
     *(Collapses(method) for method in COLLAPSING),
     *(Greater("untrained", method, PROBE) for method in COLLAPSING),
 )
-OTHER_IMAGES = ("photographs", "features", "cifar10", "cifar100", "stl10", "tiny-imagenet", "imagenet")
+OTHER_IMAGES = ("photographs", "features", *FULL_SCALES)
 """The rule's accuracies are for digits. At these scales a method only has to beat the untrained encoder."""
 
 METHODS = Trained(

@@ -211,15 +211,18 @@ class TanhFc(PredictorOptions):
     k steps. reparameterised: p = tanh(W) z."""
     normalise: bool = True
     """Normalise vectors to length 1 first, as the paper does."""
+    bias: bool = False
+    """Add a learned vector b, to which tanh is not applied. The paper does not say whether there is one."""
 
     def build(self, dim: int) -> "TanhPredictor":
         return TanhPredictor(dim, self)
 
     def equation(self) -> str:
         z = "z_v/||z_v||" if self.normalise else "z_v"
+        b = " + b" if self.bias else ""
         if self.reading == "in-place":
-            return f"p_v = W {z}, W <- tanh(W) after each step"
-        return f"p_v = tanh(W) {z}"
+            return f"p_v = W {z}{b}, W <- tanh(W) after each step"
+        return f"p_v = tanh(W) {z}{b}"
 
 
 class TanhPredictor(Predictor):
@@ -228,11 +231,11 @@ class TanhPredictor(Predictor):
     def __init__(self, dim: int, settings: TanhFc):
         super().__init__()
         self.normalise, self.in_place = settings.normalise, settings.reading == "in-place"
-        self.linear = nn.Linear(dim, dim, bias=False)
+        self.linear = nn.Linear(dim, dim, bias=settings.bias)
 
     def forward(self, z: Tensor) -> Tensor:
-        weight = self.linear.weight
-        return linear(unit(z) if self.normalise else z, weight if self.in_place else weight.tanh())
+        weight = self.linear.weight if self.in_place else self.linear.weight.tanh()
+        return linear(unit(z) if self.normalise else z, weight, self.linear.bias)
 
     @torch.no_grad()
     def after_step(self, z: Sequence[Tensor], t: Sequence[Tensor] = ()) -> None:

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Survives
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Survives, Tuned
+from stopgrad.lab.ledger.schema import Arm, Result, Trained
 
 PROBE = "linear_probe"
 
@@ -14,25 +14,46 @@ SAME = {"target": {"kind": "same"}}
 NO_LOSS = 0.03
 """IsoLoss counts as working without EMA if its accuracy is lower by at most this."""
 
+ARMS = (
+    Arm("DirectPred", {"method": "directpred", **EPS}),
+    Arm("IsoLoss", {"method": "isoloss", **EPS}),
+    Arm("DirectPred, no EMA", {"method": "directpred", **EPS, **SAME}),
+    Arm("IsoLoss, no EMA", {"method": "isoloss", **EPS, **SAME}),
+)
+CLAIM = All(
+    Greater("IsoLoss", "DirectPred", PROBE),
+    Greater("IsoLoss, no EMA", "DirectPred, no EMA", PROBE),
+    Greater("IsoLoss, no EMA", "IsoLoss", PROBE, by=-NO_LOSS),
+    Survives("IsoLoss, no EMA"),
+)
+
+RATES = (0.1, 0.4)
+"""Learning rates on photographs beside the scale's 0.025. DirectPred's own recipe has a constant 0.12."""
+FASTER = {
+    arm.name: [Arm(f"{arm.name}, rate {lr}", {**arm.changes, "optimizer": {"lr": lr}}) for lr in RATES]
+    for arm in ARMS
+}
+CANDIDATES = {name: (name, *(arm.name for arm in arms)) for name, arms in FASTER.items()}
+
+
+def validation_knn(result: Result) -> float:
+    """Return the last kNN accuracy on the validation images; 0 if the run diverged."""
+    return 0.0 if result.numbers["diverged"] else float(result.series["knn"][-1])
+
+
 ISOLOSS = Trained(
     id="halvagal2023-isoloss",
     section="section 4, Eq. 17; abstract",
     title="IsoLoss and DirectPred, with and without EMA",
     claim="IsoLoss is better than DirectPred and does without an EMA target. (That it equalises the rates "
     "of modes is part of halvagal2023-thm1 and -thm2.)",
-    arms=(
-        Arm("DirectPred", {"method": "directpred", **EPS}),
-        Arm("IsoLoss", {"method": "isoloss", **EPS}),
-        Arm("DirectPred, no EMA", {"method": "directpred", **EPS, **SAME}),
-        Arm("IsoLoss, no EMA", {"method": "isoloss", **EPS, **SAME}),
-    ),
-    compared="It holds on both. DirectPred without EMA fails on digits, but not on CIFAR-10. With the "
-    "learning rate of CIFAR-10, 0.025 instead of 0.2, it learns on digits too (docs/papers/halvagal2023.md).",
-    rule=All(
-        Greater("IsoLoss", "DirectPred", PROBE),
-        Greater("IsoLoss, no EMA", "DirectPred, no EMA", PROBE),
-        Greater("IsoLoss, no EMA", "IsoLoss", PROBE, by=-NO_LOSS),
-        Survives("IsoLoss, no EMA"),
-    ),
-    corrected=f"eps was 0.1, and the paper has none; {NARROWED}",
+    arms=ARMS,
+    arms_at={"photographs": tuple(arm for arms in FASTER.values() for arm in arms)},
+    compared="DirectPred without EMA fails on digits, but not on CIFAR-10 at a learning rate of 0.025. With "
+    "this rate instead of 0.2, it learns on digits too (docs/papers/halvagal2023.md).",
+    rule=CLAIM,
+    rule_at={"photographs": Tuned(CANDIDATES, "validation_knn", CLAIM)},
+    derived={"validation_knn": validation_knn},
+    corrected=f"eps was 0.1, and the paper has none; {NARROWED}; on photographs, both methods had the "
+    "same learning rate",
 )

@@ -5,6 +5,7 @@ from typing import Any
 
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.rows import Row
+from stopgrad.lab.ledger.rules import After, DecisionRule, Given, Greater, Unreachable, Within
 from stopgrad.lab.ledger.schema import DIGITS, Arm
 from stopgrad.lab.page import arms, traces
 from stopgrad.theory.figures import style
@@ -15,7 +16,6 @@ CORRECTED = "uniformity was that of the projections, and the paper's is of the e
 CORRECTED_TWICE = (
     f"{CORRECTED}; it was compared with an untrained encoder whose batch normalisation had no statistics"
 )
-WAITS = "runs that were too short for an effect counted against it"
 CROWDING_STEPS = 7_800
 """Steps that h can take to crowd together without a predictor, and to spread again with one that starts at
 the identity: 20 epochs of 390 steps in the paper's Fig. 4."""
@@ -65,6 +65,21 @@ WITH_STATISTICS = {**STILL, "encoder": {"batch_norm": "batch"}}
 START = Arm("untrained, with statistics", settings("BYOL", "linear", **WITH_STATISTICS))
 """The control for the uniformity. The statistics of batch normalisation alone change it by 2 on digits: see
 docs/papers/raft2021.md."""
+
+
+ROOM_TO_SPREAD = Within(START.name, UNIFORMITY, low=-2.04)
+"""The untrained encoder is less uniform than all that the paper's Table 1 trains with a predictor."""
+ONE_LAYER = Unreachable("the encoder is one normalised layer, whose vectors h cannot crowd together")
+
+
+def spreads(arm: str) -> DecisionRule:
+    """Return the check that training makes the vectors h more uniform."""
+    return Given(ROOM_TO_SPREAD, Greater(START.name, arm, UNIFORMITY))
+
+
+def crowding(check: DecisionRule, features: bool) -> DecisionRule:
+    """Return a check that needs the vectors h to crowd together, for the scale ``features`` or the others."""
+    return Given(ONE_LAYER, check) if features else After(CROWDING_STEPS, check)
 
 
 def paper_row(alignment: float, uniformity: float, probe: float) -> dict[str, float]:

@@ -1,7 +1,15 @@
 """Fig. 4 of Shi et al. 2020: BYOL with four predictors, epoch by epoch."""
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import NARROWED, After, All, DecisionRule, Greater, Indistinguishable
+from stopgrad.lab.ledger.rules import (
+    NARROWED,
+    UNFAIR,
+    WAITS,
+    All,
+    DecisionRule,
+    Greater,
+    Indistinguishable,
+)
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
@@ -10,16 +18,16 @@ from stopgrad.lab.papers.raft2021.common import (
     ALREADY_UNIFORM,
     AXES,
     CORRECTED_TWICE,
-    CROWDING_STEPS,
     PREDICTORS,
     PROBE,
     START,
     UNIFORMITY,
     UNTRAINED,
-    WAITS,
+    crowding,
     draw_references,
     last_epoch,
     settings,
+    spreads,
 )
 from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.theory.figures import style
@@ -52,15 +60,18 @@ def draw(row: Row) -> style.Sketch:
 
 LEARNED = ("MLP", "linear", "identity start")
 """The predictors that have weights."""
-APART: tuple[DecisionRule, ...] = (
-    *(
-        After(CROWDING_STEPS, Greater("BYOL, none", f"BYOL, {predictor}", UNIFORMITY))
-        for predictor in LEARNED
-    ),
-    *(Greater(START.name, f"BYOL, {predictor}", UNIFORMITY) for predictor in LEARNED),
-    *(Greater(f"BYOL, {predictor}", "BYOL, none", ALIGNMENT) for predictor in LEARNED),
-)
-"""Rules for uniformity and alignment."""
+
+
+def _claim(features: bool = False) -> DecisionRule:
+    learned = [f"BYOL, {predictor}" for predictor in LEARNED]
+    return All(
+        *(crowding(Greater("BYOL, none", arm, UNIFORMITY), features) for arm in learned),
+        *map(spreads, learned),
+        *(Greater(arm, "BYOL, none", ALIGNMENT) for arm in learned),
+        Indistinguishable("BYOL, MLP", "BYOL, linear", PROBE, margin=0.05),
+        Indistinguishable("BYOL, linear", "BYOL, identity start", PROBE, margin=0.05),
+    )
+
 
 FIG4 = Trained(
     id="raft2021-fig4",
@@ -77,12 +88,9 @@ FIG4 = Trained(
     ),
     paper_numbers={arm: TABLE1[arm] for arm in ("untrained", "BYOL, MLP", "BYOL, linear", "BYOL, none")},
     picture=draw,
-    rule=All(
-        *APART,
-        Indistinguishable("BYOL, MLP", "BYOL, linear", PROBE, margin=0.05),
-        Indistinguishable("BYOL, linear", "BYOL, identity start", PROBE, margin=0.05),
-    ),
-    corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}",
+    rule=_claim(),
+    rule_at={"features": _claim(features=True)},
+    corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}; {UNFAIR}",
     tried=f"{ALREADY_UNIFORM} The accuracies are not close either.",
     compared="On CIFAR-10 the encoder is a ResNet, which starts less uniform. Each "
     "learned predictor improves its uniformity by about 0.3, and their accuracies are close, as in the "

@@ -3,7 +3,17 @@
 import math
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import NARROWED, After, All, DecisionRule, Greater, HoldsIf, Within
+from stopgrad.lab.ledger.rules import (
+    NARROWED,
+    UNFAIR,
+    WAITS,
+    After,
+    All,
+    DecisionRule,
+    Greater,
+    HoldsIf,
+    Within,
+)
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
@@ -15,8 +25,8 @@ from stopgrad.lab.papers.raft2021.common import (
     START,
     UNIFORMITY,
     UNTRAINED,
-    WAITS,
     draw_references,
+    spreads,
 )
 from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 from stopgrad.lab.papers.raft2021.tbl3 import TABLE3, WEAK_TO_STRONG, WEIGHTED, WITHOUT
@@ -76,7 +86,7 @@ def _panel_rules(betas: tuple[float, ...], of_linear: tuple[float, ...]) -> tupl
             for beta in betas
         ),
         *(Greater(f"RAFT, none, beta {beta:g}", f"BYOL', none, beta {beta:g}", ALIGNMENT) for beta in betas),
-        *(Greater(START.name, f"RAFT, linear, beta {beta:g}", UNIFORMITY) for beta in of_linear),
+        *(spreads(f"RAFT, linear, beta {beta:g}") for beta in of_linear),
     )
 
 
@@ -101,7 +111,7 @@ FIG5 = Trained(
         All(*_panel_rules(WITHOUT, WEAK_TO_STRONG), _FURTHER),
         All(*_panel_rules((1.0,), (1.0,)), _FURTHER),
     ),
-    corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}",
+    corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}; {UNFAIR}",
     tried=f"{ALREADY_UNIFORM} With BYOL', the views agree only for beta 1. Not tried on digits: a ResNet.",
     compared="On CIFAR-10 the encoder is a ResNet, and RAFT with a linear predictor makes h more uniform for "
     "every beta, as in the paper. On both, BYOL' makes the views agree only for beta 1. With a larger beta "

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import NARROWED, After, All, Within
+from stopgrad.lab.ledger.rules import NARROWED, UNFAIR, WAITS, All, DecisionRule, Within
 from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.page import traces
@@ -12,11 +12,10 @@ from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     AXES,
     CORRECTED_TWICE,
-    CROWDING_STEPS,
     UNIFORMITY,
     UNTRAINED,
-    WAITS,
     WITH_STATISTICS,
+    crowding,
     settings,
 )
 from stopgrad.theory.figures import style
@@ -73,6 +72,11 @@ def draw(row: Row) -> style.Sketch:
     return figure
 
 
+def _claim(features: bool = False) -> DecisionRule:
+    least = {"deterioration": 0.05, "recovery": 0.5, "gain": 0.0}
+    return All(*(crowding(Within("all", name, low=low), features) for name, low in least.items()))
+
+
 LPI = Experiment(
     id="raft2021-lpi",
     section="section 3, Fig. 4, BYOL-LPI",
@@ -85,12 +89,9 @@ LPI = Experiment(
     base={"changes": ADAM, "untrained": WITH_STATISTICS},
     arms=(Arm("all", {"changes": settings("BYOL", "identity start")}),),
     seeds=SEEDS,
-    rule=All(
-        After(CROWDING_STEPS, Within("all", "deterioration", low=0.05)),
-        After(CROWDING_STEPS, Within("all", "recovery", low=0.5)),
-        After(CROWDING_STEPS, Within("all", "gain", low=0.0)),
-    ),
-    corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}",
+    rule=_claim(),
+    rule_at={"features": _claim(features=True)},
+    corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}; {UNFAIR}",
     cost_minutes=5 * MINUTES,
     tried="The uniformity after every epoch, first of the projections and then of the encoder's vectors, "
     "which the rule reads. The vectors crowd together at first and then spread a little, but not as far as "

@@ -1,12 +1,19 @@
 """Table 1 of Shi et al. 2020: BYOL, BYOL' and RAFT with an MLP, a linear predictor, and none."""
 
-from stopgrad.lab.ledger.rules import NARROWED, After, All, DecisionRule, Greater, Indistinguishable
+from stopgrad.lab.ledger.rules import (
+    NARROWED,
+    UNFAIR,
+    WAITS,
+    All,
+    DecisionRule,
+    Greater,
+    Indistinguishable,
+)
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
     ALIGNMENT,
     CORRECTED,
-    CROWDING_STEPS,
     MARGIN,
     METHODS,
     PROBE,
@@ -14,7 +21,7 @@ from stopgrad.lab.papers.raft2021.common import (
     TAUGHT,
     UNIFORMITY,
     UNTRAINED,
-    WAITS,
+    crowding,
     paper_row,
     settings,
 )
@@ -32,17 +39,24 @@ TABLE1 = {
     "RAFT, none": paper_row(16.07e-4, -0.006, 11.72),
 }
 
-SPREAD: tuple[DecisionRule, ...] = (
-    *(Greater(f"{method}, {predictor}", "untrained", PROBE) for method in METHODS for predictor in TAUGHT),
-    *(
-        After(CROWDING_STEPS, Greater(f"{method}, none", f"{method}, {predictor}", UNIFORMITY))
-        for method in METHODS
-        for predictor in TAUGHT
-    ),
-    *(Indistinguishable(f"BYOL', {q}", f"RAFT, {q}", PROBE, margin=MARGIN) for q in TAUGHT),
-    Greater("RAFT, none", "BYOL', none", ALIGNMENT),
-)
-"""Rules that compare the methods, and that those with a predictor learn."""
+
+def _claim(features: bool = False) -> DecisionRule:
+    return All(
+        *(
+            Greater(f"{method}, {predictor}", "untrained", PROBE)
+            for method in METHODS
+            for predictor in TAUGHT
+        ),
+        *(
+            crowding(Greater(f"{method}, none", f"{method}, {predictor}", UNIFORMITY), features)
+            for method in METHODS
+            for predictor in TAUGHT
+        ),
+        *(Indistinguishable(f"BYOL', {q}", f"RAFT, {q}", PROBE, margin=MARGIN) for q in TAUGHT),
+        Greater("RAFT, none", "BYOL', none", ALIGNMENT),
+        *(crowding(Greater("untrained", f"{method}, none", PROBE), features) for method in METHODS),
+    )
+
 
 TBL1 = Trained(
     id="raft2021-tbl1",
@@ -58,11 +72,10 @@ TBL1 = Trained(
     ),
     paper_numbers=TABLE1,
     picture=TABLE,
-    rule=All(
-        *SPREAD,
-        *(After(CROWDING_STEPS, Greater("untrained", f"{method}, none", PROBE)) for method in METHODS),
-    ),
-    corrected=f"{CORRECTED}; the untrained encoder was not that of the other claims; {NARROWED}; {WAITS}",
+    rule=_claim(),
+    rule_at={"features": _claim(features=True)},
+    corrected=f"{CORRECTED}; the untrained encoder was not that of the other claims; {NARROWED}; "
+    f"{WAITS}; {UNFAIR}",
     tried="All nine pairs of method and predictor. Only one part of the rule is open: that BYOL' and RAFT "
     "with a linear predictor are within 3 points of each other. Their means differ by less than a point, "
     "but five seeds give an interval that is wider than the margin. So the runs do not contradict the "

@@ -3,7 +3,7 @@
 from statistics import fmean
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater, HoldsIf
+from stopgrad.lab.ledger.rules import NARROWED, UNFAIR, All, DecisionRule, Given, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import Arm, Trained
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.arms import CRASH, CRASH_AT, MORE_SEEDS, PROBE, SAME, column_arm
@@ -55,14 +55,12 @@ CURVES = {
 
 
 def _rescue(crash: float) -> DecisionRule:
-    return HoldsIf(
-        "the predictor has the theory's weight decay",
-        All(
-            Greater("alpha_p 5", "alpha_p 1", PROBE, by=crash),
-            Greater("alpha_p 5, decay of a group", "alpha_p 1", PROBE, by=crash),
-        ),
-        Greater("alpha_p 5", "alpha_p 1", PROBE, by=crash),
+    crashes = Greater("free, alpha_p 1", "alpha_p 1", PROBE, by=crash)
+    theory, group = (
+        Given(crashes, Greater(faster, "alpha_p 1", PROBE, by=crash))
+        for faster in ("alpha_p 5", "alpha_p 5, decay of a group")
     )
+    return HoldsIf("the predictor has the theory's weight decay", All(theory, group), theory)
 
 
 FIG6 = Trained(
@@ -75,7 +73,7 @@ FIG6 = Trained(
     arms=(*CURVES["free"], *CURVES["symmetric, decay of the theory"], *CURVES["symmetric, decay of a group"]),
     # alpha_p 5 decides; 2 and 10 are for the figure, whose values the text does not give
     picture=draw,
-    corrected=NARROWED,
+    corrected=f"{NARROWED}; {UNFAIR}",
     rule=_rescue(CRASH),
     rule_at={scale: _rescue(crash) for scale, crash in CRASH_AT.items()},
     seeds_at=MORE_SEEDS,

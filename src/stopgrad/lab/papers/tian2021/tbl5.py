@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.rules import NARROWED, UNFAIR, All, DecisionRule, Given, Greater
+from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
     CRASH_AT,
@@ -31,12 +31,21 @@ _FAILING = {column: f"{column}, symmetric, decay none" for column in WITHOUT}
 _RESCUED = {column: f"{column}, symmetric, decay predictor" for column in WITHOUT}
 
 
-def _rescue(crash: float) -> DecisionRule:
-    return All(
-        *(Greater(f"{column}, decay none", _FAILING[column], PROBE, by=crash) for column in WITHOUT),
-        *(Greater(_RESCUED[column], _FAILING[column], PROBE, by=crash) for column in WITHOUT),
+def _checks(column: str, crash: float) -> tuple[DecisionRule, DecisionRule]:
+    """Return the checks that the symmetric predictor crashes, and that weight decay rescues it."""
+    return (
+        Greater(f"{column}, decay none", _FAILING[column], PROBE, by=crash),
+        Greater(_RESCUED[column], _FAILING[column], PROBE, by=crash),
     )
 
+
+def _rescue(crash: float) -> DecisionRule:
+    """Return the rule for small set-ups. If nothing crashes in them, that counts against Table 3 alone."""
+    pairs = [_checks(column, crash) for column in WITHOUT]
+    return All(*(Given(crashes, All(crashes, rescued)) for crashes, rescued in pairs))
+
+
+_AT_FULL_SCALE = All(*(check for column in WITHOUT for check in _checks(column, CRASH)))
 
 TBL5 = Trained(
     id="tian2021-tbl5",
@@ -64,9 +73,10 @@ TBL5 = Trained(
     "fail. On CIFAR-10, it collapses in 3 of 6 runs without decay, and in 0 of 6 with decay on the "
     "predictor. That is the paper's direction, but three seeds are too few for a difference of the means "
     "(docs/papers/tian2021.md).",
-    corrected=NARROWED,
+    corrected=f"{NARROWED}; {UNFAIR}",
     rule=_rescue(CRASH),
-    rule_at={scale: _rescue(crash) for scale, crash in CRASH_AT.items()},
+    rule_at={scale: _rescue(crash) for scale, crash in CRASH_AT.items()}
+    | dict.fromkeys(FULL_SCALES, _AT_FULL_SCALE),
     seeds_at=MORE_SEEDS,
     tried="No weight decay, and decay on the predictor only (3e-3, to make up for our fewer steps), for a "
     "free and a symmetric predictor, with and without bias. The symmetric predictor does not fail without "

@@ -34,5 +34,8 @@ TBL9 = Trained(
     compared="On both, DirectPred and two layers clearly beat the learned linear predictor. On digits, "
     "DirectPred is also better than two layers. On CIFAR-10 their means are 0.2 points apart, as in the "
     "paper, but three seeds cannot show that they are within a point (docs/papers/tian2021.md).",
+    # In the first three seeds, DirectPred minus two layers had a standard deviation of 1.2 points. If the
+    # true gap is the paper's 0.1, 16 seeds show with a probability of 80 % that it is below 1.
+    seeds_at={"photographs": 16},
     rule_at={"imagenet": All(*_LEADS, _AS_GOOD)},
 )

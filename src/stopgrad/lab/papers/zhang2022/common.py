@@ -15,6 +15,9 @@ SQRT_WIDTH = 2048**0.5
 """Square root of the paper's width. Its standard deviations times this factor are comparable with ours."""
 SHORT = 0.12
 """Minutes that one short training (:mod:`stopgrad.lab.ledger.training`) takes."""
+LONG_RUN = 100_000
+"""Steps after which Tables 5 and 6 can fail: about half of the 1,000 epochs after which the paper measures.
+In our short runs, the predictors are still changing at the end (docs/papers/zhang2022.md)."""
 ROUNDING = 1e-6
 """Allowed error of identities."""
 

@@ -11,8 +11,8 @@ from torch import Tensor
 
 from stopgrad.diagnostics import decorrelation_pull, extra_cosines
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.ledger.rules import NARROWED, All, Always, Within
-from stopgrad.lab.ledger.schema import SEEDS, Experiment, Result
+from stopgrad.lab.ledger.rules import NARROWED, All, Always, Greater, HoldsIf, Within
+from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ROUNDING, SHORT
 from stopgrad.theory.decomposition import infonce
@@ -21,14 +21,16 @@ from stopgrad.theory.figures import style
 TEMPERATURES = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
 WIDE = (0.05, 1.0)
 """Range of temperatures for which the paper claims a high cosine."""
+USUAL = 0.2
+"""The catalogue's temperature."""
 ROWS = 256
 """Number of images in a softmax: the paper's batch size."""
 
 
-def figure5c(seed: int, changes: Mapping[str, Any] | None = None) -> Result:
+def figure5c(seed: int, changes: Mapping[str, Any] | None = None, temperature: float = USUAL) -> Result:
     """Compute the cosines of InfoNCE's r_e and o_e with the de-correlating gradient, for many temperatures.
 
-    One network is trained at the catalogue's temperature. For its vectors, the cosines are then computed at
+    One network is trained at ``temperature``. For its vectors, the cosines are then computed at
     all `TEMPERATURES`, with `ROWS` images per softmax, and averaged over the softmaxes. ``changes`` are
     settings of the run.
 
@@ -36,6 +38,7 @@ def figure5c(seed: int, changes: Mapping[str, Any] | None = None) -> Result:
 
     - ``lowest``: the smallest cosine of r_e for temperatures in `WIDE`.
     - ``peak``: the temperature at which the cosine of r_e is largest.
+    - ``own``: the cosine of r_e at the temperature of the training.
     - ``o_e``: the largest |cosine| of o_e.
     - ``length``: ||r_e|| at the highest temperature, divided by that at 0.1.
 
@@ -43,7 +46,8 @@ def figure5c(seed: int, changes: Mapping[str, Any] | None = None) -> Result:
     """
     from stopgrad.lab.ledger.training import Training
 
-    training = Training.of("infonce", "plain", seed, changes)
+    own = {"distance": {"kind": "infonce", "temperature": temperature}}
+    training = Training.of("infonce", "plain", seed, {**(changes or {}), **own})
     training.finish()
     v = training.vectors()
     groups = list(zip(v.z1.double().split(ROWS), v.z2.double().split(ROWS), strict=True))
@@ -53,6 +57,7 @@ def figure5c(seed: int, changes: Mapping[str, Any] | None = None) -> Result:
     numbers = {
         "lowest": min(wide),
         "peak": TEMPERATURES[r_e.index(max(r_e))],
+        "own": r_e[TEMPERATURES.index(temperature)],
         "o_e": max(map(abs, o_e)),
         "length": length[-1] / length[TEMPERATURES.index(0.1)],
     }
@@ -94,6 +99,14 @@ def draw(row: Row) -> style.Sketch:
     return figure
 
 
+def _at_usual(result: Result) -> float:
+    """Return ``own`` for stored trials that lack it, which were all trained at `USUAL`."""
+    return float(result.series["r_e"][TEMPERATURES.index(USUAL)])
+
+
+ENDS = tuple(Arm(f"trained at {t:g}", {"temperature": t}) for t in WIDE)
+ARMS = (Arm("all"), *ENDS)
+
 FIG5C = Experiment(
     id="zhang2022-fig5c",
     section="section 3.5, Fig. 5c",
@@ -107,11 +120,21 @@ FIG5C = Experiment(
     tried="Temperatures up to 10. The cosine is above 0.5 in the claimed range, and o_e is orthogonal. "
     "Only the peak is missing: a high temperature shortens r_e, but keeps its direction. "
     "Not tried: other images.",
-    corrected=NARROWED,
-    rule=All(
-        Within("all", "lowest", low=0.5),
-        Within("all", "peak", low=0.1, high=0.2),
-        Always("all", "o_e", high=ROUNDING),
+    arms=ARMS,
+    derived={"own": _at_usual},
+    corrected=f"{NARROWED}; the temperature was varied only on the vectors of one training",
+    rule=HoldsIf(
+        "each temperature has its own training, and 0.2 is compared with both ends of the range",
+        All(
+            Within("all", "lowest", low=0.5),
+            Within("all", "peak", low=0.1, high=0.2),
+            Always("all", "o_e", high=ROUNDING),
+        ),
+        All(
+            *(Within(arm.name, "own", low=0.5) for arm in ARMS),
+            *(Greater("all", end.name, "own") for end in ENDS),
+            *(Always(arm.name, "o_e", high=ROUNDING) for arm in ARMS),
+        ),
     ),
-    cost_minutes=5 * SHORT,
+    cost_minutes=15 * SHORT,
 )

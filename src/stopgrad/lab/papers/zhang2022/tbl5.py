@@ -2,6 +2,8 @@
 
 from stopgrad.lab.ledger.rules import (
     NARROWED,
+    WAITS,
+    After,
     All,
     DecisionRule,
     Greater,
@@ -10,18 +12,25 @@ from stopgrad.lab.ledger.rules import (
     Survives,
 )
 from stopgrad.lab.ledger.schema import Arm, Trained
-from stopgrad.lab.papers.zhang2022.common import NO_BN, PROBE, reported
+from stopgrad.lab.papers.zhang2022.common import LONG_RUN, NO_BN, PROBE, reported
 
-SIMPLER = ("two FC", "one FC, tanh")
+TANH, TANH_WITH_BIAS = "one FC, tanh", "one FC, tanh, with bias"
 
 
-def _claim(bias: str) -> DecisionRule:
-    """Return the rule for the whole claim, with this arm for the predictor that is only a bias."""
+def _claim(tanh: str, bias: str) -> DecisionRule:
+    """Return the rule for the whole claim, with these arms for one layer and for only a bias."""
+    simpler = ("two FC", tanh)
     return All(
-        *map(Survives, (*SIMPLER, bias)),
-        *(Indistinguishable("MLP", simpler, PROBE, margin=0.05) for simpler in SIMPLER),
-        *(Greater(better, bias, PROBE) for better in ("MLP", *SIMPLER)),
+        *map(Survives, (*simpler, bias)),
+        *(After(LONG_RUN, Indistinguishable("MLP", arm, PROBE, margin=0.05)) for arm in simpler),
+        *(After(LONG_RUN, Greater(better, bias, PROBE)) for better in ("MLP", *simpler)),
     )
+
+
+def _reading(tanh: str) -> DecisionRule:
+    """Return the rule for one reading of the layer with tanh."""
+    condition = "z ends without batch normalisation where the predictor is a bias"
+    return HoldsIf(condition, _claim(tanh, "bias"), _claim(tanh, "bias, no final BN"))
 
 
 TBL5 = Trained(
@@ -33,7 +42,8 @@ TBL5 = Trained(
     arms=(
         Arm("MLP", {"method": "simsiam"}),
         Arm("two FC", {"method": "simsiam-two-fc"}),
-        Arm("one FC, tanh", {"method": "simsiam-tanh-fc"}),
+        Arm(TANH, {"method": "simsiam-tanh-fc"}),
+        Arm(TANH_WITH_BIAS, {"method": "simsiam-tanh-fc", "predictor": {"bias": True}}),
         Arm(
             "one FC, tanh(W)",
             {"method": "simsiam-tanh-fc", "predictor": {"kind": "tanh-fc", "reading": "reparameterised"}},
@@ -44,17 +54,13 @@ TBL5 = Trained(
     paper_numbers={
         "MLP": reported(0.669, False),
         "two FC": reported(0.667, False),
-        "one FC, tanh": reported(0.6482, False),
+        TANH: reported(0.6482, False),
         "bias": reported(0.4982, False),
     },
-    compared="Both agree. Two linear layers reach the MLP, and a bias prevents collapse. One layer with tanh "
-    "loses most of its rank and is worse than the bias, unlike in the paper (docs/papers/zhang2022.md).",
-    corrected=NARROWED,
-    rule=HoldsIf(
-        "z ends without batch normalisation where the predictor is a bias",
-        _claim("bias"),
-        _claim("bias, no final BN"),
-    ),
+    compared="Two linear layers reach the MLP on both, and a bias prevents collapse. One layer with tanh and "
+    "no bias loses most of its rank, and is worse than a bias alone (docs/papers/zhang2022.md).",
+    corrected=f"{NARROWED}; {WAITS}; the layer with tanh had no bias, unlike its rivals",
+    rule=HoldsIf("the layer with tanh has a bias", _reading(TANH), _reading(TANH_WITH_BIAS)),
     tried="Two readings of tanh. Two linear layers reach the MLP, and a bias prevents collapse. "
     "One layer with tanh is 19 points worse than the MLP, and worse than the bias. Not tried: longer runs.",
 )

@@ -11,10 +11,10 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.diagnostics import decompose, unit
-from stopgrad.lab.ledger.rules import All, DecisionRule, HoldsIf, Within
+from stopgrad.lab.ledger.rules import WAITS, After, All, DecisionRule, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import arms
-from stopgrad.lab.papers.zhang2022.common import SHORT
+from stopgrad.lab.papers.zhang2022.common import LONG_RUN, SHORT
 
 if TYPE_CHECKING:
     from stopgrad.lab.ledger.features.training import FeatureTraining
@@ -76,7 +76,9 @@ def _last_bias(predictor: nn.Module) -> Tensor:
 
 def _along_the_center(end: str = "") -> DecisionRule:
     """Return the rule for the direction of both biases."""
-    return All(Within(f"bias{end}", "cosine", low=0.95), Within(f"MLP{end}", "cosine", low=0.8))
+    return All(
+        Within(f"bias{end}", "cosine", low=0.95), After(LONG_RUN, Within(f"MLP{end}", "cosine", low=0.8))
+    )
 
 
 TBL6 = Experiment(
@@ -101,7 +103,7 @@ TBL6 = Experiment(
         _along_the_center(),
         _along_the_center(", no final BN"),
     ),
-    corrected="it also asked for the bias's length, by a closed form of our own",
+    corrected=f"it also asked for the bias's length, by a closed form of our own; {WAITS}",
     compared="Without the last batch normalisation, a predictor that is only a bias points along the centre "
     "on both. The MLP makes the difference: its bias has a cosine of 0.93 on digits, but 0.61 on CIFAR-10. "
     "There, the bias is still mostly its random start. What it has learned has a cosine of 0.93 "

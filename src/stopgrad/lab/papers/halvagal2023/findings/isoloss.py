@@ -6,6 +6,8 @@ It trains nothing, but reads the trials of `halvagal2023-isoloss` in results/led
 `--write` also draws docs/img/isoloss.svg.
 """
 
+from dataclasses import replace
+
 from stopgrad.lab.findings import arguments, draw, gain, show, stored, table
 from stopgrad.lab.papers.halvagal2023.isoloss import ISOLOSS
 
@@ -20,7 +22,7 @@ COMPARED = (
 def main() -> None:
     """Print the finding."""
     given = arguments(__doc__)
-    row = stored(ISOLOSS)
+    row = stored(replace(ISOLOSS, rule_at={}))  # all arms at the same learning rate
     gains = [f"{arm} minus {other}, points: {gain(row, arm, other)}" for arm, other in COMPARED]
     figure = draw(row, SHOWN, list(row.records), "IsoLoss and DirectPred, on CIFAR-10")
     show("\n".join([table(row, SHOWN), *gains]), {"isoloss": figure}, given.write)

@@ -1,0 +1,43 @@
+"""The main contrast in Table 1 of Shi et al. 2020, with few arms, so that its runs can be long."""
+
+from stopgrad.config.parse import merge
+from stopgrad.lab.ledger.rules import All, Collapses, DecisionRule, Greater
+from stopgrad.lab.ledger.schema import EPOCHS, Arm, Trained
+from stopgrad.lab.papers.raft2021.common import ADAM, PROBE, TABLE, UNIFORMITY, UNTRAINED, crowding, settings
+from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
+
+ARMS = (UNTRAINED, Arm("RAFT, MLP", settings("RAFT", "MLP")), Arm("BYOL, none", settings("BYOL", "none")))
+
+LONG = {"encoder": {"name": "convnet-s"}, "data": {"limit": 45_000}, "epochs": 6 * EPOCHS}
+"""On photographs this gives 48 epochs, or 16,848 steps: twice as many as the collapse takes in the paper.
+The encoder is faster than resnet-s, and it does collapse on digits."""
+LONG_ARMS = tuple(Arm(f"{arm.name}, convnet-s", merge(LONG, arm.changes)) for arm in ARMS)
+
+
+def _claim(arms: tuple[Arm, ...], features: bool = False) -> DecisionRule:
+    untrained, raft, byol = (arm.name for arm in arms)
+    return All(
+        Greater(raft, untrained, PROBE),
+        Greater(raft, byol, PROBE),
+        Collapses(byol),
+        crowding(Greater(byol, raft, UNIFORMITY), features),
+        crowding(Greater(untrained, byol, PROBE), features),
+    )
+
+
+COLLAPSE = Trained(
+    id="raft2021-collapse",
+    section="sections 3 and 4, Table 1",
+    title="RAFT against BYOL without a predictor",
+    claim="RAFT learns. BYOL without a predictor collapses: its encoder's vectors are less uniform than "
+    "RAFT's, and less accurate than before training.",
+    base=ADAM,
+    arms=ARMS,
+    arms_at={"photographs": LONG_ARMS},
+    paper_numbers={arm.name: TABLE1[arm.name] for arm in ARMS},
+    picture=TABLE,
+    rule=_claim(ARMS),
+    rule_at={"photographs": _claim(LONG_ARMS), "features": _claim(ARMS, features=True)},
+    corrected="it was written before its runs on photographs, but on digits and features it reads known "
+    "trials of raft2021-tbl1",
+)
