@@ -19,7 +19,7 @@ from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Experiment
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
-from stopgrad.lab.page import html, markdown, tables
+from stopgrad.lab.page import html, markdown
 from stopgrad.lab.page.theory_vs_runs import record
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
@@ -27,8 +27,6 @@ from stopgrad.shell import escape_unprintable, quote
 
 PAGE = Path("docs/results") / markdown.OVERVIEW
 HTML = PAGE.with_suffix(".html")
-PAPERS = Path("docs/papers")
-"""Folder with a page for each paper. The verdicts on a paper's claims are written into its page."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -36,9 +34,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="stopgrad.lab.page", description=(__doc__ or "").split("\n")[0])
     parser.add_argument("--store", type=Path, default=DEFAULT, help="folder of finished trials")
     what = parser.add_mutually_exclusive_group()
-    what.add_argument(
-        "--write", action="store_true", help=f"write the ledger in {PAGE.parent} and the verdicts in {PAPERS}"
-    )
+    what.add_argument("--write", action="store_true", help=f"write the ledger in {PAGE.parent}")
     what.add_argument(
         "--check", action="store_true", help="exit with 1 if a page is not what the store gives"
     )
@@ -94,20 +90,8 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
 
 
 def pages(rows: Sequence[Row]) -> dict[Path, str]:
-    """Return path -> text of the ledger, of the papers' pages that exist, and of the theory's record.
-
-    Raises:
-        UsageError: if a paper's page has no heading for its claims.
-    """
-    found = {PAGE.parent / name: text for name, text in markdown.pages(rows).items()} | record.files(rows)
-    for name, own in tables.by_paper(rows).items():
-        path = PAPERS / f"{name}.md"
-        if path.is_file():
-            try:
-                found[path] = markdown.paper(path.read_text(encoding="utf-8"), own)
-            except UsageError as error:
-                raise UsageError(f"{path}: {error}") from None
-    return found
+    """Return path -> text of the ledger's pages, and of the theory's record."""
+    return {PAGE.parent / name: text for name, text in markdown.pages(rows).items()} | record.files(rows)
 
 
 def _row(experiment: Experiment, store: TrialStore) -> Row:

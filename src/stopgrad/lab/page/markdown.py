@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator, Sequence
 
-from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.page import tables
 from stopgrad.lab.page.theory_vs_runs import section as theory_vs_runs
@@ -20,10 +19,6 @@ The pictures are on the HTML page that the same command writes. [On photographs]
 test a claim on your own images."""
 
 OVERVIEW = "ledger.md"
-RESULTS = "../results"
-"""Link from a paper's own page to the folder of the ledger."""
-CLAIMS = "\n## Its ledger\n"
-"""Heading in a paper's own page. The command writes everything below it."""
 
 
 def pages(rows: Sequence[Row]) -> dict[str, str]:
@@ -60,22 +55,6 @@ def _numbers(paper: str, rows: Sequence[Row]) -> str:
         *(block for row in rows for block in _experiment(row)),
     ]
     return "\n\n".join(blocks) + "\n"
-
-
-def paper(page: str, rows: Sequence[Row]) -> str:
-    """Return a paper's own page with updated verdicts on its claims, linked to the ledger.
-
-    Raises:
-        UsageError: if the page has no heading `CLAIMS`.
-    """
-    words, heading, _ = page.partition(CLAIMS)
-    if not heading:
-        raise UsageError(f"no heading '{CLAIMS.strip()}', under which the paper's claims are written")
-    head = ("claim", "", tables.FIRST, *(f"on {scale}" for scale in tables.scales(rows)))
-    claims = tables.Table(head, tuple(line[: len(head)] for line in tables.claims(rows).rows))
-    ledger = f"{RESULTS}/{_path(rows[0].experiment.paper)}"
-    said = f"Written by `{tables.COMMAND}`; the numbers are in [the ledger]({ledger})."
-    return f"{words}{heading}\n{said}\n\n{table(claims, link=ledger)}\n"
 
 
 def plain(text: str) -> str:
