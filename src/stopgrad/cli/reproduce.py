@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from stopgrad.lab.ledger.runner import Finished
     from stopgrad.lab.ledger.scale import Scale
     from stopgrad.lab.ledger.schema import Experiment
+    from stopgrad.lab.ledger.store import TrialStore
 
 app = typer.Typer()
 
@@ -22,8 +23,9 @@ def reproduce(
     names: Annotated[
         list[str],
         typer.Argument(
-            metavar="list | all | headlines | ID...",
-            help="Experiments to run. 'list' only shows their names. 'headlines' are the main ones.",
+            metavar="list | all | headlines | ID... | merge STORE...",
+            help="Experiments to run. 'list' only shows their names. 'headlines' are the main ones. "
+            "'merge' copies the trials of other stores into --store.",
         ),
     ],
     seeds: Annotated[
@@ -80,6 +82,12 @@ def reproduce(
     An experiment consists of trials. Finished trials are reused, also after an upgrade.
     Exit status 1 if a trial failed.
     """
+    if names[0] == "merge":
+        if len(names) == 1 or plan or scale:
+            raise UsageError("merge: takes the folders of stores, and neither --plan nor --scale")
+        _merge([Path(name) for name in names[1:]], store, as_json)
+        return
+
     from stopgrad.lab.papers import EXPERIMENTS, HEADLINES
 
     there = _scale(scale, data_dir, download, quick)
@@ -91,7 +99,7 @@ def reproduce(
     if names == ["headlines"]:
         names = list(HEADLINES)
     if strangers := [name for name in names if name not in EXPERIMENTS]:
-        raise unknown("reproduce", strangers[0], ["list", "all", "headlines", *EXPERIMENTS])
+        raise unknown("reproduce", strangers[0], ["list", "all", "headlines", "merge", *EXPERIMENTS])
     chosen = [EXPERIMENTS[name] for name in dict.fromkeys(names)]
 
     from stopgrad.lab.ledger import runner
@@ -111,12 +119,36 @@ def reproduce(
         done = runner.run(trials, results, at_once=jobs, executor=executor, repeat_older=repeat_older)
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
     counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
+    runs = _runs(done, results)
     if as_json:
-        show({**counts, "failed": done.failed, "experiments": [row.to_dict() for row in rows]}, True, [])
+        experiments = [row.to_dict() for row in rows]
+        show({**counts, "failed": done.failed, "runs": runs, "experiments": experiments}, True, [])
     else:
+        for name, folder in runs.items():
+            console().print(f"{folder}  {name}", markup=False, highlight=False, soft_wrap=True)
         _print(rows, counts, done.failed)
     if done.failed:
         raise typer.Exit(1)
+
+
+def _merge(folders: list[Path], store: Path | None, as_json: bool) -> None:
+    from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+
+    counts = TrialStore(store or DEFAULT).merge(folders)
+    lines = [f"{counts['added']} trials added, {counts['same']} in the store before"]
+    if counts["different"]:
+        lines.append(f"{counts['different']} more were in the store with other numbers, which it keeps.")
+    show(counts, as_json, lines)
+
+
+def _runs(done: "Finished", store: "TrialStore") -> dict[str, str]:
+    """Return name of a trial -> folder of its run, for those that the store has kept."""
+    found = {}
+    for job in done.jobs.values():
+        record = store.get(job.trial, job.measures)
+        if record is not None and (folder := store.run_of(record)):
+            found[job.name] = str(folder)
+    return found
 
 
 def _scale(name: str | None, data_dir: Path | None, download: bool, quick: bool) -> "Scale | None":

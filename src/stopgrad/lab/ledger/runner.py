@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 from unittest.mock import patch
 
@@ -34,13 +34,14 @@ PREDICTION_MINUTES = 0.02
 class Job:
     """A trial to run, the experiment, arm and seed that first needed it, and its expected minutes.
 
-    ``measures`` are those that rules read of its result.
+    ``measures`` are those that rules read of its result. ``kept`` says whether the store keeps its run.
     """
 
     trial: Trial
     name: str
     minutes: float
     measures: set[str] = field(default_factory=set)
+    kept: bool = False
 
 
 @dataclass(frozen=True)
@@ -103,7 +104,8 @@ def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[
         parts.append((f"{experiment.id} {arm}, predicted", predicted, PREDICTION_MINUTES, set()))
     for name, of_seed, each, measures in parts:
         for seed, trial in of_seed.items():
-            yield Job(trial, name if seed is None else f"{name}, seed {seed}", each, measures)
+            kept = experiment.keeps_runs and trial.kind == "training"
+            yield Job(trial, name if seed is None else f"{name}, seed {seed}", each, measures, kept)
 
 
 def stored(jobs: Mapping[str, Job], store: TrialStore, repeat_older: bool = False) -> Finished:
@@ -126,7 +128,7 @@ def run(
     """Run the trials that are not in the store, and store each one as soon as it ends.
 
     A trial that raises is not stored, and its error is printed on stderr at once; the others go on. After an
-    interrupt, finished trials stay stored.
+    interrupt, finished trials stay stored, and those with a kept run continue from their last checkpoint.
 
     Args:
         jobs: trials by identity, in the order in which they start (see `plan`).
@@ -146,7 +148,7 @@ def run(
     seconds = {i: max(1, round(60 * job.minutes)) for i, job in jobs.items() if i not in done.reused}
     if not seconds:
         return done
-    waiting, running = list(seconds), dict[Future[Attempt], str]()
+    waiting, running = list(seconds), dict[Future[Attempt], tuple[str, Trial]]()
     with (
         phase("Running trials", sum(seconds.values())) as progress,
         EXECUTORS[executor](min(at_once, len(waiting))) as workers,
@@ -156,13 +158,15 @@ def run(
             # only as many as there are workers: an interrupt leaves no queued trials to wait for
             while waiting and len(running) < at_once:
                 identity = waiting.pop(0)
-                running[workers.submit(jobs[identity].trial)] = identity
+                trial = jobs[identity].trial
+                if jobs[identity].kept:
+                    trial = replace(trial, folder=store.begin(trial))
+                running[workers.submit(trial)] = identity, trial
             for ended in wait(running, return_when=FIRST_COMPLETED).done:
-                identity, tried = running.pop(ended), wait_for(ended)
+                identity, trial = running.pop(ended)
+                tried = wait_for(ended)
                 if tried.result is not None:
-                    store.put(
-                        jobs[identity].trial, tried.result, tried.seconds, tried.peak_gib, tried.hardware
-                    )
+                    store.put(trial, tried.result, tried.seconds, tried.peak_gib, tried.hardware)
                 else:
                     note(f"failed  {jobs[identity].name}: {tried.error}")
                 done.attempts[identity] = tried

@@ -12,6 +12,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 from stopgrad.lab.ledger.rules import DecisionRule, Unreachable
@@ -92,12 +93,14 @@ class Trial:
         function: for an exact trial, the function. It must be at the top level of a module, so that worker
             processes can import it.
         images: describes the images if they are the user's own folder, see `Scale.found`.
+        folder: where a training writes its run, or continues it. None: a temporary folder.
     """
 
     kind: Kind
     arguments: Mapping[str, Any]
     function: Function | None = None
     images: str | None = None
+    folder: Path | None = field(default=None, compare=False)
 
     @cached_property
     def spec(self) -> dict[str, Any]:
@@ -261,6 +264,11 @@ class Experiment:
     def trains(self) -> bool:
         """Whether networks are trained, by its arms or by its function."""
         return self.function is None or self.quick is not None
+
+    @property
+    def keeps_runs(self) -> bool:
+        """Whether the store keeps the run of each trial. On digits and features, it is quickly repeated."""
+        return self.kind == "training" and self.scale not in ("digits", "features")
 
     @property
     def cost(self) -> dict[str, float] | None:

@@ -2,16 +2,21 @@
 
 A trial is found by the spec in its file, whatever source code and environment made it. If it is repeated with
 other code, it gets another file, so that no result is lost.
+
+Long trainings also keep their run: `runs/NAME` belongs to `NAME.json`. Until its end, it lies in
+`runs/unfinished`.
 """
 
 import hashlib
 import json
 import platform
 import re
+import shutil
 import sys
+import tempfile
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import asdict, dataclass
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property
 from importlib.metadata import version
@@ -19,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.errors import UsageError
-from stopgrad.files import to_json, write_text
+from stopgrad.files import to_json, whole_file, write_text
 from stopgrad.lab.ledger.schema import Result, Trial, canonical
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL
@@ -29,6 +34,9 @@ THREADS = 1
 """Threads of a trial. Rounding depends on their number."""
 DIGITS = 16
 """Digits of the hash in a file's name."""
+RUNS, UNFINISHED = "runs", "runs/unfinished"
+SPEC = "trial.json"
+"""File in a kept run that says which trial it is."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +55,7 @@ class Record:
         peak_gib: peak memory of the process until the trial ended, including earlier trials in the same
             process; None in records that are older than this field.
         hardware: CPU and GPU of that process; None in older records. It changes how numbers are rounded.
+        name: name of its file, without the suffix. It is not stored.
     """
 
     spec: dict[str, Any]
@@ -58,6 +67,7 @@ class Record:
     result: Result
     peak_gib: float | None = None
     hardware: str | None = None
+    name: str = field(default="", compare=False)
 
 
 class TrialStore:
@@ -129,9 +139,75 @@ class TrialStore:
             hardware,
         )
         path = self.path(trial)
-        write_text(path, to_json(TRIAL.stamped(asdict(record))) + "\n")
+        kept = self.folder / RUNS / path.stem
+        if trial.folder is not None and not kept.exists():
+            trial.folder.rename(kept)
+        content = {key: value for key, value in asdict(record).items() if key != "name"}
+        write_text(path, to_json(TRIAL.stamped(content)) + "\n")
         vars(self).pop("_records", None)  # `get` must read the folder again
         return path
+
+    def begin(self, trial: Trial) -> Path:
+        """Return the folder for a trial's run: that of a stopped one, also of older code, or a new one."""
+        folder = self.folder.absolute()  # workers may have another working directory
+        ended = folder / RUNS / self.key(trial)
+        if ended.is_dir():  # only its numbers are missing
+            return ended
+        for path in sorted(folder.glob(f"{UNFINISHED}/*/{SPEC}")):
+            if _identity(path) == trial.identity:
+                return path.parent
+        new = folder / UNFINISHED / self.key(trial)
+        write_text(new / SPEC, to_json(TRIAL.stamped({"spec": trial.spec})) + "\n")
+        return new
+
+    def run_of(self, record: Record) -> Path | None:
+        """Return the folder with the run and the encoder of a finished trial, if it was kept."""
+        folder = self.folder / RUNS / record.name
+        return folder if folder.is_dir() else None
+
+    def merge(self, folders: Sequence[Path]) -> dict[str, int]:
+        """Copy the finished trials of other stores into this one, with their runs. Nothing is overwritten.
+
+        Returns:
+            The number of trials that were ``added``, and of those that this store had already: with the
+            ``same`` numbers, or ``different`` ones.
+
+        Raises:
+            UsageError: if a folder has no trials or a damaged one, before anything is copied.
+        """
+        others = [TrialStore(folder) for folder in folders]
+        for other in others:
+            if not other.folder.is_dir() or not other._files():
+                raise UsageError(f"merge: '{other.folder}' is no folder with finished trials")
+        ours, counts = self._files(), {"added": 0, "same": 0, "different": 0}
+        vars(self).pop("_records")
+        for other in others:
+            for name, record in other._files().items():
+                if name in ours and ours[name].result != record.result:
+                    counts["different"] += 1
+                    continue
+                counts["same" if name in ours else "added"] += 1
+                try:
+                    self._copy(record, other)
+                except OSError as error:
+                    raise UsageError(f"merge: cannot copy {name} to '{self.folder}': {error}") from None
+                ours[name] = record
+        return counts
+
+    def _files(self) -> dict[str, Record]:
+        return {record.name: record for same in self._records.values() for record in same}
+
+    def _copy(self, record: Record, other: "TrialStore") -> None:
+        """Copy the file and the run of a trial if they are missing, each whole or not at all."""
+        path, run = self.folder / f"{record.name}.json", other.run_of(record)
+        if not path.exists():
+            with whole_file(path) as temporary:
+                shutil.copyfile(other.folder / path.name, temporary)
+        if run is not None and self.run_of(record) is None:
+            runs = self.folder / RUNS
+            runs.mkdir(exist_ok=True)
+            with tempfile.TemporaryDirectory(dir=runs, prefix=".") as partial:
+                shutil.copytree(run, Path(partial, run.name)).rename(runs / run.name)
 
     @property
     def images(self) -> str | None:
@@ -177,6 +253,19 @@ def here() -> dict[str, Any]:
     }
 
 
+def _identity(path: Path) -> str:
+    """Return today's `Trial.identity` of the run with this `SPEC` file."""
+    from stopgrad.lab.ledger.migrations import upgraded  # imports torch
+
+    try:
+        content = json.loads(path.read_text(encoding="utf-8-sig"))
+        return canonical(upgraded(content, TRIAL.check(content.pop(KEY, None), path))["spec"])
+    except UsageError:
+        raise
+    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        raise UsageError(f"{path}: cannot be read; delete this file to have it written again") from None
+
+
 def _read(path: Path) -> Record | None:
     """Return the trial in a file, with today's spec; None if neither name nor content is a trial's."""
     from stopgrad.lab.ledger.migrations import upgraded  # imports torch
@@ -184,7 +273,7 @@ def _read(path: Path) -> Record | None:
     try:
         content = json.loads(path.read_text(encoding="utf-8-sig"))
         content = upgraded(content, TRIAL.check(content.pop(KEY, None), path))
-        record = Record(**{**content, "result": Result(**content["result"])})
+        record = Record(**{**content, "result": Result(**content["result"]), "name": path.stem})
         datetime.fromisoformat(record.finished)  # raises an error if it is not a time
         return record
     except UsageError as error:

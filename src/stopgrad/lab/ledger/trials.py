@@ -8,7 +8,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from filelock import FileLock, Timeout
+
 from stopgrad.diagnostics.diagnosis import COLLAPSES
+from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.schema import Function, Result, Trial
 
 NO_RESULTS = ("seed", "epochs", "images_per_second", "first_bad_step", "learned")
@@ -19,7 +22,9 @@ SERIES_DIGITS = 5
 
 def run_trial(trial: Trial) -> Result:
     """Run a trial. The same trial gives the same result, in any process, before or after any other."""
-    return train(trial.arguments) if trial.function is None else compute(trial.function, trial.arguments)
+    if trial.function is None:
+        return train(trial.arguments, trial.folder)
+    return compute(trial.function, trial.arguments)
 
 
 def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
@@ -28,8 +33,8 @@ def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
     return Result(_finite(result.numbers), result.series)
 
 
-def train(arguments: Mapping[str, Any]) -> Result:
-    """Run a training trial."""
+def train(arguments: Mapping[str, Any], kept: Path | None = None) -> Result:
+    """Run a training trial. If the folder ``kept`` is given, it holds the run, and a stopped one resumes."""
     from stopgrad.config.resolve import resolve
     from stopgrad.lab.ledger.features.encoder import on_features
     from stopgrad.lab.ledger.features.training import FeatureTraining
@@ -40,8 +45,8 @@ def train(arguments: Mapping[str, Any]) -> Result:
     if on_features(settings):
         summary, epochs = FeatureTraining(settings).run()
         return Result(numbers_of(summary), series_of(epochs))
-    with temporary_run() as folder:
-        summary = run(settings, folder, show_progress=False)
+    with temporary_run() if kept is None else _kept_run(kept) as folder:
+        summary = run(settings, folder, resume=True, show_progress=False)
         return Result(numbers_of(summary), series_of(Run(folder).epochs))
 
 
@@ -120,8 +125,27 @@ def temporary_run() -> Iterator[Path]:
         try:
             yield Path(folder) / "run"
         finally:
-            logger = logging.getLogger("stopgrad")
-            for handler in list(logger.handlers):
-                if isinstance(handler, logging.FileHandler):
-                    logger.removeHandler(handler)
-                    handler.close()
+            _close_log()
+
+
+@contextmanager
+def _kept_run(folder: Path) -> Iterator[Path]:
+    """Yield the folder of a run, which no other command may train in meanwhile."""
+    lock = FileLock(folder / ".trial.lock")
+    try:
+        lock.acquire(timeout=0)
+    except Timeout:
+        raise UsageError(f"{folder}: another command is running this trial; wait for its end") from None
+    try:
+        yield folder
+    finally:
+        _close_log()
+        lock.release()
+
+
+def _close_log() -> None:
+    logger = logging.getLogger("stopgrad")
+    for handler in list(logger.handlers):
+        if isinstance(handler, logging.FileHandler):
+            logger.removeHandler(handler)
+            handler.close()
