@@ -124,7 +124,9 @@ def test_the_summary_of_the_ledger_has_its_counts():
         for line in re.findall(r"^\| ((?:paper,|all\b).*) \|$", ledger.split("\n## ")[0], re.MULTILINE)
     )
     rows = [line.split(" | ") for line in re.findall(r"^\| (.*\d) \|$", summary, re.MULTILINE)]
-    assert len(rows) == 4
+    assert len(rows) == 5
+    corrected = re.search(r"rules corrected after their first results: (.*)", ledger)[1]
+    assert f"{corrected} were corrected" in summary
     for verdict, _, *by_scale in rows:
         assert by_scale == [line[head.index(verdict)] for line in counts]
 

@@ -99,7 +99,7 @@ TABLES = (
         "Which encoder and resolution",
         f"With `patches`. {SHORTLY}", "changed",
         {
-            "nothing: resnet-s, at most 64 pixels": _shortly(method="patches"),
+            "resnet-s, at most 64 pixels": _shortly(method="patches"),
             "`--model resnet-m`": _shortly(method="patches", model="resnet-m"),
             **{
                 f"`--set view_size={size}`": {
@@ -110,8 +110,8 @@ TABLES = (
         },
     ),
     Table(
-        "What the defaults bring",
-        f"With `patches`, and with one of the defaults changed. {SHORTLY}", "changed",
+        "What the recipe brings",
+        f"With `patches`, and with one setting changed. {SHORTLY}", "changed",
         {
             name: {"cifar": _shortly(method="patches", **changes)["cifar"]}
             for name, changes in {

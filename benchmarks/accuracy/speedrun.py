@@ -294,7 +294,8 @@ in %: mean and standard deviation over seeds.
 - few: the same with 20 labels a class.
 - not training: seconds for start, evaluation and report. speedrun.json has the time of each run.
 
-The 50,000 photographs are CIFAR-10, and the 9,469 are Imagenette.
+The 50,000 photographs are CIFAR-10, and the 9,469 are Imagenette. The sides "unsolved", "patches" and
+"simclr" lack the closed forms of the default.
 
 {tables}
 Machines:

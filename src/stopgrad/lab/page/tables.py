@@ -131,7 +131,9 @@ def _at_scale(rows: Sequence[Row], scale: str) -> Iterator[tuple[str, str]]:
     yield scale, str(both[0][1].experiment.images)
     yield f"time on {scale}", _hours(records(there for _, there in both))
     decided = [
-        (here, there) for here, there in both if not {outcome(here), outcome(there)} & {NOT_RUN, UNDECIDED}
+        (here, there)
+        for here, there in both
+        if not {outcome(here), outcome(there)} & {NOT_RUN, UNDECIDED, UNREACHABLE}
     ]
     if not decided:
         return

@@ -119,7 +119,8 @@ FIG5C = Experiment(
     seeds=SEEDS,
     tried="Temperatures up to 10. The cosine is above 0.5 in the claimed range, and o_e is orthogonal. "
     "Only the peak is missing: a high temperature shortens r_e, but keeps its direction. "
-    "Not tried: other images.",
+    "With one training for each of the temperatures 0.05, 0.2 and 1, the cosine still rises. "
+    "Not tried: longer runs.",
     arms=ARMS,
     derived={"own": _at_usual},
     corrected=f"{NARROWED}; the temperature was varied only on the vectors of one training",

@@ -61,6 +61,7 @@ TBL5 = Trained(
     "no bias loses most of its rank, and is worse than a bias alone (docs/papers/zhang2022.md).",
     corrected=f"{NARROWED}; {WAITS}; the layer with tanh had no bias, unlike its rivals",
     rule=HoldsIf("the layer with tanh has a bias", _reading(TANH), _reading(TANH_WITH_BIAS)),
-    tried="Two readings of tanh. Two linear layers reach the MLP, and a bias prevents collapse. "
-    "One layer with tanh is 19 points worse than the MLP, and worse than the bias. Not tried: longer runs.",
+    tried="Three readings of the layer with tanh. Without a bias it is at least 19 points worse than the "
+    "MLP. With one it is 2.8 points better, and the order is the paper's. That reading is undecided only "
+    "because one and two layers may beat the MLP by more than the margin. Not tried: longer runs.",
 )
