@@ -173,12 +173,12 @@ def test_claims_are_run_once_and_kept_apart_from_photographs(folder, reproduce, 
     bases = {paper: merge(base, SMALL) for paper, base in SCALES["features"].bases.items()}
     monkeypatch.setitem(SCALES, "features", replace(SCALES["features"], bases=bases))
     names = ("tian2021-fig6", "raft2021-lpi", "zhang2022-tbl6", *NEED_IMAGES)
-    for reused in (0, 9):
+    for reused in (0, 10):
         status, out, _ = reproduce(
             *names, "--scale", "features", "--data-dir", folder, "--seeds", 1, "--json"
         )
         said = json.loads(out)
-        assert (said["failed"], status, said["reused"], len(ran)) == ({}, 0, reused, 9)
+        assert (said["failed"], status, said["reused"], len(ran)) == ({}, 0, reused, 10)
     assert {row["scale"] for row in said["experiments"]} == {"features"}
     assert {row["verdict"]["outcome"] for row in said["experiments"][3:]} == {"not reachable here"}
     assert said["experiments"][0]["untrained"]["linear_probe"]["n"] == 1

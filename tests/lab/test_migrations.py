@@ -52,7 +52,7 @@ def test_series_of_the_first_release_are_drawn():
 
 def test_a_quick_trial_of_the_first_release_is_todays():
     spec = {"kind": "exact", "function": "zhang2022.figure5c", "arguments": {"epochs": 3, "seed": 1}}
-    (today,) = EXPERIMENTS["zhang2022-fig5c"].trials(quick=True).values()
+    today = EXPERIMENTS["zhang2022-fig5c"].trials(quick=True)["all"]
     assert upgraded({"spec": spec, "result": {}}, 1)["spec"] == today[1].spec
 
 

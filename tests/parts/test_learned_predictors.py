@@ -173,7 +173,7 @@ def test_the_length_of_z_counts_only_without_normalisation(settings):
 
 def test_tanh_in_place_bounds_the_weights_and_pulls_them_to_zero():
     predictor = TanhFc().build(DIM).double()
-    nn.init.normal_(predictor.linear.weight, std=5)
+    predictor.linear.weight.data.copy_(torch.arange(DIM**2).view(DIM, DIM) - 10.5)  # none starts near 0
     signs = predictor.linear.weight.sign()
     z = projections(0)
     torch.testing.assert_close(predictor(z), normalize(z) @ predictor.linear.weight.T)

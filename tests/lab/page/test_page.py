@@ -76,15 +76,20 @@ def test_what_was_tried_is_shown_only_while_a_claim_does_not_hold(store, fill, b
     ) == shown
 
 
+def committed_claims():
+    pages = (ROOT / command.PAGE.parent).glob("ledger/*.md")
+    return [claim for page in pages for claim in page.read_text(encoding="utf-8").split("\n### ")]
+
+
 def test_every_claim_that_does_not_hold_on_the_committed_page_says_what_was_tried():
-    sections = (ROOT / command.PAGE).read_text(encoding="utf-8").split("\n### ")
+    sections = committed_claims()
     failed = [section for section in sections if "\nVerdict, on digits: **does not hold here**" in section]
     assert failed
     assert [section.split()[0] for section in failed if "\nWhat was tried on digits: " not in section] == []
 
 
 def test_every_verdict_on_photographs_on_the_committed_page_is_compared_with_digits():
-    sections = (ROOT / command.PAGE).read_text(encoding="utf-8").split("\n### ")
+    sections = committed_claims()
     begun = [section for section in sections if "\nOn photographs: " in section]
     assert begun
     for section in begun:
