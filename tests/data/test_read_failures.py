@@ -3,6 +3,7 @@
 import errno
 import io
 import os
+from contextlib import suppress
 
 import numpy as np
 import pytest
@@ -123,4 +124,15 @@ def test_a_codec_that_fails_without_memory_is_not_believed(folder, monkeypatch):
         read_image(str(folder / "0.png"), 3)
     monkeypatch.setattr(failures, "_BYTES_A_VALUE", 2**52)
     with pytest.raises(ReadFailure, match="out of memory"):
+        read_image(str(folder / "0.png"), 3)
+
+
+def test_a_failure_that_a_decoder_swallows_is_reported(folder, monkeypatch):
+    def lenient(file, *_):
+        with suppress(OSError):  # as for a tag that cannot be read
+            file.read(10**6)
+
+    monkeypatch.setattr("stopgrad.data.sources.decoding.decode._raster", lenient)
+    fail_reading(monkeypatch, OSError(errno.EIO, "Input/output error"), after=1)
+    with pytest.raises(ReadFailure, match="Input/output error"):
         read_image(str(folder / "0.png"), 3)
