@@ -6,14 +6,22 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-slow test-lowest test-browser screenshots settings docs test-search check format ledger ledger-photographs ledger-time bench clean
+.PHONY: demo test test-ci pytest test-slow test-lowest test-browser screenshots settings docs test-search check format ledger ledger-photographs ledger-time bench clean
 
 demo: $(READY)
 	$(BIN)/python -m stopgrad.lab.demo
 
-# a process a core, a thread a process
-test: check
-	OMP_NUM_THREADS=1 $(BIN)/pytest -n auto --dist loadfile
+# mypy uses one core, so it runs beside the tests
+test: $(READY)
+	@$(MAKE) --no-print-directory -j2 check pytest MARKS="not slow and not ci"
+
+test-ci: $(READY)
+	@$(MAKE) --no-print-directory -j2 check pytest MARKS="not slow"
+
+# a process a core, a thread a process; without bytecode, each new process would compile the package again
+MARKS := not slow
+pytest: $(READY)
+	PYTHONDONTWRITEBYTECODE= OMP_NUM_THREADS=1 $(BIN)/pytest -n auto --dist loadfile -m "$(MARKS)"
 
 test-slow: $(READY)
 	OMP_NUM_THREADS=1 $(BIN)/pytest -m slow

@@ -14,7 +14,7 @@ import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from functools import cache, wraps
+from functools import cache, partial, wraps
 from importlib.util import module_from_spec, spec_from_file_location
 from itertools import count
 from pathlib import Path
@@ -30,6 +30,7 @@ from pillow_heif import register_heif_opener
 
 # as in `make test`, and before torch is imported: with a process a core, more threads wait for each other
 os.environ.setdefault("OMP_NUM_THREADS", "1")
+gc.disable()  # until the tests are collected, see `pytest_collection_finish`
 register_heif_opener()
 settings.register_profile("same", derandomize=True, deadline=None, max_examples=50)
 settings.register_profile("search", deadline=None, print_blob=True)
@@ -38,15 +39,20 @@ settings.load_profile("same")
 Rgb = NDArray[np.uint8]
 
 
+@pytest.hookimpl(tryfirst=True)  # before -m selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """The files of trainings first: one that is long and begins last keeps the other processes waiting."""
     items.sort(key=lambda item: item.path.parent.name != "training")
+    for item in items:
+        if "forks" in getattr(item, "fixturenames", ()):
+            item.add_marker("ci")
 
 
 def pytest_collection_finish() -> None:
     """Millions of objects of modules and tests stay to the end: the garbage collector need not visit them."""
-    gc.collect()
     gc.freeze()
+    gc.set_threshold(20_000)
+    gc.enable()
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -73,6 +79,27 @@ def _digits_made_once() -> Iterator[None]:
     made = cache(sources.load_digits)
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(sources.DATASETS, "digits", lambda settings: made())
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _plugins_found_once() -> Iterator[None]:
+    """Each new Fabric would read the metadata of all installed packages."""
+    from lightning_fabric.utilities import registry
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(registry, "entry_points", cache(registry.entry_points))
+        yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _small_maps(request: pytest.FixtureRequest) -> Iterator[None]:
+    """t-SNE takes seconds for each report. Only the tests of pages need all of its points."""
+    from stopgrad.evaluation import neighbours
+
+    with pytest.MonkeyPatch.context() as patch:
+        if request.path.parent.name not in ("browser", "evaluation", "explorer", "report"):
+            patch.setattr(neighbours, "embedding_map", partial(neighbours.embedding_map, limit=32))
         yield
 
 

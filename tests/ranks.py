@@ -4,6 +4,7 @@
 answers with the identifiers of the program's processes.
 """
 
+import gc
 import json
 import os
 import runpy
@@ -150,11 +151,14 @@ def oversee(folder, program, arguments, launcher, world, place, environment):
 
 
 def main():
+    gc.disable()
     for name in ("stopgrad.jobs", "scipy.optimize", "sklearn.datasets", "torch.utils.tensorboard"):
         import_module(name)  # what the programs need
     sources = import_module("stopgrad.data.sources")
     digits = sources.load_digits()
     sources.DATASETS["digits"] = lambda settings: digits
+    gc.freeze()  # or each child would visit, and so copy, all that was imported
+    gc.enable()
     for line in sys.stdin:
         if not os.fork():
             try:

@@ -94,6 +94,7 @@ def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
 
 
 @pytest.mark.usefixtures("photos")
+@pytest.mark.ci
 def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})  # the README's test runs these networks
     torch.manual_seed(0)

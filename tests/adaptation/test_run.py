@@ -93,6 +93,7 @@ def test_diagnose_compare_report_and_explorer_take_it(run, stopgrad, tmp_path):
 
 
 @pytest.mark.parametrize("format", ["torch", "onnx"])
+@pytest.mark.ci
 def test_exports_give_the_vectors_of_embed_without_the_package(format, run, stripes, vectors, tmp_path):
     description = sg.export(run, format, tmp_path)["description"]
     example = "\n".join(json.loads((tmp_path / description).read_text())["example"])

@@ -22,22 +22,18 @@ SHOWN = ("tian2021-fig3", "tian2021-decoupled", "raft2021-thm4.1", "tian2021-pha
 
 
 def rows_of(store, *names):
-    return [read_row(EXPERIMENTS[name], TrialStore(store)) for name in names]
+    trials = TrialStore(store)
+    return [read_row(EXPERIMENTS[name], trials) for name in names]
 
 
 @pytest.fixture(scope="module")
 def ledger(tmp_path_factory):
     """A client of a store that has the trials of the claims `SHOWN`."""
     store = tmp_path_factory.mktemp("store")
-    wanted = [
-        record.spec
-        for row in rows_of(STORE, *SHOWN)
-        for of_seed in row.records.values()
-        for record in of_seed.values()
-    ]
-    for path in STORE.glob("*.json"):
-        if json.loads(path.read_text())["spec"] in wanted:
-            shutil.copy(path, store)
+    for row in rows_of(STORE, *SHOWN):
+        for of_seed in row.records.values():
+            for record in of_seed.values():
+                shutil.copy(STORE / f"{record.name}.json", store)
     return TestClient(create_app([], store), base_url=HOME), store
 
 

@@ -131,7 +131,7 @@ def test_an_example_for_photographs_refuses_16_bits(tmp_path):
         exec(example.reader.code, {"np": np, "path": tmp_path / "deep.tif"})
 
 
-@pytest.mark.slow
+@pytest.mark.ci
 @pytest.mark.usefixtures("quick_probes")
 @pytest.mark.parametrize("kind", list(KINDS)[:6])
 def test_the_example_gives_the_vectors_of_embed(kind, tmp_path, monkeypatch, embedding):

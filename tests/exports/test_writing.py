@@ -151,11 +151,12 @@ def checked_here(monkeypatch):
     [
         {},
         {"fit": "squeeze", "interpolation": "bicubic", "trim": (10, 25, 0, 30)},
-        pytest.param({"fit": "pad", "trim": (0, 0, 20, 5)}, marks=pytest.mark.slow),
+        {"fit": "pad", "trim": (0, 0, 20, 5)},
         pytest.param({"crop": 0.875, "trim": (10, 25, 0, 30)}, marks=pytest.mark.slow),
     ],
     ids=str,
 )
+@pytest.mark.ci
 def test_programs_take_any_batch_of_any_size(resize, tmp_path, checked_here, capsys):
     onnxruntime, encoder = pytest.importorskip("onnxruntime"), trained(resize=resize)
     program = torch.export.load(export_encoder(encoder, tmp_path, "torch", INFO).model).module()
