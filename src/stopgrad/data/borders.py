@@ -15,8 +15,8 @@ NOISE, NOISE_SHARE = 8, 1 / 16
 of the image's largest difference. The second bound keeps the content of dim images."""
 BLANK: Border = (99, 99, 99, 99)
 """The `empty_border` of an image without content."""
-SPARSE = 0.02
-"""Share of the content of the fullest row, below which a row counts as outskirts. The same for columns."""
+TAIL, ROOM = 0.1, 1.5
+"""Share of the content on each side that is not its core, and the room on each side in widths of that core."""
 WORTHWHILE = 0.7
 """A border counts only if it leaves less than this share of the area."""
 
@@ -45,18 +45,22 @@ def loses_content(image: Tensor, trim: Border) -> bool:
 def outskirts(images: Tensor) -> Border:
     """Return the border in which uint8 images (N, C, S, S) have hardly any content, if it is `WORTHWHILE`.
 
-    What it leaves is twice as high and as wide as the place where the content gathers.
+    Each image counts the same, however much content it has.
     """
-    counts = torch.stack([content(image) for image in images]).sum(0)
-    if not counts.any():
+    density = torch.zeros(images.shape[-2:])
+    for filled in map(content, images):
+        density += filled / filled.sum().clamp(min=1)
+    if not density.any():
         return NO_BORDER
 
     def ends(profile: Tensor) -> tuple[int, int]:
-        before, after = _empty_ends(profile > SPARSE * profile.max())
-        room = (100 - before - after) // 2
+        share = profile / profile.sum()
+        reached = share.cumsum(0)
+        before, after = _empty_ends((reached > TAIL) & (reached - share < 1 - TAIL))
+        room = int(ROOM * (100 - before - after))
         return max(0, before - room), max(0, after - room)
 
-    border = (*ends(counts.sum(1)), *ends(counts.sum(0)))
+    border = (*ends(density.sum(1)), *ends(density.sum(0)))
     return border if is_worthwhile(border) else NO_BORDER
 
 

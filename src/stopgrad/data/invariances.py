@@ -1,7 +1,7 @@
 """What does not matter in a user's images (``--ignore``), as operations of the views."""
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
 from stopgrad.data.augment import (
     Affine,
@@ -12,6 +12,7 @@ from stopgrad.data.augment import (
     HorizontalFlip,
     QuarterTurns,
 )
+from stopgrad.data.augment.op import Sometimes
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError, unknown
 
@@ -48,5 +49,20 @@ def read_ignored(given: str | Iterable[str]) -> tuple[str, ...]:
 def ignoring(views: Views, names: Iterable[str]) -> Views:
     """Return views that also differ in the named ways. Operations that they have are not added again."""
     more = [op for name in read_ignored(names) for op in _operations(views.size)[name]]
+    return _with(views, more)
+
+
+def partly_ignoring(views: Views, shares: Mapping[str, float]) -> Views:
+    """Return views of which a share, from 0 to 1, also differs in each of the named ways."""
+    more = [
+        op.but(p=op.p * shares[name])
+        for name in read_ignored(shares)
+        for op in _operations(views.size)[name]
+        if isinstance(op, Sometimes) and shares[name]
+    ]
+    return _with(views, more)
+
+
+def _with(views: Views, more: Sequence[AnyOp]) -> Views:
     first, second = ((*ops, *(op for op in more if op not in ops)) for ops in (views.first, views.second))
     return views.but(first=first, second=second)
