@@ -24,6 +24,8 @@ from stopgrad.resize import Resize
 MOST_THREADS = 8
 Version = Callable[[Sequence[Tensor], Tensor], Tensor]
 """Turns N images, uint8 (C, H, W) each, and their numbers (N,) into float32 (N, C, S, S) in [0, 1]."""
+Way = tuple[Version, Callable[[Tensor], Tensor]]
+"""A version, and the network that gets it."""
 
 
 def whole(size: int, resize: Resize) -> Version:
@@ -47,10 +49,11 @@ def drawn(part: Part, count: int) -> Tensor:
     return (torch.arange(len(part)) if _is_stream(part) else fixed_permutation(len(part)))[:count]
 
 
-def read(part: Part, rows: Tensor, size: int) -> list[Tensor]:
+def read(part: Part, rows: Tensor, size: int | None) -> list[Tensor]:
     """Decode images. Those much larger than ``size`` pixels are shrunk by the decoder, which is faster."""
     if isinstance(part, FilePart):
-        return [part.read(row, partial(shrink_to, size)) for row in rows.tolist()]
+        shrink = None if size is None else partial(shrink_to, size)
+        return [part.read(row, shrink) for row in rows.tolist()]
     return list(part.images[rows])
 
 
@@ -70,38 +73,42 @@ class Passes:
         self.threads = min(MOST_THREADS, torch.get_num_threads()) if workers is None else max(1, workers)
 
     def __call__(
-        self, network: Callable[[Tensor], Tensor], part: Part, rows: Tensor, size: int, *versions: Version
+        self, network: Callable[[Tensor], Tensor], part: Part, rows: Tensor, size: int | None, *versions: Version
     ) -> Tensor:
         """Return the features (N, V, D) of the images ``rows``, on the CPU. ``size`` is S."""
+        return torch.stack(self.several(part, rows, size, [(one, network) for one in versions]), dim=1)
+
+    def several(self, part: Part, rows: Tensor, size: int | None, ways: Sequence[Way]) -> list[Tensor]:
+        """Decode each image once, as `read` does, and return its features (N, *) in each of the ways."""
         one_at_a_time = nullcontext() if self._cpu else Lock()  # a GPU needs the memory of one batch only
         batches = rows.split(self.batch)
         threads = 1 if _is_stream(part) else min(self.threads, len(batches))
         spent: list[float] = []
 
-        def embed(index: Tensor) -> Tensor:
+        def embed(index: Tensor) -> list[Tensor]:
             images, features = read(part, index, size), []
-            for version in versions:
+            for version, network in ways:
                 pixels = version(images, index).contiguous(memory_format=torch.channels_last)
                 with one_at_a_time:
                     began = time.perf_counter()
                     features.append(self._forward(network, pixels))
                     spent.append(time.perf_counter() - began)
-            return torch.stack(features, dim=1)
+            return features
 
         own, found = torch.get_num_threads(), []
         pool = ThreadPoolExecutor(threads, "passes", torch.set_num_threads, (max(1, own // threads),))
         try:
             for features in (map if threads == 1 else pool.map)(embed, batches):
                 found.append(features)
-                progress.advance(len(features) * len(versions))
+                progress.advance(sum(map(len, features)))
         finally:
             pool.shutdown(cancel_futures=True)
             torch.set_num_threads(own)
         self.seconds += sum(spent) / (threads if self._cpu else 1)
-        return torch.cat(found)
+        return [torch.cat(batches) for batches in zip(*found, strict=True)]
 
     def pace(
-        self, network: Callable[[Tensor], Tensor], part: Part, size: int, *versions: Version
+        self, network: Callable[[Tensor], Tensor], part: Part, size: int | None, *versions: Version
     ) -> tuple[float, float]:
         """Measure the seconds that a version of an image takes: in the network, and before it."""
         rows = drawn(part, self.batch * self.threads)

@@ -3,14 +3,15 @@
 It is built from its name, such as ``adapted/256/timm/resnet18@128[2c4,out]+patches@64[1a6]``:
 the width of the vectors, and for each source its network, its image size and its layers. The layer ``out`` is
 the network's own vector. ``2c4`` is the feature map at the second of four depths, of which the central half
-(``c``, or ``a`` for all) is averaged over 4 x 4 cells. Stored runs depend on this meaning.
+(``c``, or ``a`` for all) is averaged over 4 x 4 cells. ``@224:16,16,16,16`` leaves out so many pixels of the
+encoder's image at the top, the bottom, the left and the right. Stored runs depend on this meaning.
 
 Shapes: B images, C channels, S image side, D joined features.
 """
 
 import re
-from collections.abc import Sequence
-from typing import Any, Literal, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import Any, Literal, NamedTuple, cast
 
 import torch
 from torch import Tensor, nn
@@ -24,7 +25,15 @@ ADAPTED, OUTPUT, DEPTHS = "adapted/", "out", 4
 Family = Literal["transformer", "convolutional", "patches", "opaque"]
 """Kinds of networks, by their feature maps. An opaque network shows none, only its own vector."""
 _LAYER = r"(?:out|[1-4][ac][1-9])"
-_SOURCE = re.compile(rf"(\(.+\)|[^@~()]+)(?:~(imagenet|cifar))?@([1-9]\d*)\[({_LAYER}(?:,{_LAYER})*)\]")
+_SOURCE = re.compile(
+    r"(?P<network>\(.+\)|[^@~()]+)(?:~(?P<stem>imagenet|cifar))?@(?P<size>[1-9]\d*)"
+    rf"(?::(?P<margins>\d+(?:,\d+){{3}}))?\[(?P<layers>{_LAYER}(?:,{_LAYER})*)\]"
+)
+Margins = tuple[int, ...]
+"""Pixels at the top, the bottom, the left and the right."""
+NO_MARGINS: Margins = (0, 0, 0, 0)
+_UNSUPPORTED = (AssertionError, AttributeError, RuntimeError, TypeError, ValueError)
+"""What a network of timm raises if it cannot give its feature maps."""
 
 
 class SourceName(NamedTuple):
@@ -34,11 +43,13 @@ class SourceName(NamedTuple):
     stem: str
     size: int
     layers: tuple[str, ...] = (OUTPUT,)
+    margins: Margins = NO_MARGINS
 
     def __str__(self) -> str:
         stem = "" if self.stem == "auto" else f"~{self.stem}"
         network = f"({self.network})" if re.search(r"[@(]", self.network) else self.network
-        return f"{network}{stem}@{self.size}[{','.join(self.layers)}]"
+        margins = f":{','.join(map(str, self.margins))}" if any(self.margins) else ""
+        return f"{network}{stem}@{self.size}{margins}[{','.join(self.layers)}]"
 
 
 def parse_name(name: str) -> tuple[int, list[SourceName]]:
@@ -46,18 +57,35 @@ def parse_name(name: str) -> tuple[int, list[SourceName]]:
     width, _, rest = name.removeprefix(ADAPTED).partition("/")
     parts: list[str] = []
     for part in rest.split("+"):  # a source that is itself adapted, or has arguments, stands in parentheses
-        inside = parts and parts[-1].count("(") > parts[-1].count(")")
-        parts.append(f"{parts.pop()}+{part}" if inside else part)
+        nested = parts and parts[-1].count("(") > parts[-1].count(")")
+        parts.append(f"{parts.pop()}+{part}" if nested else part)
     found = [_SOURCE.fullmatch(part) for part in parts]
     if not width.isdecimal() or not all(found):
         raise UsageError(f"encoder.name: {name} is not a name that `stopgrad adapt` has written")
-    return int(width), [
-        SourceName(
-            m[1].removeprefix("(").removesuffix(")"), m[2] or "auto", int(m[3]), tuple(m[4].split(","))
-        )
-        for m in found
-        if m
-    ]
+    return int(width), [_source_name(match) for match in found if match]
+
+
+def _source_name(match: re.Match[str]) -> SourceName:
+    return SourceName(
+        match["network"].removeprefix("(").removesuffix(")"),
+        match["stem"] or "auto",
+        int(match["size"]),
+        tuple(match["layers"].split(",")),
+        tuple(map(int, match["margins"].split(","))) if match["margins"] else NO_MARGINS,
+    )
+
+
+def inside(images: Tensor, margins: Margins) -> Tensor:
+    """Return images (..., S, S) without their margins."""
+    top, bottom, left, right = margins
+    return images[..., top : -bottom or None, left : -right or None] if any(margins) else images
+
+
+def at_size(images: Tensor, size: int) -> Tensor:
+    """Resize images (B, C, H, W) to a square, as a source does."""
+    if images.shape[-2:] == (size, size):
+        return images
+    return interpolate(images, size, mode="bilinear", antialias=True)
 
 
 class Source(nn.Module):
@@ -68,6 +96,8 @@ class Source(nn.Module):
 
     scale: Tensor
     shift: Tensor
+    _needed: list[int] | None = None
+    """The feature maps up to the last one in use, if the network can stop there."""
 
     def __init__(self, name: SourceName, network: nn.Module, channels: int) -> None:
         super().__init__()
@@ -76,11 +106,33 @@ class Source(nn.Module):
         self.register_buffer("scale", torch.ones(channels, 1, 1))
         self.register_buffer("shift", torch.zeros(channels, 1, 1))
         self.family, self._indices = _family(network, self._example())
+        self.use(name.layers)
+
+    @torch.no_grad()
+    def use(self, layers: Sequence[str]) -> None:
+        """Choose the layers that are read. If it can, the network stops after the last of them."""
+        self.name, self._needed = self.name._replace(layers=tuple(layers)), None
+        if OUTPUT in layers or not self._indices:
+            return
+        unused = DEPTHS - max(int(layer[0]) for layer in layers)
+        needed = self._indices[: max(1, len(self._indices) - unused)]
+        try:
+            early = _first_maps(self.network, self._example(), needed)
+        except _UNSUPPORTED as error:
+            reraise_machine_failure(error)
+            return
+        # some networks normalise whichever map comes last
+        _, whole = _intermediates(self.network, self._example(), self._indices)
+        if len(early) == len(needed) and all(map(torch.allclose, early, whole)):
+            self._needed = needed
 
     def forward(self, images: Tensor) -> list[Tensor]:
         """Return the features of each layer in the name."""
-        if images.shape[-1] != self.name.size:
-            images = interpolate(images, self.name.size, mode="bilinear", antialias=True)
+        return self.of_window(inside(images, self.name.margins))
+
+    def of_window(self, images: Tensor) -> list[Tensor]:
+        """Do `forward` for images whose margins are cut off already."""
+        images = at_size(images, self.name.size)
         vector, maps = self._maps(images * self.scale + self.shift)
         return [
             vector if layer == OUTPUT else pool(maps[int(layer[0]) - 1], layer[1] == "c", int(layer[2]))
@@ -90,7 +142,7 @@ class Source(nn.Module):
     @torch.no_grad()
     def widths(self) -> list[int]:
         """Return the number of features of each layer."""
-        return [features.shape[1] for features in self(self._example())]
+        return [features.shape[1] for features in self.of_window(self._example())]
 
     def _example(self) -> Tensor:
         shape = (1, len(self.scale), self.name.size, self.name.size)
@@ -105,8 +157,11 @@ class Source(nn.Module):
             answers, channels = network.answers(images), 2 * network.filters.out_channels
             cells = round((network.linear.in_features / channels) ** 0.5)
             return network.linear(answers), [answers.unflatten(1, (channels, cells, cells))] * DEPTHS
-        vector, maps = _intermediates(network, images, self._indices)
-        return vector, [maps[0]] * (DEPTHS - len(maps)) + maps
+        if self._needed is None:
+            vector, maps = _intermediates(network, images, self._indices)
+        else:
+            vector, maps = images.new_empty(0), _first_maps(network, images, self._needed)
+        return vector, [maps[0]] * (DEPTHS - len(self._indices)) + maps
 
 
 class Joined(nn.ModuleList):
@@ -115,6 +170,11 @@ class Joined(nn.ModuleList):
     def forward(self, images: Tensor) -> Tensor:
         """Return the features of all layers of all sources, in order."""
         return torch.cat([features for source in self for features in source(images)], dim=1)
+
+    def of_window(self, images: Tensor) -> Tensor:
+        """Do `forward` for images whose margins are cut off already."""
+        sources = cast(Iterable[Source], self)
+        return torch.cat([features for source in sources for features in source.of_window(images)], dim=1)
 
 
 class Adapted(nn.Module):
@@ -146,8 +206,8 @@ def pool(maps: Tensor, central: bool, cells: int) -> Tensor:
         start, length = (side / 4, side / 2 / cells) if central else (0, side / cells)
         begins = start + length * torch.arange(cells, device=maps.device)
         pixels = torch.arange(side, device=maps.device, dtype=begins.dtype)[:, None]
-        inside = torch.minimum(begins + length, pixels + 1) - torch.maximum(begins, pixels)
-        return inside.clamp(min=0) / length
+        overlap = torch.minimum(begins + length, pixels + 1) - torch.maximum(begins, pixels)
+        return overlap.clamp(min=0) / length
 
     height, width = maps.shape[2:]
     weights = shares(height)[:, None, :, None] * shares(width)[None, :, None, :]
@@ -167,6 +227,17 @@ def _intermediates(network: Any, images: Tensor, indices: list[int] | None) -> t
     return images, maps if indices is None else [maps[i] for i in indices]
 
 
+def _first_maps(network: Any, images: Tensor, indices: list[int]) -> list[Tensor]:
+    """Return the feature maps ``indices``, without running the layers after them."""
+    if isinstance(network, nn.Sequential):
+        ends = [place for place, layer in enumerate(network) if isinstance(layer, nn.ReLU)]
+        return _intermediates(nn.Sequential(*list(network)[: ends[indices[-1]] + 1]), images, indices)[1]
+    maps: list[Tensor] = network.forward_intermediates(
+        images, indices=indices, norm=True, output_fmt="NCHW", stop_early=True, intermediates_only=True
+    )
+    return maps
+
+
 @torch.no_grad()
 def _family(network: nn.Module, example: Tensor) -> tuple[Family, list[int]]:
     """Return the kind of a network, and which of its feature maps are the depths."""
@@ -175,9 +246,9 @@ def _family(network: nn.Module, example: Tensor) -> tuple[Family, list[int]]:
     try:
         vector, maps = _intermediates(network, example, None)
         usable = bool(maps) and torch.allclose(vector, network(example), rtol=1e-3, atol=1e-4)
-    except (AssertionError, AttributeError, RuntimeError, TypeError, ValueError) as error:
+    except _UNSUPPORTED as error:
         reraise_machine_failure(error)
-        usable = False  # not all of timm's have it
+        usable = False
     if not usable:
         return "opaque", []
     if maps[0].shape == maps[-1].shape:
