@@ -73,7 +73,12 @@ class Passes:
         self.threads = min(MOST_THREADS, torch.get_num_threads()) if workers is None else max(1, workers)
 
     def __call__(
-        self, network: Callable[[Tensor], Tensor], part: Part, rows: Tensor, size: int | None, *versions: Version
+        self,
+        network: Callable[[Tensor], Tensor],
+        part: Part,
+        rows: Tensor,
+        size: int | None,
+        *versions: Version,
     ) -> Tensor:
         """Return the features (N, V, D) of the images ``rows``, on the CPU. ``size`` is S."""
         return torch.stack(self.several(part, rows, size, [(one, network) for one in versions]), dim=1)
