@@ -404,7 +404,7 @@ def test_runs_that_learned_from_other_images_need_some_in_common(stopgrad, run, 
 
 def test_export_safetensors(stopgrad, run, tmp_path):
     result = stopgrad("export", run, "--out", tmp_path, "--json").json
-    assert result.keys() == {"run", "format", "model", "description", "max_difference"}
+    assert result.keys() == {"run", "format", "model", "description", "max_difference", "notes"}
     assert result["format"] == "safetensors"
     assert Path(result["model"]).read_bytes() == (run / "exported" / "model.safetensors").read_bytes()
     assert json.loads(Path(result["description"]).read_text())["stopgrad"]["method"] == "simsiam"

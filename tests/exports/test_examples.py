@@ -110,6 +110,18 @@ def test_the_example_gives_the_pixels_of_the_decoder_for_all_files(kind, library
         assert differences.abs().mean() < 0.002  # a mean of slices may be rounded the other way
 
 
+def test_the_example_joins_one_file_a_channel(tmp_path):
+    for i in range(32):
+        exposed(tmp_path / f"field{i // 2}_{('DAPI', 'GFP')[i % 2]}", i)
+    settings = DataSettings(name=str(tmp_path), channel_files=("DAPI", "GFP"))
+    part = load_dataset(settings, in_memory=False).train
+    transform = Transform(8, (0.0,) * part.channels, (1.0,) * part.channels, reading=part.reading)
+    example = example_for("onnx", transform, sample_files(part))
+    assert example.squares
+    exec(example.reader.code, names := {"np": np, "path": tmp_path / part.ids[0]})
+    assert torch.equal(RawInput.of(part.reading)(torch.from_numpy(names["pixels"])[None])[0], part[0])
+
+
 @given(
     scale=st.sampled_from([0, 0.1, 1, 200, 4000, 60000]),
     offset=st.sampled_from([0, -500, 3000]),
