@@ -342,7 +342,7 @@ def test_a_border_is_trimmed_and_content_in_it_is_reported(run, draw, tmp_path):
 def computed(run, tmp_path):
     """A copy of the run, and the parts of the photos with their vectors."""
     loaded = load_run(shutil.copytree(run, tmp_path / "run"), "cpu")
-    dataset = load_dataset(DataSettings(name="photos").read_as(loaded.reading), in_memory=False)
+    dataset = load_dataset(DataSettings(name="photos", channels=1), in_memory=False)
     parts = (dataset.train, dataset.val, dataset.test)
     return loaded.folder, [(part, loaded.embedder.outputs(loaded.encoder, part)) for part in parts]
 

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 import numpy as np
 import torch
 
-from stopgrad.data.sources import ArrayPart, FilePart, Part
+from stopgrad.data.sources import ArrayPart, DataSettings, FilePart, Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.failures import raise_if_machine
@@ -30,9 +30,11 @@ def fingerprint(
 ) -> bytes:
     """Return a hash of all that turns an image into a vector: decoding, resizing, network and options."""
     model, embedder, facts = loaded.learner or loaded.encoder, loaded.embedder, loaded.facts
-    decoding = (
-        (part.reading, part.size, part.legacy_resize) if isinstance(part, FilePart) else part.images.shape[1:]
-    )
+    if isinstance(part, FilePart):
+        reading = DataSettings().read_as(part.reading).reading  # a run leaves open what embed spells out
+        decoding: tuple[object, ...] = (reading, part.size, part.legacy_resize)
+    else:
+        decoding = part.images.shape[1:]
     modules = [type(module).__name__ for module in model.modules()]
     if loaded.learner is None:  # as release 0.3 named them, whose saved vectors stay valid
         modules = ["SolvedLearner", *modules, "Identity", "Identity"]
