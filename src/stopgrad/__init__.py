@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from stopgrad.diagnostics.monitor import Monitor
     from stopgrad.diagnostics.preflight import preflight
     from stopgrad.diagnostics.unlabelled import quality
-    from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe
+    from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe, refit
     from stopgrad.losses import byol_loss, byol_prime_loss, isoloss, raft_loss
     from stopgrad.method import Method
     from stopgrad.parts.distances import cosine, euclidean, squared_l2
@@ -48,12 +48,14 @@ __all__ = [
     "probe",
     "quality",
     "raft_loss",
+    "refit",
     "solve",
     "squared_l2",
 ]
 
 _HOME = {
     "adapt": "stopgrad.jobs",
+    "refit": "stopgrad.jobs",
     "pretrain": "stopgrad.jobs",
     "probe": "stopgrad.jobs",
     "embed": "stopgrad.jobs",

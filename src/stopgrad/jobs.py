@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.adaptation import pipeline as adaptation
+from stopgrad.adaptation import refit as refitting
 from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.config import flags
 from stopgrad.config.auto import Precision
@@ -40,6 +41,7 @@ from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data, what_was_read, with_changes
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
 from stopgrad.runs.processes import connect, restartable, started_by_torchrun
+from stopgrad.runs.seen_labels import without_few_labels, without_seen
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.shell import WINDOWS
 from stopgrad.stored.exports import export_files
@@ -238,6 +240,49 @@ def pretrain(
 
 
 @names_checked()
+def refit(
+    run: str | Path,
+    labels: str | Path,
+    out: str | Path,
+    data: Data = None,
+    *,
+    device: str = "auto",
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Improve the head of an adapted run with labels, and write the result as a new run.
+
+    Only labelled images of which the run has no vector are embedded. All labels are used, except those of a
+    test part that the run has measured with, or that the table or the folder names.
+
+    Args:
+        run: a run of `adapt` or `refit`. It is not changed.
+        labels: a table of labels, as for `adapt`. It replaces any that the run has used.
+        out: folder of the new run.
+        data: the folder of the images, or a mapping with fields of `DataSettings`; by default the run's.
+        device: "auto", "cpu", "cuda" or "mps".
+        quiet: whether to hide the progress.
+
+    Returns:
+        The new summary. Its ``["adapted"]["refit"]`` has the cross-validated kNN accuracies ``with_labels``
+        and ``without_labels``, and counts the ``labels``, those ``held_out``, and the images ``embedded``.
+
+    Raises:
+        UsageError: for a run of `pretrain`, fewer than two classes, or if ``out`` is taken.
+    """
+    local_output(out)
+    refitting.check(old := RunFolder.existing(Path(run)), Path(out))
+    changes = _changes({"data": data, "labels": labels}, {}).get("data", {})
+    place = {key: changes.pop(key) for key in ("name", "dir") if key in changes}
+    with display(not quiet), listed_once():
+        loaded = load_run(old.path, device, "fp32")
+        with _data(loaded, place, None, None) as settings:
+            summary = refitting.run(loaded, settings, changes, Path(out))
+        with phase("Writing the report"):
+            _write_report(RunFolder(Path(out)))
+    return Summary(summary)
+
+
+@names_checked()
 def probe(
     run: str | Path,
     data: Data = None,
@@ -248,7 +293,8 @@ def probe(
 ) -> dict[str, Any]:
     """Evaluate a run's encoder with kNN and linear probes, on the run's data or on another labelled set.
 
-    ``data`` and ``labels`` are as for `adapt`. The run's own images keep their splits.
+    ``data`` and ``labels`` are as for `adapt`. The run's own images keep their splits. Test images whose
+    labels the encoder has seen are left out, and counted in ``seen``. It then gets no probes with few labels.
 
     Raises:
         UsageError: if the run, the data or the labels are missing.
@@ -263,7 +309,11 @@ def probe(
             f"probe: {settings.name} has no labels{why}; sort its images into one folder per class, or add "
             "--labels FILE"
         )
-    figures = probe_with_copies(loaded.encoder, loaded.embedder, dataset, loaded.settings.evaluation)
+    unseen = without_seen(loaded, settings, dataset)
+    figures = probe_with_copies(loaded.encoder, loaded.embedder, unseen, loaded.settings.evaluation)
+    if Run(loaded.folder.path).labelled_ids:
+        figures = without_few_labels(figures)
+        figures |= {"seen": len(dataset.test) - len(unseen.test), "test_images": len(unseen.test)}
     about = {"run": str(run), "data": settings.name, "step": loaded.step}
     return {
         **about,

@@ -58,6 +58,11 @@ def _notes(found: dict[str, Any]) -> list[str]:
     notes = ["The quality is in bits. Where several are best, they cannot be told apart."]
     if (images := found["images"]) is not None:
         notes.append(f"Measured on {images['count']:,} images of {images['data']}, in two random views each.")
+    notes += [
+        f"{row['path']} has seen the labels of {row['seen']:,} of them, so they are no fair test."
+        for row in found["ranking"]
+        if "seen" in row
+    ]
     if any(row["score"] is None for row in found["ranking"]):
         notes.append(
             "The quality needs the vectors of two random views of each image. Save them as one array "

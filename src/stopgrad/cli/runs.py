@@ -178,6 +178,11 @@ def probe(
     lines = [
         f"{percent(result[key])}  {name}" for key, name in ACCURACIES.items() if result.get(key) is not None
     ]
+    if result.get("seen"):
+        lines.append(
+            f"Test images: {result['test_images']:,} scored, and {result['seen']:,} left out, because the "
+            "encoder has seen their labels or those of their groups."
+        )
     show(
         result,
         as_json,

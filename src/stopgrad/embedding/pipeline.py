@@ -33,6 +33,10 @@ from stopgrad.runs.processes import make_fabric, of_all, on_first, peers
 from stopgrad.runs.signals import noted_signals
 
 
+class NothingReadable(UsageError):
+    """All images that were asked for are damaged."""
+
+
 def run(
     loaded: LoadedRun, find: Callable[[], Images], out: Path, fabric: Fabric | None, *,
     layer: Layer, precision: str, fast: bool, backup: bool = True,
@@ -117,7 +121,7 @@ def _write(
     kept = np.delete(np.arange(len(keys)), list(unreadable))
     if not len(kept):
         example = f" ({damaged[0].path}: {damaged[0].reason})" if damaged else ""
-        raise UsageError(f"embed: no image can be read{example}")
+        raise NothingReadable(f"embed: no image can be read{example}")
     records = saved.pieces.records()[saved.pieces.find(keys[kept])]
     with saved.replacing(records, backup) as path:
         width = write_blocks(path, saved.pieces.blocks(keys[kept]), images.rows(kept))

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import numpy as np
 from filelock import FileLock
+from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.keys import NO_CONTENT
@@ -42,6 +43,19 @@ class Saved:
         self.pieces = Pieces()
         self.backup: str | None = None
 
+    @classmethod
+    def below(cls, place: Path) -> list["Saved"]:
+        """Return those of all output files in a folder and its subfolders."""
+        return [cls(folder.with_name(folder.stem[1:])) for folder in sorted(place.rglob(".?*.stopgrad"))]
+
+    def copy_into(self, pieces: Pieces, folder: Path, contents: Ints) -> None:
+        """Give ``pieces`` the vectors with these content keys. Nothing is written outside ``folder``."""
+        if (records := self._records_of_output()) is None:
+            return
+        useful = np.isin(records["content"], np.setdiff1d(contents, pieces.contents()))
+        for own, vectors in self._rows_of_output(records, useful):
+            pieces.add(folder, own, vectors)
+
     @contextmanager
     def locked(self) -> Iterator[None]:
         """While open, other commands for the same file wait. The lock ends with the process."""
@@ -62,10 +76,8 @@ class Saved:
             if useful.sum() < len(keys):  # the others may be found by their content
                 useful |= old["content"] != NO_CONTENT
             useful &= self.pieces.find(old["key"]) < 0
-            for vectors in read_blocks(self.out) if useful.any() else ():
-                count = len(vectors)
-                self.add(old[:count][useful[:count]], vectors[useful[:count]])
-                old, useful = old[count:], useful[count:]
+            for records, vectors in self._rows_of_output(old, useful):
+                self.add(records, vectors)
         return np.flatnonzero(self.pieces.find(keys) < 0)
 
     def add(self, records: Records, vectors: Floats) -> None:
@@ -130,6 +142,14 @@ class Saved:
 
     def _records_of_output(self) -> Records | None:
         return load_records(self._record(self.out)) if self.out.is_file() else None
+
+    def _rows_of_output(
+        self, records: Records, useful: NDArray[np.bool_]
+    ) -> Iterator[tuple[Records, Floats]]:
+        for vectors in read_blocks(self.out) if useful.any() else ():
+            count = len(vectors)
+            yield records[:count][useful[:count]], vectors[useful[:count]]
+            records, useful = records[count:], useful[count:]
 
     def _remove(self, *patterns: str, but: Path | None = None) -> None:
         for file in {file for pattern in patterns for file in self.folder.glob(pattern) if file != but}:

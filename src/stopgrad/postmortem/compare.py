@@ -24,6 +24,7 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import data_name, folder_of, is_own
 from stopgrad.data.sources.parts import ENOUGH
+from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
@@ -38,6 +39,7 @@ from stopgrad.resize import Fit
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data
 from stopgrad.runs.loading import load_run
+from stopgrad.runs.seen_labels import recognised
 
 IMAGES = 1000
 """Maximum number of images that runs are compared on."""
@@ -54,12 +56,14 @@ class Compared:
         quality: what each image adds to the quality (N,); None if the file has only one view.
         verdict: the verdict of the doctor; None if nothing was measured yet.
         groups: of the images (N,), if they have any.
+        seen: how many of the images have shaped the encoder with their labels.
     """
 
     path: Path
     quality: Tensor | None
     verdict: str | None
     groups: Tensor | None = None
+    seen: int = 0
 
     @property
     def order(self) -> tuple[bool, float]:
@@ -93,7 +97,8 @@ def compare(
         A dictionary with ``ranking``, the best first: for each its ``path``, ``score`` (the quality in bits,
         None if it cannot be judged), ``interval`` (95 %), ``verdict`` of the doctor, and ``tied`` (whether it
         may be as good as the first). ``images`` says on which images runs were compared. ``reliability`` says
-        what it costs to choose by this score.
+        what it costs to choose by this score. If an encoder has seen labels of these images, its ``seen``
+        counts them.
 
     Raises:
         UsageError: if a path cannot be read, if the images of the runs are missing or differ, or if the files
@@ -124,6 +129,8 @@ def _row(one: Compared, first: Compared) -> dict[str, Any]:
     row: dict[str, Any] = {
         "path": str(one.path), "score": None, "interval": None, "verdict": one.verdict, "tied": False,
     }  # fmt: skip
+    if one.seen:
+        row["seen"] = one.seen
     if one.quality is None:
         return row
     score = interval_of_mean(one.quality, one.groups)
@@ -180,34 +187,35 @@ def _of_runs(
     size = max(own.view_size for own in settings) * 3 // 2  # crops are taken from it
 
     @cache
-    def images(reading: Reading, fit: Fit) -> ArrayPart:
+    def images(reading: Reading, fit: Fit) -> tuple[ArrayPart, Partition | None]:
         """Return the images; if a run has learned from this source, those that it has held out."""
         if not any(learned) and folder_of(source) is not None:
-            every = load_all(source.read_as(reading).fitted(fit)).images
+            whole = load_all(source.read_as(reading).fitted(fit))
+            every = whole.images
             for line in every.losses.notes() if every.losses else ():
                 logging.getLogger(__name__).warning("%s", line)
-            return materialise(every, IMAGES, size)
+            return materialise(every, IMAGES, size), whole.partition
         first = learned.index(True) if any(learned) else 0
         with run_data(folders[first], settings[first].data, source) as own:
             own = own.read_as(reading).but(image_size=None, limit=1, download=False).fitted(fit)
             dataset = load_dataset(own)  # no training images are needed, unless few images have a label
             if dataset.partition is not None and dataset.classes and len(dataset.val) < ENOUGH:
                 files = load_dataset(own.but(limit=None), in_memory=False)
-                return materialise(files.without_labels(dataset.val), IMAGES, size)
-        return materialise(dataset.val, IMAGES, size)
+                return materialise(files.without_labels(dataset.val), IMAGES, size), dataset.partition
+        return materialise(dataset.val, IMAGES, size), dataset.partition
 
     found = []
     with phase("Comparing", len(paths)) as comparing, listed_once():
         for path in paths:
             loaded = load_run(path, device, "fp32")
             encoder, embedder = loaded.encoder, loaded.embedder
-            seen = images(loaded.reading, embedder.resize.fit)
+            seen, partition = images(loaded.reading, embedder.resize.fit)
             check_size(source.name, len(seen), encoder.width)
             quality = view_quality(encoder, embedder, seen, preset(VIEWS, embedder.size))
             run = Run(loaded.folder.path)
             diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
-            found.append(
-                Compared(path, quality, None if diagnosis is None else diagnosis.verdict, seen.groups)
-            )
+            verdict = None if diagnosis is None else diagnosis.verdict
+            labelled = recognised(run.labelled_ids, loaded, source, partition, seen)
+            found.append(Compared(path, quality, verdict, seen.groups, int(labelled.sum())))
             comparing.advance()
     return found, {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}

@@ -87,6 +87,8 @@ def run_data(
     kept = Kept.read(folder.splits)
     same = is_own(own, kept, asked)
     settings = moved(own, asked) if same else asked
+    if same and folder.label_table.is_file():  # it moves with the run
+        settings = settings.but(labels=str(folder.label_table))
     if same and asked is not own:  # images that the user names are read whole
         settings = settings.but(image_size=asked.image_size, limit=asked.limit)
     settings = (

@@ -124,7 +124,7 @@ class Kept:
         """Return the partition that the run began with; `UsageError` names what makes this impossible."""
         (changed, new), rows = self.changes(found), self.rows_in(found)
         other = np.zeros(len(rows), bool)
-        other[rows >= 0] = _checksums(found.store, rows[rows >= 0], workers) != self.checksums[rows >= 0]
+        other[rows >= 0] = checksums(found.store, rows[rows >= 0], workers) != self.checksums[rows >= 0]
         if changed := [*changed, *self._told("with other content", other)]:
             raise UsageError(
                 f"--resume: {found.store.place} has changed: {', '.join([*changed, *new])}; undo this, or "
@@ -160,7 +160,7 @@ def keep_splits(path: Path, partition: Partition | None, workers: int | None = N
             "id": [partition.store.name(row) for row in rows.tolist()],
             "split": [name for name, own in partition.rows.items() for _ in range(len(own))],
             "label": [names[label] for label in partition.label[rows].tolist()],
-            "checksum": _checksums(partition.store, rows, workers).tolist(),
+            "checksum": checksums(partition.store, rows, workers).tolist(),
         },
     }
     write_text(path, json.dumps(SPLITS.stamped(content)) + "\n")
@@ -183,7 +183,7 @@ def following(kept: Kept | None, exactly: bool = False) -> Iterator[None]:
         followed.reset(token)
 
 
-def _checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
+def checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
     """Return the checksums of files. Those of other images are 0: they would have to be read whole."""
     if not isinstance(store, Files):
         return np.zeros(len(rows), np.int64)

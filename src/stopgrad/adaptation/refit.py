@@ -1,0 +1,290 @@
+"""A whole `stopgrad refit`: improve the head of an adapted run with labels, and write it as a new run.
+
+Shapes: N images, K width of the vectors.
+"""
+
+import logging
+import math
+import os
+import shutil
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import torch
+from torch import Tensor
+
+from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
+from stopgrad.adaptation.late_labels import LateLabels
+from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
+from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.diagnostics.doctor import FEWEST_IMAGES
+from stopgrad.embedding.known import keep_vectors
+from stopgrad.embedding.recalled import Recalled
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.measures import materialise, measure
+from stopgrad.evaluation.probes import ACCURACIES, Probed, figures_of
+from stopgrad.evaluation.published import Prepared
+from stopgrad.files import to_json, write_text
+from stopgrad.networks.adapted import Adapted
+from stopgrad.progress import phase
+from stopgrad.run import Run, RunFolder
+from stopgrad.runs.folder import run_logger
+from stopgrad.runs.images import log_read, store_splits
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
+from stopgrad.runs.seen_labels import recognised, without_few_labels
+from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
+from stopgrad.stored.formats import METRICS
+from stopgrad.stored.summary import Figures, Outcome, learned
+
+log = logging.getLogger(__name__)
+
+SHOWN = 300
+"""Largest number of images in the report."""
+NOT_MEASURED: dict[str, Any] = {"tried": [], "correlations": [], "forward_seconds": None}
+"""What replaces the old head's figures in the summary's entry ``adapted``. Its choices are kept."""
+
+
+def check(folder: RunFolder, out: Path) -> None:
+    """Raise a `UsageError` unless ``folder`` holds a finished run of `adapt`, and ``out`` is free."""
+    old = Run(folder.path)
+    if not old.adapted:
+        raise UsageError(
+            f"{folder.path}: refit needs a run of stopgrad adapt; give this one to its --weights"
+        )
+    if not old.summary:
+        raise UsageError(f"{folder.path}: the run has not ended; continue it with stopgrad adapt --resume")
+    if os.path.lexists(out) and (not out.is_dir() or any(out.iterdir())):
+        raise UsageError(f"--out {out}: exists already; choose a new folder")
+
+
+def run(loaded: LoadedRun, data: DataSettings, changes: Mapping[str, Any], out: Path) -> dict[str, Any]:
+    """Write the new run, whole or not at all, and return its summary. ``loaded.encoder`` gets the new head.
+
+    ``data`` are the images as the old run reads them, and ``changes`` to them name the table.
+    """
+    began = time.time()
+    with phase("Reading the labels", kept=False):
+        late = LateLabels.read(loaded, data, changes)
+    with _whole_run(out) as (folder, scratch):
+        run_logger(folder)
+        stored = late.save(folder.label_table)
+        dataset = load_dataset(stored, in_memory=False)
+        vectors = Recalled(loaded, late.found.images, scratch)
+        vectors.complete(late.labels >= 0)
+        with phase("Solving the head"):
+            refit = Refit.solve(loaded, late, vectors)
+        dataset = refit.annotated(dataset)
+        log_read(dataset, show=False)
+        settings = loaded.settings.but(data=stored.but(labels=str(RunFolder(out.resolve()).label_table)))
+        new = replace(loaded, folder=folder, settings=settings)
+        with phase("Saving the encoder"):
+            _save(refit, new, dataset)
+            batches = ((part, old @ refit.change.float()) for part, old in vectors.batches())
+            keep_vectors(folder, batches, began)
+        with phase("Measuring the encoder"):
+            summary = _summarise(refit, new, dataset, began) | {"run": str(out)}
+            write_text(folder.summary, to_json(summary, indent=2) + "\n")
+    return summary
+
+
+@dataclass(frozen=True, eq=False)
+class Refit:
+    """A solved head.
+
+    Attributes:
+        change: the matrix (K, K) from the old run's vectors to the new ones.
+        taught: the rows of the images that it was solved on.
+        seen: bool (N,), the images whose labels have shaped the new encoder.
+    """
+
+    old: Run
+    late: LateLabels
+    vectors: Recalled
+    solved: LabelMap
+    change: Tensor
+    taught: Tensor
+    seen: Tensor
+
+    @classmethod
+    def solve(cls, loaded: LoadedRun, late: LateLabels, vectors: Recalled) -> "Refit":
+        """Undo the old run's labels, and fit the new ones."""
+        old, rows = Run(loaded.folder.path), late.taught(vectors.known)
+        undo = torch.eye(loaded.encoder.width, dtype=torch.float64)
+        if old.label_matrix is not None:
+            undo = torch.from_numpy(old.label_matrix).double().inverse()
+        plain = (vectors.of(rows).double() @ undo).float()
+        if not plain.isfinite().all():
+            raise UsageError(f"{old.path}: the encoder gives NaN or infinite vectors; see stopgrad diagnose")
+        solved = fit_labels(plain, late.labels[rows], None if late.groups is None else late.groups[rows])
+        # a choice of layers by labels cannot be undone
+        earlier = old.labelled_ids if _chose_by_labels(old) else ()
+        seen = recognised(earlier, loaded, late.settings, late.found.partition, vectors.part)
+        if solved.about["labels_used"]:
+            seen[rows] = True
+        return cls(old, late, vectors, solved, undo @ solved.matrix.double(), rows, seen)
+
+    def vectors_of(self, part: Part) -> Tensor:
+        """Return the new vectors of images that have an old one."""
+        return self.vectors.of(self.vectors.rows_of(part)) @ self.change.float()
+
+    def annotated(self, dataset: Dataset) -> Dataset:
+        """Add what reading has found. Every run has a test part; say if the head has learned from it."""
+        assert dataset.partition is not None
+        notes = list(dict.fromkeys([*self.late.found.partition.notes, *dataset.partition.notes]))
+        if count := int(self.seen[self.vectors.rows_of(dataset.test)].sum()):
+            notes.append(f"the head has seen the labels of {counted(count)} of the test part")
+        lost = self.late.found.partition.rows_without_file
+        partition = replace(dataset.partition, notes=tuple(notes), rows_without_file=lost)
+        return replace(dataset, partition=partition, left_out=(*dataset.left_out, *self.vectors.skipped))
+
+    def to_test(self, dataset: Dataset) -> Dataset | None:
+        """Return the readable images for the probes; None if no labelled image was held out."""
+        known = self.vectors.known
+
+        def only(allowed: Tensor, part: Part) -> Part:
+            return part.take(torch.nonzero(allowed[self.vectors.rows_of(part)])[:, 0])
+
+        probe, val = only(known, dataset.probe), only(known, dataset.val)
+        test = only(known & self.late.held & ~self.seen, dataset.test)
+        if dataset.classes is None or not all(map(len, (probe, val, test))):
+            return None
+        return replace(dataset, probe=probe, val=val, test=test)
+
+    def about(self) -> dict[str, Any]:
+        """Return the entry ``refit`` of the summary's ``adapted``."""
+        found = self.solved.about
+        scores = {Stretch(one["share"], one["ridge"]): one["score"] for one in found["stretches"]}
+        return {
+            "from": str(self.old.path),
+            "labels": len(self.taught),
+            "held_out": int((self.late.held & (self.late.labels >= 0)).sum()),
+            "embedded": self.vectors.computed,
+            "with_labels": scores.get(Stretch(**found["stretch"])),
+            "without_labels": scores.get(NONE),
+        }
+
+    def sentences(self) -> Iterator[str]:
+        """Say what the labels have gained."""
+        about = self.about()
+        held = f"; those of {counted(about['held_out'], 'test image')} were held out" * bool(
+            about["held_out"]
+        )
+        yield f"The head was solved again with {counted(about['labels'], 'label')}{held}."
+        if about["with_labels"] is None:
+            yield "All labelled images are in one group, so nothing could be cross-validated."
+            return
+        by_group = "" if self.late.groups is None else ", with each group in one fold"
+        yield (
+            f"Cross-validated kNN accuracy{by_group}: {100 * about['with_labels']:.1f} % with the labels, "
+            f"{100 * about['without_labels']:.1f} % without."
+        )
+        if _chose_by_labels(self.old):
+            yield "Labels have also chosen the layers, so both may be a little too high."
+        if not self.solved.about["labels_used"]:
+            yield "The labels made the head worse, so it does not use them."
+
+
+def _chose_by_labels(old: Run) -> bool:
+    return bool(old.summary["adapted"]["chosen_by"] != "rule")
+
+
+@contextmanager
+def _whole_run(out: Path) -> Iterator[tuple[RunFolder, Path]]:
+    """Yield a folder that becomes ``out`` on success, and one for scratch files."""
+    out = out.resolve()
+    out.parent.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(prefix=".refit-", dir=out.parent) as place:
+        folder = RunFolder(Path(place, "run"))
+        folder.path.mkdir()
+        yield folder, Path(place)
+        if out.is_dir():
+            out.rmdir()  # fails if something has been put there meanwhile
+        folder.path.rename(out)
+
+
+def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:
+    """Fold the matrix into the head, and write all files that hold no figure."""
+    old, folder, settings = refit.old.folder, new.folder, new.settings
+    network = next(module for module in new.encoder.cpu().modules() if isinstance(module, Adapted))
+    with torch.no_grad():
+        for weights in network.head.parameters():
+            weights.copy_(refit.change.T @ weights.double())
+    content = load_checkpoint(old.checkpoint)
+    content["settings"]["data"] = settings.data.model_dump(mode="json")
+    content["data"] = list(new.facts._replace(classes=dataset.classes))
+    content["learner"] = new.encoder.state_dict(prefix="encoder.")
+    store_splits(folder, dataset, settings.data)
+    write_text(folder.config, settings.to_yaml())
+    save_checkpoint(folder.checkpoint, content)
+    save_label_map(folder, refit.solved.matrix, refit.vectors.part.take(torch.nonzero(refit.seen)[:, 0]).ids)
+    save_export(folder, Prepared(new.encoder, new.facts.mean, new.facts.std), settings, dataset.train)
+    if old.sheet.is_file():
+        shutil.copyfile(old.sheet, folder.sheet)
+
+
+def _save_pictures(refit: Refit, folder: RunFolder, dataset: Dataset) -> tuple[Tensor, list[str]]:
+    """Save images for the report, if possible unseen ones. Return their vectors, and a note if not."""
+    rows, notes = torch.nonzero(refit.vectors.known & ~refit.seen)[:, 0], []
+    if len(rows) < FEWEST_IMAGES and refit.seen.any():
+        rows = torch.nonzero(refit.vectors.known)[:, 0]
+        notes.append("The report shows images that the head has learned from; new ones will look less tidy.")
+    pictures = materialise(refit.vectors.part.take(rows), SHOWN, THUMBNAIL)
+    h = refit.vectors_of(pictures)
+    save_embedding(folder, pictures, THUMBNAIL, replace(dataset, classes=refit.late.found.classes), h)
+    return h, notes
+
+
+def _score(refit: Refit, new: LoadedRun, tested: Dataset | None) -> tuple[Figures, dict[str, int] | None]:
+    """Return the accuracies on the held-out images, and the copies among them."""
+    if tested is None:
+        return dict.fromkeys(ACCURACIES), None
+    settings = new.settings.evaluation
+    vectors = [refit.vectors_of(part) for part in (tested.probe, tested.val, tested.test)]
+    probed = Probed.of(vectors, tested, settings)
+    (figures,) = figures_of([probed], tested, settings, new.embedder.device)
+    return without_few_labels(figures), None if probed is None else probed.copies(tested)
+
+
+def _summarise(refit: Refit, new: LoadedRun, dataset: Dataset, began: float) -> dict[str, Any]:
+    """Write the figures. Those that need views, a stopwatch or the frozen network stay empty."""
+    folder, tested = new.folder, refit.to_test(dataset.with_labelled(new.settings.evaluation.labelled))
+    figures, copies = _score(refit, new, tested)
+    h, notes = _save_pictures(refit, folder, dataset)
+    nodes = dict.fromkeys(("h", "z", "z_train"), measure(h, h, h) | {"alignment": math.nan})
+    rows = [row for row in refit.old.rows if row["kind"] == "start"]  # facts about the images
+    rows.append({"kind": "epoch", "step": 0, "epoch": 0, "knn": figures["knn"], **nodes})
+    write_text(folder.metrics, "".join(to_json(METRICS.stamped(row)) + "\n" for row in rows))
+    about = {
+        **refit.old.summary["adapted"],
+        **NOT_MEASURED,
+        **refit.solved.about,
+        "labelled_images": 0 if tested is None else len(tested.probe),
+        "test_images": 0 if tested is None else len(tested.test),
+        "refit": refit.about(),
+        "notes": [*refit.sentences(), *notes],
+    }
+    for line in about["notes"]:
+        log.info("%s", line)
+    for file in dataset.skipped:
+        log.warning("skipped %s: %s", file.path, file.reason)
+    outcome = Outcome(
+        images_per_second=math.nan,
+        learned=learned((time.time() - began) / 60),
+        published=None,
+        start=None,
+        exported="adapted",
+        adapted=about,
+        copies=copies,
+    )
+    written = Run(folder.path)
+    diagnosis = written.examined(written.readings_with(nodes))
+    return write_summary(
+        folder, new.settings, dataset,
+        figures=figures | {"quality": None}, nodes=nodes, diagnosis=diagnosis, outcome=outcome,
+    )  # fmt: skip

@@ -1,0 +1,79 @@
+"""Find the vectors that lie anywhere in the folder of a run, without changing it.
+
+Shapes: N images, D width of the vectors.
+"""
+
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.data.sources import FilePart, Part, Skipped
+from stopgrad.embedding import pipeline
+from stopgrad.embedding.images import Images
+from stopgrad.embedding.keys import content_key, files_of, fingerprint
+from stopgrad.embedding.pieces import Pieces
+from stopgrad.embedding.saved import Saved
+from stopgrad.evaluation.vector_files import rows_at_once
+from stopgrad.progress import phase
+from stopgrad.runs.loading import LoadedRun
+
+
+class Recalled:
+    """The vectors that a run has of the files ``part``. Copies of them are kept in the folder ``scratch``.
+
+    Attributes:
+        computed: how many images `complete` has passed through the network.
+        skipped: those that it could not read.
+    """
+
+    def __init__(self, loaded: LoadedRun, part: FilePart, scratch: Path) -> None:
+        self.part, self.computed, self.skipped = part, 0, list[Skipped]()
+        self._loaded, self._scratch, self._pieces = loaded, scratch, Pieces()
+        self._row_of = {name: row for row, name in enumerate(part.ids)}
+        self._contents, how = np.empty(len(part), np.int64), fingerprint(loaded, part)
+        with phase("Looking for saved vectors", len(part), kept=False) as going:
+            for row in range(len(part)):
+                self._contents[row] = content_key(files_of(part, row), how)
+                going.advance()
+            self._pieces.collect(loaded.folder.known_vectors)
+            for saved in Saved.below(loaded.folder.path):
+                saved.copy_into(self._pieces, scratch, self._contents)
+
+    @property
+    def known(self) -> Tensor:
+        """Which images have a vector, bool (N,)."""
+        return torch.from_numpy(self._pieces.find(self._contents, "content") >= 0)
+
+    def complete(self, needed: Tensor) -> None:
+        """Compute the missing vectors among the images ``needed``, bool (N,)."""
+        missing = needed & ~self.known
+        if not missing.any():
+            return
+        part, out = self.part.take(torch.nonzero(missing)[:, 0]), self._scratch / "missing.npz"
+        find = partial(Images, part, None, np.zeros(len(part), np.int8), (), ())
+        try:
+            counts = pipeline.run(self._loaded, find, out, None, layer="h", precision="fp32", fast=False)
+        except pipeline.NothingReadable:
+            self.skipped += [Skipped(name, "damaged") for name in part.ids]
+            return
+        self.computed += counts["images"]
+        self.skipped += [Skipped(**file) for file in counts["skipped"]]
+        Saved(out).copy_into(self._pieces, self._scratch, self._contents)
+
+    def rows_of(self, part: Part) -> Tensor:
+        """Return the rows of another selection of these images."""
+        return torch.tensor([self._row_of[name] for name in part.ids], dtype=torch.int64)
+
+    def of(self, rows: Tensor) -> Tensor:
+        """Return the vectors of some rows that are `known`."""
+        blocks = self._pieces.blocks(self._contents[rows.numpy()], "content")
+        return torch.from_numpy(np.concatenate(list(blocks)))
+
+    def batches(self) -> Iterator[tuple[Part, Tensor]]:
+        """Yield all images that are `known` with their vectors, some megabytes at a time."""
+        for rows in torch.nonzero(self.known)[:, 0].split(rows_at_once(self._loaded.encoder.width)):
+            yield self.part.take(rows), self.of(rows)
