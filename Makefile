@@ -8,8 +8,10 @@ READY := .venv/.ready-$(LOCK)
 
 .PHONY: demo test test-ci pytest test-slow test-lowest test-browser screenshots settings docs test-search check format ledger ledger-photographs ledger-time bench clean
 
+# `make demo DATA=FOLDER` takes your images; a DATA in the environment, as on many clusters, does not count
+demo: export IMAGES := $(if $(findstring command,$(origin DATA)),$(value DATA))
 demo: $(READY)
-	$(BIN)/python -m stopgrad.lab.demo
+	$(BIN)/python -m stopgrad.lab.demo $${IMAGES:+--data="$$IMAGES"}
 
 # mypy uses one core, so it runs beside the tests
 test: $(READY)

@@ -46,7 +46,13 @@ log = logging.getLogger(__name__)
 
 SHOWN = 300
 """Largest number of images in the report."""
-NOT_MEASURED: dict[str, Any] = {"tried": [], "correlations": [], "forward_seconds": None}
+NOT_MEASURED: dict[str, Any] = {
+    "tried": [],
+    "correlations": [],
+    "fast": [],
+    "published_share": None,
+    "forward_seconds": None,
+}
 """What replaces the old head's figures in the summary's entry ``adapted``. Its choices are kept."""
 
 

@@ -3,5 +3,5 @@
 - ``ledger``: how claims are run and judged.
 - ``papers``: the claims.
 - ``page``: the pages that show the results.
-- ``demo``: a short comparison of methods on digits.
+- ``demo``: a short comparison of methods on digits, or on a folder.
 """
