@@ -48,6 +48,7 @@ test-browser: $(READY)
 screenshots: $(READY)
 	$(BIN)/pip install --quiet --constraint constraints.txt --editable '.[browser]'
 	$(BIN)/python tests/browser/screenshots.py runs/demo
+	$(BIN)/python tests/browser/label_screenshot.py
 
 # docs/reference/settings.md, from the classes of the settings
 settings: $(READY)

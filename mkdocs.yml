@@ -60,6 +60,7 @@ nav:
       - guides/labels.md
       - guides/adapt.md
       - guides/pretrain.md
+      - guides/classify.md
       - guides/vectors.md
       - guides/compare.md
       - guides/diagnosis.md
@@ -86,6 +87,7 @@ nav:
       - measurements/pretrained.md
       - measurements/diagnosis.md
       - measurements/forecasts.md
+      - measurements/few_labels.md
       - measurements/folders.md
       - measurements/speed.md
   - Research:

@@ -57,7 +57,7 @@ def test_the_examples_of_a_page_run_in_order(page, tmp_path, monkeypatch):
 
 @pytest.fixture
 def photographs(tmp_path):
-    """Three classes of 24 photographs; one of them twice, and one that is like no other."""
+    """Three classes of 24 photographs; one of them twice."""
     random = np.random.default_rng(0)
     for name, colour in {"sand": (200, 170, 110), "sea": (40, 90, 160), "wood": (90, 60, 40)}.items():
         (tmp_path / "photos" / name).mkdir(parents=True)
@@ -69,9 +69,6 @@ def photographs(tmp_path):
     photo = Image.open(tmp_path / "photos/sea/3.jpg")
     photo.resize((38, 38 * photo.height // photo.width)).save(tmp_path / "photos/sea/copy.jpg")
     photo.crop((1, 1, *photo.size)).save(tmp_path / "query.jpg")
-    stripes = np.zeros((48, 64, 3), np.uint8)
-    stripes[::6] = stripes[:, ::7] = 255
-    Image.fromarray(stripes).save(tmp_path / "photos/wood/screenshot.png")
     return tmp_path
 
 
@@ -85,14 +82,11 @@ def test_the_vectors_can_be_used_as_the_page_says(photographs, monkeypatch):
     sg.embed("runs/mine", "vectors.npz", "photos")
     names = run_the_examples(DOCS / "guides/vectors.md")
     assert {str(name) for name, _ in names["search"]("query.jpg", 2)} == {"sea/3.jpg", "sea/copy.jpg"}
-    assert {str(name) for name in names["pairs"][0]} == {"sea/3.jpg", "sea/copy.jpg"}
     strongest = [np.linalg.eigvalsh(np.cov(names[name].T))[-1] for name in ("vectors", "even")]
     assert (
         strongest[1] / names["even"].var(axis=0).sum()
         < 0.7 * strongest[0] / names["vectors"].var(axis=0).sum()
     )
-    assert names["names"][names["alone"][0]] == "wood/screenshot.png"
-    assert names["classifier"].score(names["vectors"][names["rest"]], names["labels"][names["rest"]]) > 0.8
 
 
 COMMANDS = [

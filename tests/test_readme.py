@@ -10,9 +10,11 @@ import pytest
 import torch
 import torchvision
 from PIL import Image
+from starlette.testclient import TestClient
 
 from stopgrad import cli
 from stopgrad.config.auto import photographs
+from stopgrad.explorer import serve
 from stopgrad.training import trainer
 
 ROOT = Path(__file__).parents[1]
@@ -20,6 +22,15 @@ README = (ROOT / "README.md").read_text()
 FIRST = [ROOT / "docs" / name for name in ("index.md", "guides/pretrain.md", "guides/vectors.md")]
 """These pages make the runs and files that the others use."""
 GUIDES = dict.fromkeys([*FIRST, *sorted(ROOT.glob("docs/guides/*.md")), ROOT / "docs/reference/commands.md"])
+
+
+def label_a_few(app, *_):
+    """Stand in for the person at the page; tests/browser uses the page itself."""
+    page = TestClient(app, base_url="http://127.0.0.1/api/label")
+    page.headers["x-table"] = page.get("summary").json()["table"]
+    for _ in range(3):
+        answers = [{**one, "label": one["id"].partition("/")[0]} for one in page.get("next").json()]
+        page.post("labels", json=answers).raise_for_status()
 
 
 @pytest.fixture
@@ -36,6 +47,8 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
         return photographs(*given, epochs=epochs or 5, **chosen)
 
     monkeypatch.setattr("stopgrad.config.auto.photographs", short)
+    monkeypatch.setattr("stopgrad.explorer.serve._run", label_a_few)
+    monkeypatch.setattr("stopgrad.explorer.serve._listening", lambda _, real=serve._listening: real(0))
     monkeypatch.setattr(trainer, "TRIED", 2)  # steps that tell how fast this machine is
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
     monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))
@@ -90,6 +103,7 @@ def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
             done += 1
     assert done > 8
     assert (tmp_path / "runs/first/report.html").is_file()
+    assert len((tmp_path / "classes.csv").read_text().splitlines()) == 61
     assert (tmp_path / "vectors.parquet").is_file()
 
 

@@ -10,9 +10,13 @@ from stopgrad._compat import imports as _old_names
 from stopgrad.version import VERSION
 
 if TYPE_CHECKING:
+    from stopgrad.collection.classify import classify
+    from stopgrad.collection.labelling import suggest
+    from stopgrad.collection.similar import duplicates, search
     from stopgrad.diagnostics.monitor import Monitor
     from stopgrad.diagnostics.preflight import preflight
     from stopgrad.diagnostics.unlabelled import quality
+    from stopgrad.explorer.serve import label
     from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe, refit
     from stopgrad.losses import byol_loss, byol_prime_loss, isoloss, raft_loss
     from stopgrad.method import Method
@@ -35,13 +39,16 @@ __all__ = [
     "adapt",
     "byol_loss",
     "byol_prime_loss",
+    "classify",
     "compare",
     "cosine",
     "diagnose",
+    "duplicates",
     "embed",
     "euclidean",
     "export",
     "isoloss",
+    "label",
     "load_encoder",
     "preflight",
     "pretrain",
@@ -49,8 +56,10 @@ __all__ = [
     "quality",
     "raft_loss",
     "refit",
+    "search",
     "solve",
     "squared_l2",
+    "suggest",
 ]
 
 _HOME = {
@@ -61,6 +70,11 @@ _HOME = {
     "embed": "stopgrad.jobs",
     "export": "stopgrad.jobs",
     "load_encoder": "stopgrad.jobs",
+    "label": "stopgrad.explorer.serve",
+    "suggest": "stopgrad.collection.labelling",
+    "classify": "stopgrad.collection.classify",
+    "search": "stopgrad.collection.similar",
+    "duplicates": "stopgrad.collection.similar",
     "diagnose": "stopgrad.postmortem.diagnose",
     "compare": "stopgrad.postmortem.compare",
     "Method": "stopgrad.method",

@@ -338,6 +338,7 @@ def embed(
     quiet: bool = False,
     fast: bool = False,
     distributed: bool = False,
+    thumbnails: bool = False,
 ) -> dict[str, Any]:
     """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths, labels and splits.
 
@@ -356,6 +357,7 @@ def embed(
         quiet: whether to hide the progress.
         fast: whether to decode large JPEGs at a smaller size, which changes their vectors a little.
         distributed: whether the processes of torchrun share the work. All must then make this call.
+        thumbnails: whether a .parquet file gets a small JPEG of each image, in the column ``image``.
 
     Returns:
         The number of ``images``, how many vectors were ``reused``, their ``width``, and the ``skipped``
@@ -368,6 +370,8 @@ def embed(
     local_output(out)
     path = Path(out)
     check_suffix(path)
+    if thumbnails and path.suffix.lower() != ".parquet":
+        raise UsageError("--thumbnails: needs an --out that ends in .parquet")
     if path.is_dir():
         raise UsageError(f"--out {path}: is a directory; choose the name of a file")
     fabric = connect(device, precision) if distributed and started_by_torchrun() else None
@@ -375,7 +379,9 @@ def embed(
     named = "name" in data if isinstance(data, Mapping) else data is not None
     with display(not quiet), listed_once(), _data(loaded, data, data_dir, labels) as settings:
         find = partial(Images.find, settings, named, part)
-        counts = embedding.run(loaded, find, path, fabric, layer=layer, precision=precision, fast=fast)
+        counts = embedding.run(
+            loaded, find, path, fabric, layer=layer, precision=precision, fast=fast, thumbnails=thumbnails
+        )
     return counts and {"run": str(run), "out": str(path), "layer": layer, **counts}
 
 
@@ -464,6 +470,12 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
     encoder, facts = loaded.encoder, loaded.facts
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     return PretrainedEncoder(encoder, transform)
+
+
+def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:
+    """Find all images of ``data``, read as the run's were. Also return the settings that were used."""
+    with listed_once(), _data(loaded, data, None, None) as settings:
+        return settings, Images.find(settings, named=True, part="all")
 
 
 def _changes(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, Any]:

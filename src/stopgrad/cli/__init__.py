@@ -7,7 +7,19 @@ from typing import Annotated, Any
 import typer
 
 from stopgrad._compat.command_line import old_flags
-from stopgrad.cli import adapt, catalog, compare, diagnose, explore, refit, reproduce, runs, selftest, theory
+from stopgrad.cli import (
+    adapt,
+    answers,
+    catalog,
+    compare,
+    diagnose,
+    explore,
+    refit,
+    reproduce,
+    runs,
+    selftest,
+    theory,
+)
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.shell import escape_unprintable, expanded
 from stopgrad.version import VERSION
@@ -20,6 +32,7 @@ app = typer.Typer(
 )
 app.add_typer(adapt.app)
 app.add_typer(refit.app)
+app.add_typer(answers.app)
 app.add_typer(runs.app)
 app.add_typer(compare.app)
 app.add_typer(diagnose.app)

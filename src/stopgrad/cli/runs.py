@@ -174,7 +174,7 @@ def probe(
         from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions
 
-        result = jobs.probe(run, _with_sets(data, sets), data_dir, device, labels=labels)
+        result = jobs.probe(run, with_sets(data, sets), data_dir, device, labels=labels)
     lines = [
         f"{percent(result[key])}  {name}" for key, name in ACCURACIES.items() if result.get(key) is not None
     ]
@@ -225,13 +225,16 @@ def embed(
     distributed: Annotated[
         bool, typer.Option(help="Under torchrun, share the work among the processes.")
     ] = True,
+    thumbnails: Annotated[
+        bool, typer.Option("--thumbnails", help="Add small pictures to a .parquet file, for embedding-atlas.")
+    ] = False,
 ) -> None:
     """Write the vectors of images to a file, with paths and labels. Run it again to continue or update."""
     with at_work() as jobs:
         result = jobs.embed(
             run,
             out,
-            _with_sets(data, sets),
+            with_sets(data, sets),
             data_dir,
             labels=labels,
             part=part,
@@ -240,6 +243,7 @@ def embed(
             precision=precision,
             fast=fast,
             distributed=distributed,
+            thumbnails=thumbnails,
         )
     if not result:  # the first process reports
         return
@@ -272,7 +276,7 @@ def export(
     show(result, as_json, [*lines, f"how to use it: {result['description']}", *result["notes"]])
 
 
-def _with_sets(data: str | None, sets: list[str] | None) -> Any:
+def with_sets(data: str | None, sets: list[str] | None) -> Any:
     """Return the argument ``data`` of a job that takes no other settings."""
     return with_assignments(flags.settings_of({"data": data}), sets, ["data"]).get("data") if sets else data
 

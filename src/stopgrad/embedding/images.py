@@ -22,7 +22,8 @@ from stopgrad.data.sources import (
 )
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES
+from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition
+from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Rows
 
@@ -41,6 +42,7 @@ class Images:
     selection: PartName = "all"
     oblong: tuple[int, float] = (0, 0.0)
     """As `Partition.oblong`, if these are all images of the data."""
+    partition: Partition | None = None
 
     @classmethod
     def find(cls, settings: DataSettings, named: bool, part: PartName) -> "Images":
@@ -61,7 +63,15 @@ class Images:
     def _of_files(cls, settings: DataSettings) -> "Images":
         found = load_all(settings)
         notes, oblong = found.partition.notes, found.partition.oblong
-        return cls(found.images, found.classes, found.split, found.skipped, notes, oblong=oblong)
+        return cls(
+            found.images,
+            found.classes,
+            found.split,
+            found.skipped,
+            notes,
+            oblong=oblong,
+            partition=found.partition,
+        )
 
     @classmethod
     def _joined(cls, dataset: Dataset) -> "Images":
@@ -96,9 +106,15 @@ class Images:
             digest.update(os.fsencode(self.name(i)) + b"\0")
         return digest.digest()
 
-    def rows(self, kept: Ints) -> Rows:
+    def rows(self, kept: Ints, thumbnails: bool = False) -> Rows:
         """Describe the images ``kept`` for the file."""
         labels, split = None if self.part.labels is None else self.part.labels.numpy()[kept], self.split[kept]
+        pictures = (lambda own: small_jpegs(self.part, kept[own].tolist())) if thumbnails else None
         return Rows(
-            len(kept), lambda i: self.name(kept[i]), labels, self.classes, lambda i: SPLIT_NAMES[split[i]]
+            len(kept),
+            lambda i: self.name(kept[i]),
+            labels,
+            self.classes,
+            lambda i: SPLIT_NAMES[split[i]],
+            pictures,
         )

@@ -39,7 +39,7 @@ class NothingReadable(UsageError):
 
 def run(
     loaded: LoadedRun, find: Callable[[], Images], out: Path, fabric: Fabric | None, *,
-    layer: Layer, precision: str, fast: bool, backup: bool = True,
+    layer: Layer, precision: str, fast: bool, backup: bool = True, thumbnails: bool = False,
 ) -> dict[str, Any]:  # fmt: skip
     """Embed the images that ``find`` returns. Return the counts; all processes but the first return none.
 
@@ -73,7 +73,7 @@ def run(
         ):
             recognised, unreadable = _compute(rounds, len(missing), saved, keys, fabric)
         with phase("Writing the file", kept=False):
-            written = on_first(fabric, partial(_write, images, unreadable, saved, keys, backup))
+            written = on_first(fabric, partial(_write, images, unreadable, saved, keys, backup, thumbnails))
     written["notes"] = [*crop_notes(images.oblong, loaded.embedder.resize.fit), *written["notes"]]
     return {**written, "reused": reused + recognised} if fabric.is_global_zero else {}
 
@@ -115,7 +115,7 @@ def _compute(
 
 
 def _write(
-    images: Images, unreadable: dict[int, str], saved: Saved, keys: Ints, backup: bool
+    images: Images, unreadable: dict[int, str], saved: Saved, keys: Ints, backup: bool, thumbnails: bool
 ) -> dict[str, Any]:
     damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
     kept = np.delete(np.arange(len(keys)), list(unreadable))
@@ -124,7 +124,7 @@ def _write(
         raise NothingReadable(f"embed: no image can be read{example}")
     records = saved.pieces.records()[saved.pieces.find(keys[kept])]
     with saved.replacing(records, backup) as path:
-        width = write_blocks(path, saved.pieces.blocks(keys[kept]), images.rows(kept))
+        width = write_blocks(path, saved.pieces.blocks(keys[kept]), images.rows(kept, thumbnails))
     cut = [images.name(row) for row in kept[records["cut"]]]
     return {
         "images": len(kept),

@@ -52,7 +52,7 @@ def likeness(first: list[Tensor], second: list[Tensor]) -> Tensor:
     Gauss-Newton steps, as by Lucas and Kanade (1981). Pairs that share only a black border, as tiles with
     no-data do, get 0.
     """
-    grey, moving, motion = _grey(first), _grey(second), torch.zeros(len(first), 3)
+    grey, moving, motion = small_greys(first), small_greys(second), torch.zeros(len(first), 3)
     fixed, black = _inner(grey), (grey.minimum(moving) < BLACK).float()
     away = max_pool2d(black, 10, 2, 4)[:, 0, MARGIN:-MARGIN, MARGIN:-MARGIN] == 0
     place = (torch.arange(MARGIN, SIDE - MARGIN) + 0.5) * 2 / SIDE - 1
@@ -78,7 +78,50 @@ def likeness(first: list[Tensor], second: list[Tensor]) -> Tensor:
     return best
 
 
-def _grey(images: list[Tensor]) -> Tensor:
+def aligned(first: Tensor, second: Tensor) -> Tensor:
+    """Return the `small_greys` ``second``, shifted and stretched to fit ``first``.
+
+    It begins at a coarser size than `likeness`, and so undoes a crop of up to a tenth on each side.
+    """
+    motion = torch.zeros(len(first), 4)
+
+    def moved(images: Tensor) -> Tensor:
+        matrix = torch.cat([torch.diag_embed(1 + motion[:, 2:]), motion[:, :2, None]], dim=2)
+        grid = affine_grid(matrix, list(images.shape), align_corners=False)
+        return grid_sample(images, grid, padding_mode="border", align_corners=False)
+
+    def middle(images: Tensor, margin: int) -> Tensor:
+        x = images[:, 0, margin:-margin, margin:-margin]
+        x = x - x.mean((1, 2), keepdim=True)
+        return x / (x.square().mean((1, 2), keepdim=True).sqrt() + 1e-2)
+
+    for side, margin in ((SIDE // 2, MARGIN // 2), (SIDE, MARGIN)):
+        fixed, moving = (
+            middle(avg_pool2d(first, 2 * SIDE // side), margin),
+            avg_pool2d(second, 2 * SIDE // side),
+        )
+        place = (torch.arange(margin, side - margin) + 0.5) * 2 / side - 1
+        down, right = torch.gradient(fixed, spacing=2 / side, dim=(1, 2))
+        slopes = torch.stack([right, down, right * place, down * place[:, None]], dim=1).flatten(2)
+        solve = torch.linalg.inv(slopes @ slopes.mT + torch.eye(4)) @ slopes
+        for _ in range(_STEPS):
+            step = solve @ (fixed - middle(moved(moving), margin)).flatten(1)[..., None]
+            motion = (motion + step[..., 0]).clamp(-0.25, 0.25)
+    return moved(second)
+
+
+def edge_correlation(first: Tensor, second: Tensor) -> Tensor:
+    """Return the correlation (N,) of the edges of N pairs of `small_greys`, as they lie."""
+    return (_edges(_inner(first)) * _edges(_inner(second))).sum(1)
+
+
+def detail(greys: Tensor) -> Tensor:
+    """Return how many edges (N,) of equal strength each of the `small_greys` amounts to."""
+    return _edges(_inner(greys)).pow(4).sum(1).reciprocal().nan_to_num(posinf=0)
+
+
+def small_greys(images: list[Tensor]) -> Tensor:
+    """Return images (C, H, W) as they are compared: float (N, 1, 2 SIDE, 2 SIDE)."""
     greys = (image.float().mean(0)[None, None] for image in images)
     return torch.cat([interpolate(x, 2 * SIDE, mode="bilinear", antialias=True) for x in greys])
 

@@ -34,6 +34,7 @@ class Rows(NamedTuple):
     labels: NDArray[np.int64] | None
     classes: Sequence[str] | None
     split: Text | None
+    pictures: Callable[[range], list[bytes | None]] | None = None
 
 
 def rows_at_once(width: int) -> int:
@@ -125,6 +126,8 @@ def _write_parquet(path: Path, blocks: Iterable[Floats], width: int, rows: Rows)
                     columns["class"] = arrow.array([names[i] for i in labels.tolist()], arrow.string())
             if rows.split is not None:
                 columns["split"] = arrow.array([*map(rows.split, own)], arrow.string())
+            if rows.pictures is not None:
+                columns["image"] = arrow.array(rows.pictures(own), arrow.binary())
             table = arrow.table(columns, metadata=metadata)
             if writer is None:
                 repeated = ["label", "class", "split"]

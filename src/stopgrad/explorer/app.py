@@ -1,6 +1,7 @@
-"""The explorer's server: one HTML page, its static files, and the API that it uses. All requests only read.
+"""The explorer's server: one HTML page, its static files, and the API that it uses.
 
 Each view of the page has its own address, which works as a permalink. /openapi.json describes the API.
+All requests only read, except those of ``labelling.py``, which `stopgrad label` adds.
 """
 
 import asyncio
@@ -15,7 +16,14 @@ from threading import Event
 from typing import Annotated, Any
 
 from fastapi import APIRouter, FastAPI, HTTPException, Query
-from fastapi.responses import FileResponse, JSONResponse, RedirectResponse, Response, StreamingResponse
+from fastapi.responses import (
+    FileResponse,
+    HTMLResponse,
+    JSONResponse,
+    RedirectResponse,
+    Response,
+    StreamingResponse,
+)
 from pydantic import BaseModel
 from starlette.background import BackgroundTask
 from starlette.concurrency import run_in_threadpool
@@ -39,12 +47,13 @@ PAGES = ("dynamics", "runs", "ledger")
 STATIC = Path(str(resources.files("stopgrad.explorer").joinpath("static")))
 
 
-def create_app(runs: Sequence[Path], store: Path) -> FastAPI:
+def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = None) -> FastAPI:
     """Create the server's application.
 
     Args:
         runs: run folders. The server reads only these and the ledger.
         store: folder of the ledger's finished trials.
+        labelling: the routes of the page "Label", which is then the first.
     """
     # the registry of Windows may name other types, which browsers refuse
     mimetypes.add_type("text/javascript", ".js")
@@ -52,11 +61,13 @@ def create_app(runs: Sequence[Path], store: Path) -> FastAPI:
     app = FastAPI(title="stopgrad explorer", docs_url=None, redoc_url=None)
     app.state.ending = lambda: False  # whether the server has been told to stop
     app.add_middleware(old_routes)
-    app.add_middleware(Guard)
+    app.add_middleware(Guard, writable=("/api/label/",) if labelling else ())
     app.add_exception_handler(UsageError, _refused)
     app.mount("/static", StaticFiles(directory=STATIC), name="static")
     known = named(runs)
-    app.include_router(_pages(known))
+    app.include_router(_pages(known, labelling is not None))
+    if labelling is not None:
+        app.include_router(labelling, prefix="/api/label")
     claims = Claims(store)
     app.include_router(_theory(claims), prefix="/api")
     app.include_router(_runs(known), prefix="/api")
@@ -69,23 +80,28 @@ def _refused(request: Request, error: Exception) -> Response:
     return JSONResponse({"detail": str(error)}, 422)
 
 
-def _pages(runs: Mapping[str, Given]) -> APIRouter:
+def _pages(runs: Mapping[str, Given], labelling: bool) -> APIRouter:
     router = APIRouter(include_in_schema=False)
+    html, parts = (STATIC / "index.html").read_text(encoding="utf-8"), list(PAGES)
+    if labelling:
+        html, parts = html.replace('"/label" hidden', '"/label"'), [*parts, "label"]
 
     def page(request: Request) -> Response:
         if request.url.path == "/" and runs:
-            return RedirectResponse("/runs")
+            return RedirectResponse("/label" if labelling else "/runs")
+        if request.url.path.startswith("/label"):
+            return HTMLResponse(html)
         if request.url.path.startswith("/runs"):
             task = BackgroundTask(_ready, RUNS, runs.get(request.path_params.get("item", "")))
         else:
             task = BackgroundTask(_ready, ALL)
-        return FileResponse(STATIC / "index.html", background=task)
+        return HTMLResponse(html, background=task)
 
     def shared(name: str) -> FileResponse:
         # located through the top-level package, because `stopgrad.report` is slow to import
         return FileResponse(Path(str(resources.files("stopgrad").joinpath("report", name))))
 
-    for path in ("/", *(f"/{name}{rest}" for name in PAGES for rest in ("", "/{item}"))):
+    for path in ("/", *(f"/{name}{rest}" for name in parts for rest in ("", "/{item}"))):
         router.add_api_route(path, page, methods=["GET", "HEAD"])
     for name in ("page.css", "theme.js", "plotly-cartesian.min.js"):
         router.add_api_route(f"/{name}", partial(shared, name), methods=["GET"])

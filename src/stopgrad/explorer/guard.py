@@ -2,8 +2,8 @@
 
 The server listens only on the loopback address. A page of another site can still send requests to 127.0.0.1.
 Such a request has the site's Origin header, or the site's Host name if that name points to 127.0.0.1 (DNS
-rebinding). Both are refused. Only the methods GET and HEAD are allowed, and the explorer's pages may load
-nothing from other sites (Content-Security-Policy).
+rebinding). Both are refused. Only the methods GET and HEAD are allowed, and POST for the page "Label". The
+explorer's pages may load nothing from other sites (Content-Security-Policy).
 """
 
 from urllib.parse import urlsplit
@@ -29,10 +29,11 @@ HEADERS = {
 
 
 class Guard:
-    """Middleware that accepts only read requests from the explorer's own pages, and adds security headers."""
+    """Middleware that accepts only requests from the explorer's own pages, and adds security headers."""
 
-    def __init__(self, app: ASGIApp) -> None:
-        self.app = app
+    def __init__(self, app: ASGIApp, writable: tuple[str, ...] = ()) -> None:
+        """``writable`` are the beginnings of the paths that take POST."""
+        self.app, self.writable = app, writable
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer or refuse one request."""
@@ -47,18 +48,19 @@ class Guard:
                     headers.setdefault(name, value)
             await send(message)
 
-        refused = _refused(scope)
+        refused = _refused(scope, self.writable)
         await (self.app if refused is None else refused)(scope, receive, marked)
 
 
-def _refused(scope: Scope) -> PlainTextResponse | None:
+def _refused(scope: Scope, writable: tuple[str, ...]) -> PlainTextResponse | None:
     headers = Headers(scope=scope)
     if _name(f"//{headers.get('host', '')}") not in LOOPBACK:
         return PlainTextResponse("The Host header names another machine.", 403)
     origin = headers.get("origin")
     if origin is not None and origin.partition("://")[2] != headers["host"]:
         return PlainTextResponse("The Origin header names another site.", 403)
-    if scope["method"] not in METHODS:
+    writes = scope["method"] == "POST" and scope["path"].startswith(writable)
+    if scope["method"] not in METHODS and not writes:
         return PlainTextResponse("The explorer only reads.", 405, {"allow": "GET, HEAD"})
     if len(scope["query_string"]) > LONGEST:
         return PlainTextResponse(f"The query is longer than {LONGEST} bytes.", 414)

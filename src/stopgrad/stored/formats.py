@@ -52,6 +52,8 @@ RESCUES = Format("rescues", 1)
 VECTORS = Format("vectors", 1)
 SPLITS = Format("splits", 1)
 TRIAL = Format("trial", 2)
+CLASSIFIER = Format("classifier", 1)
+CONFIRMED = Format("confirmed labels", 1)
 SWEEP = Format("sweep", 1)
 CACHE = Format("cache", 3)
 

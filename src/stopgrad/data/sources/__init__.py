@@ -215,6 +215,7 @@ def load_all(settings: DataSettings) -> AllImages:
     found, partition, images = _whole(settings, in_memory=False)
     assert isinstance(images, FilePart)
     split = partition.split
+    partition = replace(partition, reading_notes=found.notes)
     return AllImages(images, tuple(partition.names) or None, split[split >= 0], found.skipped, partition)
 
 

@@ -1,9 +1,10 @@
 // Finds the view of the address, and keeps the address that of the view.
 import { Dynamics } from "./dynamics.js";
+import { Label } from "./label/index.js";
 import { Ledger } from "./ledger.js";
 import { Runs } from "./runs.js";
 
-const PARTS = { dynamics: Dynamics, runs: Runs, ledger: Ledger };
+const PARTS = { dynamics: Dynamics, runs: Runs, ledger: Ledger, label: Label };
 const main = document.getElementById("view");
 let shown = null;
 

@@ -12,13 +12,13 @@ export function make(tag, properties = {}, ...children) {
 }
 
 /** The JSON of an address of ours; a refusal becomes an Error with the server's own words. */
-export async function ask(address, signal) {
-  const answer = await fetch(address, { signal });
+export async function ask(address, signal, request = {}) {
+  const answer = await fetch(address, { signal, ...request });
   const content = await answer.json().catch(() => ({}));
   if (answer.ok) return content;
   const detail = content.detail;
   const words = Array.isArray(detail) ? detail.map((one) => `${one.loc.at(-1)}: ${one.msg}`).join("; ") : detail;
-  throw new Error(words ?? `${address}: ${answer.status} ${answer.statusText}`);
+  throw Object.assign(new Error(words ?? `${address}: ${answer.status} ${answer.statusText}`), { status: answer.status });
 }
 
 /** Says a line to screen readers, and shows it for a while. */

@@ -30,6 +30,7 @@ class Partition:
         groups: number of groups, 0 if there are none.
         rows_without_file: rows of a table of labels that name no image.
         notes: what was guessed or left out, one line each.
+        reading_notes: of `load_all`, the notes that are not about dividing the images.
         pixels: bands, number types and range, in one line.
         measurements: for each row of the store its value or NaN, if a table has these instead of classes.
         losses: what the range takes from the images, if there is one.
@@ -49,6 +50,7 @@ class Partition:
     measurements: NDArray[np.float64] | None = None
     losses: RangeLosses | None = None
     oblong: tuple[int, float] = (0, 0.0)
+    reading_notes: tuple[str, ...] = ()
 
     @property
     def notes_so_far(self) -> list[str]:

@@ -1,0 +1,144 @@
+"""What few labels give, with the true labels answering for the user.
+
+    python -m benchmarks.vectors.few_labels FOLDER
+
+FOLDER has NAME.npz for each set, with the arrays download_train, ours_train and labels_train, and the same
+three with _test: the vectors of frozen DINOv2-small and of `stopgrad adapt`, and the classes as numbers.
+Labels are asked for among the training images, and the saved classifier is scored on the test images.
+Needs: pip install cleanlab
+"""
+
+from pathlib import Path
+
+import numpy as np
+import torch
+from sklearn.linear_model import LogisticRegression
+from sklearn.metrics import average_precision_score
+from sklearn.model_selection import KFold, cross_val_predict
+from sklearn.preprocessing import normalize
+
+from benchmarks.harness import machine, markdown, options, save
+from stopgrad.answers import choice, trust
+from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.labels import CHOSEN, Entry, Labels
+from stopgrad.answers.space import Space
+
+PER_CLASS, DRAWS, SWAPPED = 5, 3, 0.05
+LABELLINGS, ANSWERS = 10, 102
+
+
+class Folder:
+    """One kind of vectors of a set."""
+
+    def __init__(self, file, kind):
+        self.train, self.test = (file[f"{kind}_{part}"].astype(np.float32) for part in ("train", "test"))
+        self.truth, self.test_truth = file["labels_train"], file["labels_test"]
+        self.space, self.size = Space(torch.from_numpy(self.train)), len(self.truth)
+        self.budget = min(PER_CLASS * len(set(self.truth)), self.size // 2)
+
+    def at_random(self, seed):
+        """Return the test images' classes, from random labels and logistic regression."""
+        rows = np.random.default_rng(seed).permutation(self.size)[: self.budget]
+        return logistic().fit(normalize(self.train[rows]), self.truth[rows]).predict(normalize(self.test))
+
+    def at_once(self, seed):
+        """Return them from labels that are all chosen before the first answer."""
+        return self.in_rounds(seed, self.budget)
+
+    def in_rounds(self, seed, step=None):
+        """Return them from labels that are chosen a few at a time."""
+        lots, entries = np.random.default_rng(seed).random(self.size), {}
+        while left := self.budget - len(entries):
+            count = min(left, step or max(choice.ROUND, self.budget // 12))
+            for row in choice.choose(self.space, Labels.of(entries, self.size), lots, count):
+                entries[row] = Entry(str(self.truth[row]), CHOSEN)
+        return self.predicted(fit_classes(self.space, Labels.of(entries, self.size)).model, self.test)[0]
+
+    def predicted(self, model, vectors):
+        """Return classes and confidences."""
+        said = model.predict(torch.from_numpy(vectors))
+        return np.array(model.classes, int)[said["class"]], said["confidence"].numpy()
+
+    def scores(self, said):
+        """Return the accuracy and the balanced accuracy."""
+        right = said == self.test_truth
+        return right.mean(), np.mean([right[self.test_truth == one].mean() for one in set(self.test_truth)])
+
+    def labelling(self, seed):
+        """Answer the page. Return how its intervals and confidences fit the rest of the folder."""
+        lots, entries = np.random.default_rng(seed).random(self.size), {}
+        while len(entries) < ANSWERS:
+            for row, asked, _ in choice.next_round(self.space, Labels.of(entries, self.size), lots):
+                entries[row] = Entry(str(self.truth[row]), asked)
+        fit = fit_classes(self.space, labels := Labels.of(entries, self.size))
+        told = trust.assess(labels, fit.left_out, np.ones(self.size, bool))
+        said, confidence = self.predicted(fit.model, self.train[~labels.known])
+        accuracy = np.mean(said == self.truth[~labels.known])
+        shares = [holds(one["share"], np.mean(self.truth == int(one["name"]))) for one in told["classes"]]
+        return holds(told["accuracy"], accuracy), np.mean(shares), abs(confidence.mean() - accuracy)
+
+    def swapped(self, seed):
+        """Return the average precision in finding swapped labels: ours, and cleanlab's."""
+        from cleanlab.rank import get_label_quality_scores
+
+        random = np.random.default_rng(seed)
+        classes, given = np.unique(self.truth, return_inverse=True)
+        wrong = random.permutation(self.size) < SWAPPED * self.size
+        given = (given + wrong * random.integers(1, len(classes), self.size)) % len(classes)
+        given = np.unique(given, return_inverse=True)[1]
+        labels = Labels.of({row: Entry(str(one)) for row, one in enumerate(given)}, self.size)
+        folds, units = KFold(5, shuffle=True, random_state=seed), self.space.units.numpy()
+        chances = cross_val_predict(logistic(), units, given, cv=folds, method="predict_proba")
+        doubts = fit_classes(self.space, labels).doubt, -get_label_quality_scores(given, chances)
+        return [average_precision_score(wrong, doubt) for doubt in doubts]
+
+
+def logistic():
+    return LogisticRegression(C=10, max_iter=1000)
+
+
+def holds(interval, truth):
+    return interval["low"] <= truth <= interval["high"]
+
+
+def table(head, rows):
+    rows = {**rows, "mean": np.mean(list(rows.values()), axis=0)}
+    cells = (
+        [name, *(" / ".join(f"{100 * x:.1f}" for x in np.atleast_1d(cell)) for cell in row)]
+        for name, row in rows.items()
+    )
+    return markdown([head, *cells])
+
+
+def main():
+    parser = options(__doc__)
+    parser.add_argument("folder", type=Path)
+    arguments, accuracy, believed = parser.parse_args(), {}, {}
+    for path in sorted(arguments.folder.glob("*.npz")):
+        download, ours = (Folder(np.load(path), kind) for kind in ("download", "ours"))
+        ways = (download.at_random, download.in_rounds, ours.at_random, ours.at_once, ours.in_rounds)
+        found = [[ours.scores(way(seed)) for way in ways] for seed in range(DRAWS)]
+        accuracy[f"{path.stem} ({ours.budget})"] = np.mean(found, axis=0)
+        intervals = np.mean([ours.labelling(seed) for seed in range(LABELLINGS)], axis=0)
+        believed[path.stem] = [*intervals, *np.mean([ours.swapped(seed) for seed in range(3)], axis=0)]
+        print(path.stem, flush=True)
+    ways = ["download, random", "download, in rounds", "ours, random", "ours, at once", "ours, in rounds"]
+    checks = [
+        "accuracy in its interval",
+        "shares in theirs",
+        "mean confidence off by",
+        "swaps: ours",
+        "cleanlab",
+    ]
+    page = (
+        f"# Few labels\n\n{machine('scikit-learn', 'cleanlab')}\n\nAccuracy / balanced accuracy in %:\n\n"
+        f"{table(['set (labels)', *ways], accuracy)}\n"
+        f"On our vectors, in %:\n\n{table(['set', *checks], believed)}"
+    )
+    print(page)
+    if arguments.write:
+        save("few_labels", page)
+
+
+if __name__ == "__main__":
+    main()

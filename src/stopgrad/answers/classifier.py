@@ -1,0 +1,80 @@
+"""Fit a classifier to few labels, calibrate it, and find labels that the others speak against."""
+
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from sklearn.linear_model import LogisticRegression
+from torch import Tensor
+from torch.nn.functional import one_hot
+
+from stopgrad.answers.labels import Ints, Labels, Mask
+from stopgrad.answers.model import Model, lead
+from stopgrad.answers.ridge import Solution, in_turns, solve
+from stopgrad.answers.space import Space
+from stopgrad.errors import UsageError
+
+RIDGE, RIDGES = 0.04, (0.2, 1.0)
+"""The ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
+SHARPNESS = 3.0
+"""Factor of the scores in the softmax that ranks labels by doubt."""
+WRONG = 0.9
+"""The confidence in another class above which a label is doubtful."""
+FEWEST_WITNESSES = 5
+"""Labels that a class needs before one is doubted. Chosen images differ from each other on purpose."""
+PRIOR = ((0.0, 0.4), (0.6, 0.95))
+"""Leads, and how often they are usually right. Each counts as `PRIOR_LABELS` labels in the calibration."""
+PRIOR_LABELS = 10
+
+
+class Fit(NamedTuple):
+    """A classifier, and for each of N images that has a label, what all other labels say about it.
+
+    ``left_out`` is the class that they give it. ``doubt`` goes from 0 to 1, and only ranks.
+    """
+
+    model: Model
+    left_out: Ints
+    doubt: NDArray[np.float64]
+    doubtful: Mask
+
+
+def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
+    """Fit a score for each class to the labels of ``rows``."""
+    ridge = float(np.clip(RIDGE * len(rows) / len(labels.classes), *RIDGES))
+    return solve(space, rows, one_hot(torch.from_numpy(labels.index)[rows], len(labels.classes)), ridge)
+
+
+def fit_classes(space: Space, labels: Labels, unseen: Mask | None = None) -> Fit:
+    """Fit all labels. Only those that are ``unseen`` by the encoder calibrate; `UsageError` for one class."""
+    if len(labels.classes) < 2:
+        raise UsageError(
+            f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
+        )
+    rows = in_turns(labels.index)
+    solution, truth = solve_classes(space, labels, rows), torch.from_numpy(labels.index)[rows]
+    scores = solution.left_out
+    testable = truth.bincount()[truth] > 1  # the only label of a class cannot be predicted
+    fair = testable if unseen is None else testable & torch.from_numpy(unseen)[rows]
+    slope, intercept = _calibration(lead(scores)[fair], (scores.argmax(1) == truth)[fair])
+
+    own = torch.arange(len(rows)), truth
+    behind = scores.amax(1) - scores[own]
+    doubtful = np.zeros(len(labels.index), bool)
+    outvoted = (behind > 0) & (torch.sigmoid(slope * behind + intercept) > WRONG)
+    doubtful[rows] = (outvoted & (truth.bincount()[truth] >= FEWEST_WITNESSES)).numpy()
+    left_out, doubt = np.full(len(labels.index), -1), np.zeros(len(labels.index))
+    left_out[rows] = scores.argmax(1).numpy()
+    doubt[rows] = ((1 - (SHARPNESS * scores).softmax(1)[own]) * testable).numpy()
+    return Fit(Model.of(space, solution, labels.classes, (slope, intercept)), left_out, doubt, doubtful)
+
+
+def _calibration(leads: Tensor, right: Tensor) -> tuple[float, float]:
+    """Return slope and intercept of Platt's scaling."""
+    cases = [(one, outcome, 1.0) for one, outcome in zip(leads.tolist(), right.tolist(), strict=True)]
+    for one, share in PRIOR:
+        cases += [(one, True, PRIOR_LABELS * share), (one, False, PRIOR_LABELS * (1 - share))]
+    values, outcomes, weights = np.array(cases).T
+    fitted = LogisticRegression(C=1e3).fit(values[:, None], outcomes, sample_weight=weights)
+    return float(fitted.coef_[0, 0]), float(fitted.intercept_[0])

@@ -1,0 +1,73 @@
+"""The labels of N images, and how each came about."""
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+Ints = NDArray[np.int64]
+Mask = NDArray[np.bool_]
+
+GIVEN, CHOSEN, RANDOM, CONFIRMED, SKIPPED = ASKED = ("", "chosen", "random", "confirmed", "skipped")
+"""How an image was asked for. `GIVEN` labels come from elsewhere, `CONFIRMED` ones from a grid."""
+RESERVED = 0.2
+"""Share of a folder that is kept for the random sample."""
+
+
+class Entry(NamedTuple):
+    """An image's label, "" for none, and one of `ASKED`."""
+
+    label: str = ""
+    asked: str = GIVEN
+
+
+@dataclass(frozen=True, eq=False)
+class Labels:
+    """``index`` (N,) points into ``classes``, or is -1. ``asked`` (N,) holds values of `ASKED`."""
+
+    classes: tuple[str, ...]
+    index: Ints
+    asked: NDArray[np.str_]
+
+    @classmethod
+    def of(cls, entries: Mapping[int, Entry], count: int) -> "Labels":
+        """Collect the entries of some of ``count`` rows. Classes keep the order in which they appear."""
+        numbers: dict[str, int] = {}
+        index, asked = np.full(count, -1), np.full(count, GIVEN, np.array(ASKED).dtype)
+        for row, entry in entries.items():
+            asked[row] = entry.asked
+            if entry.label:
+                index[row] = numbers.setdefault(entry.label, len(numbers))
+        return cls(tuple(numbers), index, asked)
+
+    @property
+    def known(self) -> Mask:
+        """Which images have a label."""
+        return self.index >= 0
+
+    @property
+    def open(self) -> Mask:
+        """Which images are neither labelled nor skipped."""
+        return np.asarray(~self.known & (self.asked != SKIPPED))
+
+    def entries(self) -> dict[int, Entry]:
+        """Return what `of` takes."""
+        names, rows = (*self.classes, ""), np.flatnonzero(~self.open).tolist()
+        return {row: Entry(names[self.index[row]], str(self.asked[row])) for row in rows}
+
+    def labelled_as(self, asked: str) -> Mask:
+        """Return which images got their label in this way."""
+        return np.asarray(self.known & (self.asked == asked))
+
+
+def lots_of(ids: Sequence[str]) -> NDArray[np.float64]:
+    """Return a random number in [0, 1) for each image, which depends on its id alone.
+
+    Images below `RESERVED` are the random sample, in this order. They are not offered in any other way, since
+    the rest of them would then be no random sample any more.
+    """
+    digests = (hashlib.blake2b(name.encode(errors="replace"), digest_size=6).digest() for name in ids)
+    return np.array([int.from_bytes(digest) / 2**48 for digest in digests])

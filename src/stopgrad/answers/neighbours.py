@@ -1,0 +1,58 @@
+"""The most similar vectors, by cosine. Shapes: N vectors, Q queries, D their width, K neighbours."""
+
+from importlib.util import find_spec
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn.functional import normalize
+
+AT_ONCE = 2**23
+"""Number of similarities that are held at a time."""
+EXACT = 20_000
+"""Most vectors whose pairs are all compared, if faiss is installed."""
+
+
+def unit(vectors: Tensor, mean: Tensor) -> Tensor:
+    """Return vectors (N, D) without what all images share, at length 1."""
+    centred = vectors - mean
+    return normalize(centred, out=centred)
+
+
+def nearest(queries: Tensor, bank: Tensor, count: int) -> tuple[Tensor, Tensor]:
+    """Return the cosines and the rows (Q, K) of the unit vectors nearest to each query, the best first."""
+    count, step = min(count, len(bank)), max(1, AT_ONCE // len(bank))
+    cosines, rows = torch.empty(len(queries), count), torch.empty(len(queries), count, dtype=torch.int64)
+    for start in range(0, len(queries), step):
+        some = slice(start, start + step)
+        cosines[some], rows[some] = (queries[some] @ bank.T).topk(count)
+    return cosines, rows
+
+
+class Index:
+    """Vectors (N, D) for an exact search. ``units`` are these without their ``mean``, at length 1."""
+
+    def __init__(self, vectors: Tensor) -> None:
+        self.mean = vectors.mean(0) if len(vectors) > 2 else torch.zeros_like(vectors[0])
+        self.units = unit(vectors, self.mean)
+
+    def search(self, query: Tensor, count: int) -> list[tuple[int, float]]:
+        """Return the rows that are nearest to a vector (D,), with their cosines."""
+        cosines, rows = nearest(unit(query[None], self.mean), self.units, count)
+        return list(zip(rows[0].tolist(), cosines[0].tolist(), strict=True))
+
+
+def near_pairs(vectors: Tensor, count: int) -> Tensor:
+    """Return the pairs of rows (P, 2), the lower first, that join each vector with its ``count`` nearest."""
+    bank = Index(vectors).units
+    if len(bank) > EXACT and find_spec("faiss"):
+        import faiss
+
+        index = faiss.IndexHNSWFlat(bank.shape[1], 16)
+        index.add(bank.numpy())
+        rows = index.search(bank.numpy(), count + 1)[1]
+    else:
+        rows = nearest(bank, bank, count + 1)[1].numpy()
+    own = np.broadcast_to(np.arange(len(rows))[:, None], rows.shape)
+    pairs = np.stack([own, rows], axis=2)[(rows >= 0) & (rows != own)]
+    return torch.from_numpy(np.sort(pairs, axis=1))

@@ -1,0 +1,40 @@
+"""Predict a measurement, such as an age or a concentration, from the images that have one."""
+
+import math
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from stopgrad.answers.model import Model
+from stopgrad.answers.ridge import SUPPORT, in_turns, solve
+from stopgrad.answers.space import Space
+from stopgrad.answers.trust import FEWEST
+from stopgrad.errors import UsageError
+
+RIDGES = (0.03, 0.3, 3.0)
+
+
+def fit_values(space: Space, values: NDArray[np.float64]) -> tuple[Model, dict[str, float] | None]:
+    """Fit ``values`` (N,), NaN where there is none; also return the leave-one-out error.
+
+    The model's intervals hold 95 % of these errors. Below `FEWEST` values there are neither.
+    """
+    rows = in_turns(np.where(np.isfinite(values), 0, -1))
+    known = torch.from_numpy(values)[rows]
+    if len(known.unique()) < 2:
+        raise UsageError("the measurements are all equal; a regression needs at least two different values")
+    mean, scale = float(known.mean()), float(known.std(correction=0))
+    targets = ((known - mean) / scale)[:, None]
+
+    def loss(ridge: float) -> float:
+        left_out = solve(space, rows[:SUPPORT], targets[:SUPPORT], ridge).left_out
+        return float((left_out - targets[:SUPPORT]).square().mean())
+
+    solution = solve(space, rows, targets, min(RIDGES, key=loss))
+    if len(rows) < FEWEST:
+        return Model.of(space, solution, (), (scale, mean, math.inf)), None
+    errors = (solution.left_out - targets)[:, 0].abs()
+    half = scale * float(errors.kthvalue(math.ceil(0.95 * (len(rows) + 1))).values)
+    error = {"mean_absolute": scale * float(errors.mean()), "r2": 1 - float(errors.square().mean())}
+    return Model.of(space, solution, (), (scale, mean, half)), error

@@ -1,0 +1,179 @@
+"""Commands that use a run's encoder on a folder: label, classify, search, duplicates."""
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from stopgrad.cli.explore import PORT
+from stopgrad.cli.output import Json, at_work, show
+from stopgrad.cli.runs import DataSets, Device, Run, with_sets
+from stopgrad.errors import UsageError
+
+app = typer.Typer()
+
+Folder = Annotated[str | None, typer.Option(help="Folder of images. Default: the run's images.")]
+LISTED = 20
+"""Number of groups, and of images in each, that are printed."""
+
+
+@app.command()
+def label(
+    run: Run,
+    data: Folder = None,
+    labels: Annotated[
+        str | None,
+        typer.Option(metavar="FILE", help="CSV file of your labels, new or begun. Default: one in the run."),
+    ] = None,
+    suggest: Annotated[
+        int | None,
+        typer.Option(min=0, metavar="N", help="Open no page, but write N images to label to --out."),
+    ] = None,
+    random: Annotated[
+        int, typer.Option(min=0, metavar="N", help="With --suggest: add N random images, for the accuracy.")
+    ] = 0,
+    out: Annotated[Path | None, typer.Option(help="With --suggest: CSV file to write or extend.")] = None,
+    port: Annotated[int, typer.Option(min=0, max=65535, help="Port of the page. 0: any free port.")] = PORT,
+    browser: Annotated[bool, typer.Option(help="Open the page in the browser.")] = True,
+    device: Device = "auto",
+    sets: DataSets = None,
+    as_json: Json = False,
+) -> None:
+    """Label a few well-chosen images in the browser."""
+    if suggest is None and out is None and not random:
+        from stopgrad.explorer.serve import label as serve
+
+        serve(
+            run,
+            with_sets(data, sets),
+            labels=labels,
+            port=port,
+            browser=browser,
+            device=device,
+            as_json=as_json,
+        )
+        return
+    if suggest is None or out is None:
+        raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
+    with at_work():
+        from stopgrad.collection import labelling
+
+        result = labelling.suggest(
+            run, suggest, out, with_sets(data, sets), labels=labels, random=random, device=device
+        )
+    lines = [
+        f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
+        "Fill in its column 'label', and give it to stopgrad classify with --labels.",
+    ]
+    show(result, as_json, lines + _remarks(result))
+
+
+@app.command()
+def classify(
+    run: Run,
+    out: Annotated[Path, typer.Option(help="Table to write: .csv or .parquet.")],
+    data: Folder = None,
+    labels: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE", help="Table of classes or measurements. Default: subfolders and the page's."
+        ),
+    ] = None,
+    classifier: Annotated[
+        Path | None, typer.Option(help="Apply this saved classifier, or this run's, and read no labels.")
+    ] = None,
+    onnx: Annotated[Path | None, typer.Option(help="Also write encoder and classifier as one file.")] = None,
+    device: Device = "auto",
+    sets: DataSets = None,
+    as_json: Json = False,
+) -> None:
+    """Give every image a class, from a few labels or with the saved classifier."""
+    with at_work():
+        from stopgrad.collection.classify import classify as job
+
+        result = job(
+            run, out, with_sets(data, sets), labels=labels, classifier=classifier, onnx=onnx, device=device
+        )
+    show(result, as_json, _classified(result) + _remarks(result))
+
+
+@app.command()
+def search(
+    run: Run,
+    image: Annotated[Path, typer.Argument(metavar="IMAGE", help="The picture to search by.")],
+    data: Folder = None,
+    count: Annotated[int, typer.Option(min=1, metavar="N", help="Number of images to list.")] = 10,
+    device: Device = "auto",
+    sets: DataSets = None,
+    as_json: Json = False,
+) -> None:
+    """List the images that are most similar to a picture."""
+    with at_work():
+        from stopgrad.collection import similar
+
+        result = similar.search(run, image, with_sets(data, sets), count=count, device=device)
+    lines = [f"{match['similarity']:6.3f}  {match['id']}" for match in result["matches"]]
+    show(result, as_json, lines + _remarks(result))
+
+
+@app.command()
+def duplicates(
+    run: Run,
+    data: Folder = None,
+    out: Annotated[Path | None, typer.Option(help="Table for all groups: .csv or .parquet.")] = None,
+    device: Device = "auto",
+    sets: DataSets = None,
+    as_json: Json = False,
+) -> None:
+    """List groups of copies, those across splits first. No image is changed."""
+    with at_work():
+        from stopgrad.collection import similar
+
+        result = similar.duplicates(run, with_sets(data, sets), out=out, device=device)
+    groups = result["groups"]
+    across = sum(group["across_splits"] for group in groups)
+    lines = [
+        f"groups of copies among {result['images']:,} images: {len(groups):,}, across splits: {across:,}"
+    ]
+    for group in groups[:LISTED]:
+        where = f" in {' and '.join(sorted(set(group['splits'])))}" if group["across_splits"] else ""
+        lines.append(f"{len(group['ids'])} {'exact' if group['exact'] else 'near'} copies{where}")
+        lines += [f"    {name}" for name in group["ids"][:LISTED]]
+    if groups:
+        lines.append(f"all are in {out}" if out else "--out FILE writes all of them to a table")
+    show(result, as_json, lines + _remarks(result))
+
+
+def _classified(result: dict[str, Any]) -> list[str]:
+    how = f"from {result['labels']:,} labels" if result["fitted"] else "with the saved classifier"
+    lines = [f"{result['images']:,} images in {result['out']}, {how}", ""]
+    if classes := result["classes"]:
+        width = max(len(name) for name in ("class", *(one["name"] for one in classes)))
+        shares = "  share of the folder" if classes[0]["share"] else ""
+        lines.append(f"{'class':<{width}}  labels   images{shares}")
+        for one in classes:
+            share = f"  {_interval(one['share'])}" if shares else ""
+            lines.append(f"{one['name']:<{width}}{one['labels']:>8,}{one['images']:>9,}{share}")
+        lines.append("")
+    accuracy = f"{100 * result['accuracy']['value']:.0f} %. " if result["accuracy"] else ""
+    facts = {"accuracy": accuracy + result["verdict"]}
+    if crossed := result["cross_validated"]:
+        facts["cross-validated"] = (
+            f"{_interval(crossed)} of {crossed['images']:,} labelled images; other images fare alike only if "
+            "these were picked at random"
+        )
+    facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
+    facts |= {key: result[key] for key in ("classifier", "onnx") if result[key]}
+    return lines + [f"{name:<17}{text}" for name, text in facts.items()]
+
+
+def _interval(ends: dict[str, float]) -> str:
+    low, high = (f"{100 * ends[key]:.0f}" for key in ("low", "high"))
+    return f"{low} %" if low == high else f"{low} to {high} %"
+
+
+def _remarks(result: dict[str, Any]) -> list[str]:
+    from stopgrad.data.sources.parts import Skipped, summarise
+
+    skipped = summarise(Skipped(**file) for file in result["skipped"])
+    return [f"skipped: {skipped}"] * bool(skipped) + [f"note: {note}" for note in result["notes"]]

@@ -1,0 +1,1 @@
+"""`stopgrad classify`, `label`, `search` and `duplicates`: ``answers/`` applied to runs and files."""

@@ -1,0 +1,224 @@
+"""`stopgrad classify`: a class, or a measurement, for every image."""
+
+import os
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad.answers import trust
+from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.labels import Labels
+from stopgrad.answers.model import Model
+from stopgrad.answers.regression import fit_values
+from stopgrad.collection.images import Collection, Source
+from stopgrad.collection.label_file import columns_of, record_of
+from stopgrad.collection.labelling import Labelling
+from stopgrad.collection.model_files import FILE, export_onnx, load_model, save_model
+from stopgrad.collection.tables import check_table, write_result
+from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.errors import UsageError, names_checked, require
+from stopgrad.jobs import Data
+from stopgrad.progress import display, phase
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.shell import quote
+
+UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
+"""The values of the column ``flag``."""
+
+
+class Answers(NamedTuple):
+    """A model, the table that it gives, and the entries of the result. ``is_new``: it was fitted just now."""
+
+    model: Model
+    columns: dict[str, list[Any]]
+    figures: dict[str, Any]
+    is_new: bool = True
+
+
+@names_checked()
+def classify(
+    run: str | Path, out: str | Path, data: Data = None, *, labels: str | Path | None = None,
+    classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
+    quiet: bool = False,
+) -> dict[str, Any]:  # fmt: skip
+    """Write a table with a class for every image, from however few labels. Measurements get a regression.
+
+    The classifier is saved in the run, and is applied to later folders that have no labels.
+
+    Args:
+        run: a run folder.
+        out: the table to write, .csv or .parquet.
+        data: a folder; by default the run's images.
+        labels: a table of labels. By default they come from subfolders, and from `stopgrad label`.
+        classifier: a saved classifier to apply, or the run that holds it. Subfolders are then no labels.
+        onnx: a file for the encoder and the classifier together.
+        device: "auto", "cpu", "cuda" or "mps".
+        quiet: whether to hide the progress.
+
+    Returns:
+        The ``classes`` with their shares, the ``accuracy`` on the random sample (None with too few labels),
+        a ``verdict`` in words, and the numbers of ``unfamiliar`` images and ``doubtful`` labels.
+
+    Raises:
+        UsageError: for bad input, such as labels of one class only, or the classifier of another encoder.
+    """
+    _check(path := check_table(out), labels, classifier, onnx)
+    table = _own_table(labels, data)
+    changes = {"labels": labels}
+    if table is not None and record_of(table).exists():  # the page names classes, even if it calls one 0.5
+        changes = {}
+    with display(not quiet):
+        source = Source.find(run, data, device, **changes)
+        saved = Path(classifier or source.loaded.folder.path)
+        saved, notes = saved / FILE if saved.is_dir() else saved, list[str]()
+        if classifier is not None or not (labels not in (None, "none") or _has_labels(source)):
+            if classifier is None and not saved.exists():
+                raise _no_labels(source)
+            model = load_model(saved, source.loaded)
+            answers = _applied(model, collection := source.embedded())
+        else:
+            collection = source.embedded()
+            if changes and collection.measurements is not None:
+                answers = _values(collection, collection.measurements)
+            else:
+                answers = _classes(collection, _labels(collection, table, labels is None, notes))
+        notes += write_result(path, {"id": collection.ids, **answers.columns})
+        if answers.is_new:
+            notes += _set_aside(saved, answers.model, source.loaded)
+            save_model(answers.model, saved, source.loaded)
+        if onnx is not None:
+            with phase("Exporting"):
+                export_onnx(answers.model, collection, Path(onnx))
+    about, flags = collection.described(), Counter(answers.columns["flag"])
+    return {
+        **about,
+        "out": str(path),
+        "classifier": str(saved),
+        "onnx": onnx and str(onnx),
+        "fitted": answers.is_new,
+        "labels": sum(label is not None for label in answers.columns["label"]),
+        **dict.fromkeys(("classes", "accuracy", "cross_validated", "error")),
+        **answers.figures,
+        "unfamiliar": flags[UNFAMILIAR],
+        "doubtful": flags[DOUBTFUL],
+        "notes": list(dict.fromkeys([*about["notes"], *notes])),
+    }
+
+
+def _check(out: Path, labels: str | Path | None, classifier: object, onnx: str | Path | None) -> None:
+    if labels is not None and classifier is not None:
+        raise UsageError("--labels makes a new classifier, and --classifier applies an old one; remove one")
+    if labels is not None and os.path.realpath(out) == os.path.realpath(os.path.expanduser(labels)):
+        raise UsageError(f"--out {out}: this is your table of labels; choose another name")
+    if onnx is not None:
+        require("onnx", "onnx")
+        if Path(onnx).suffix.lower() != ".onnx" or Path(onnx).is_dir():
+            raise UsageError(f"--onnx {onnx}: choose the name of a file that ends in .onnx")
+
+
+def _own_table(labels: str | Path | None, data: Data) -> Path | None:
+    """Return the table of labels, if it says how they were asked for."""
+    if labels is None or (isinstance(data, Mapping) and data.get("label", "label") != "label"):
+        return None
+    table = Path(labels).expanduser()
+    return table if "asked" in columns_of(table) else None
+
+
+def _has_labels(source: Source) -> bool:
+    partition = source.images.partition
+    measured = partition is not None and partition.measurements is not None
+    return bool(source.images.classes) or measured or source.default_table.exists()
+
+
+def _no_labels(source: Source) -> UsageError:
+    return UsageError(
+        f"classify: no image of {source.settings.name} has a label; sort some into subfolders of two or more "
+        f"classes, add --labels FILE, or run: stopgrad label {quote(str(source.run))}"
+    )
+
+
+def _labels(collection: Collection, table: Path | None, by_default: bool, notes: list[str]) -> Labels:
+    """Return the labels to learn from, and add to ``notes``."""
+    if table is None and not by_default:
+        return Labels.of(collection.given, len(collection.ids))
+    work = Labelling(collection, table or collection.source.default_table, {} if table else collection.given)
+    notes += work.notes(labels := work.labels())
+    if lost := len(work.file.lost()):
+        notes.append(
+            f"{work.file.path} lacks {counted(lost, 'label')} of the page; stopgrad label restores them"
+        )
+    return labels
+
+
+def _classes(collection: Collection, labels: Labels) -> Answers:
+    if not labels.classes:
+        raise _no_labels(collection.source)
+    with phase("Classifying", kept=False):
+        fit = fit_classes(collection.space, labels, collection.unseen)
+        columns = _columns(fit.model, collection)
+    for row in np.flatnonzero(labels.known):
+        columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
+        columns["confidence"][row], columns["doubt"][row] = 1.0, round(float(fit.doubt[row]), 4)
+        doubtful = fit.doubtful[row]
+        columns["flag"][row] = DOUBTFUL if doubtful else None
+        columns["instead"][row] = labels.classes[fit.left_out[row]] if doubtful else None
+    figures, sizes = trust.assess(labels, fit.left_out, collection.unseen), Counter(columns["class"])
+    figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
+    return Answers(fit.model, columns, figures)
+
+
+def _values(collection: Collection, values: NDArray[np.float64]) -> Answers:
+    model, error = fit_values(collection.space, values)
+    columns = _columns(model, collection)
+    columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
+    verdict = "There are too few labels to tell the error."
+    if error is not None:
+        verdict = (
+            f"Each measured image, predicted from the others, is off by {error['mean_absolute']:.3g} on "
+            f"average (R2 {error['r2']:.2f}). This holds for the rest only if they were picked at random."
+        )
+    return Answers(model, columns, {"error": error, "verdict": verdict})
+
+
+def _applied(model: Model, collection: Collection) -> Answers:
+    columns = _columns(model, collection)
+    sizes = Counter(columns.get("class", ()))
+    classes = [{"name": name, "labels": 0, "share": None, "images": sizes[name]} for name in model.classes]
+    verdict = "Not measured on these images, since no labels of theirs were used."
+    return Answers(model, columns, {"classes": classes or None, "verdict": verdict}, is_new=False)
+
+
+def _columns(model: Model, collection: Collection) -> dict[str, list[Any]]:
+    """Return the table as if no image had a label."""
+    columns = {name: own.tolist() for name, own in model.predict(collection.vectors).items()}
+    flags = [UNFAMILIAR if strange else None for strange in columns.pop("unfamiliar")]
+    if model.classes:
+        columns["class"] = [model.classes[number] for number in columns["class"]]
+        columns["confidence"] = [round(value, 4) for value in columns["confidence"]]
+    else:
+        columns = {
+            name: [float(f"{value:.7g}") if np.isfinite(value) else None for value in own]
+            for name, own in columns.items()
+        }
+    empty = ("label", "doubt", "instead") if model.classes else ("label",)
+    return {**columns, "flag": flags, **{name: [None] * len(flags) for name in empty}}
+
+
+def _set_aside(path: Path, new: Model, loaded: LoadedRun) -> list[str]:
+    """Keep a saved classifier that answers another question, and return a note about it."""
+    if not path.exists():
+        return []
+    with suppress(UsageError):
+        old = load_model(path, loaded).classes
+        if bool(old) == bool(new.classes) and set(old) <= set(new.classes):
+            return []
+    number = 1
+    while (kept := path.with_stem(f"{path.stem}-{number}")).exists():
+        number += 1
+    path.rename(kept)
+    return [f"the earlier classifier had other classes; to apply it, add --classifier {quote(str(kept))}"]

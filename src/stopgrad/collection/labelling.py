@@ -1,0 +1,166 @@
+"""Labelling a collection: which images to offer, saving the answers, and what they amount to."""
+
+import itertools
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import numpy as np
+
+from stopgrad import jobs
+from stopgrad.answers import choice, trust
+from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Entry, Labels, lots_of
+from stopgrad.collection.images import Collection, Source
+from stopgrad.collection.label_file import COLUMNS, LabelFile, class_name, columns_of
+from stopgrad.collection.tables import check_table, write_table
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.errors import UsageError, names_checked
+from stopgrad.progress import display
+
+
+class Labelling:
+    """A collection with the labels in the table at ``path``, and others that are ``given``."""
+
+    def __init__(self, collection: Collection, path: Path, given: Mapping[int, Entry]) -> None:
+        self.collection, self.given, self.lots = collection, given, lots_of(collection.ids)
+        self.file = LabelFile(path, folder_of(collection.source.settings) or Path(), collection.ids)
+        self.file.read()
+
+    @classmethod
+    def open(cls, run: str | Path, data: jobs.Data, labels: str | Path | None, device: str) -> "Labelling":
+        """Embed the images. A table in another form than ours is only read, and the run's own is written."""
+        table = None if labels in (None, "none") else Path(str(labels)).expanduser()
+        is_new = table is not None and not (table.exists() and table.stat().st_size)
+        if table is not None and (is_new or columns_of(table)):
+            if is_new and table.suffix.lower() != ".csv":
+                raise UsageError(f"--labels {table}: no such file; the name of a new one must end in .csv")
+            return cls(Source.find(run, data, device).embedded(), table, {})
+        collection = Source.find(run, data, device, labels=labels).embedded()
+        return cls(collection, collection.source.default_table, collection.given)
+
+    def labels(self) -> Labels:
+        """Return the labels as they are now. Those of the table win."""
+        own = self.file.read().entries
+        kept = {row: entry for row, entry in own.items() if entry.label or row not in self.given}
+        return Labels.of({**self.given, **kept}, len(self.lots))
+
+    def notes(self, labels: Labels) -> list[str]:
+        """Return what a user should know about the labels."""
+        notes = self.file.read().notes
+        unanswered = ~labels.known & np.isin(labels.asked, (SKIPPED, RANDOM)) & (self.lots < RESERVED)
+        if count := int(unanswered.sum()):
+            notes.append(f"{counted(count, 'random image')} got no label; the figures leave out such images")
+        return notes
+
+    def assess(self, labels: Labels) -> dict[str, Any]:
+        """Return `trust.assess`, without a classifier as long as there is no accuracy to tell."""
+        measurable = len(labels.classes) > 1 and labels.labelled_as(RANDOM).sum() >= trust.FEWEST
+        left_out = fit_classes(self.collection.space, labels).left_out if measurable else None
+        return trust.assess(labels, left_out, self.collection.unseen)
+
+    def save(self, changes: Mapping[int, Entry], before: Mapping[int, str]) -> dict[int, Entry]:
+        """Save a person's answers, see `LabelFile.write`. Return them with the classes' usual spelling."""
+        classes, spelled = self.labels().classes, {}
+        for row, (label, asked) in changes.items():
+            if asked == RANDOM and self.lots[row] >= RESERVED:
+                raise UsageError(f"{self.collection.ids[row]} is not in the random sample")
+            spelled[row] = Entry(label and class_name(label, classes), asked)
+        self.file.write(spelled, before, self.given)
+        return spelled
+
+    @property
+    def can_refit(self) -> bool:
+        """Whether these are the images of a run of `adapt`."""
+        source = self.collection.source
+        return source.own and source.loaded.learner is None and folder_of(source.settings) is not None
+
+    def refitted(self) -> "Labelling":
+        """Solve the head again in a new run, and continue with that. It never sees the random sample."""
+        source, labels = self.collection.source, self.labels()
+        rows = np.flatnonzero(labels.known & (labels.asked != RANDOM))
+        columns = {
+            "id": [self.collection.ids[row] for row in rows],
+            "label": [labels.classes[number] for number in labels.index[rows]],
+        }
+        out = _next_run(source.loaded.folder.path)
+        with TemporaryDirectory() as folder:
+            write_table(table := Path(folder) / "labels.csv", columns)
+            data = {
+                "name": source.settings.name,
+                "dir": source.settings.dir,
+                "image": "id",
+                "label": "label",
+                "label_kind": "classes",
+            }
+            jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type)
+        collection = source.with_run(out).embedded()
+        return Labelling(collection, self.file.path, self.given)
+
+
+@names_checked()
+def suggest(
+    run: str | Path, count: int, out: str | Path, data: jobs.Data = None, *,
+    labels: str | Path | None = None, random: int = 0, device: str = "auto", quiet: bool = False,
+) -> dict[str, Any]:  # fmt: skip
+    """Write the images to label next into a table, whose column ``label`` is for you to fill.
+
+    Args:
+        run: a run folder.
+        count: number of images to choose.
+        out: a .csv file. If it has labels already, they are used and kept, and the images are added below.
+        data: a folder; by default the run's images.
+        labels: a table of the labels so far.
+        random: number of random images to add. From 20 on, `classify` gives the accuracy.
+        device: "auto", "cpu", "cuda" or "mps".
+        quiet: whether to hide the progress.
+
+    Returns:
+        The ids of the ``chosen`` and of the ``random`` images.
+    """
+    path = check_table(out, (".csv",))
+    if min(count, random) < 0 or not count + random:
+        raise UsageError("--suggest: ask for at least one image")
+    if path.exists() and path.stat().st_size and not columns_of(path):
+        raise UsageError(f"--out {path}: exists, and is no table with 'id' and 'label'; choose another name")
+    if (
+        labels not in (None, "none")
+        and Path(str(labels)) != path
+        and not Path(str(labels)).expanduser().exists()
+    ):
+        raise UsageError(f"--labels {labels}: no such file")
+    with display(not quiet):
+        work = Labelling.open(run, data, labels, device)
+        collection, known, notes = work.collection, work.labels(), work.file.read().notes
+        if labels is None and known.known.all():
+            known = Labels.of({}, len(collection.ids))
+            notes.append("every image has a label already; these were chosen as if none had")
+        target = Labelling(collection, path, known.entries())
+        known = target.labels()
+        chosen = choice.choose(collection.space, known, work.lots, count).tolist()
+    drawn = choice.draw(known, work.lots, random + count - len(chosen)).tolist()
+    if len(chosen) + len(drawn) < count + random:
+        notes.append(f"only {len(chosen)} chosen and {len(drawn)} random images are left")
+    changes = _asking(chosen, CHOSEN) | _asking(drawn, RANDOM)
+    if path.exists():
+        unanswered = [row for row, one in target.file.read().entries.items() if one == Entry("", CHOSEN)]
+        target.file.write(dict.fromkeys(unanswered, Entry()) | changes, {}, {})
+    else:
+        cells = [(collection.ids[row], *entry) for row, entry in changes.items()]
+        write_table(path, {name: [row[at] for row in cells] for at, name in enumerate(COLUMNS)})
+    about = collection.described()
+    ids = {key: [collection.ids[row] for row in rows] for key, rows in ((CHOSEN, chosen), (RANDOM, drawn))}
+    return {**about, "out": str(path), **ids, "notes": [*about["notes"], *notes]}
+
+
+def _asking(rows: Iterable[int], asked: str) -> dict[int, Entry]:
+    return dict.fromkeys(rows, Entry("", asked))
+
+
+def _next_run(run: Path) -> Path:
+    """Return a free folder beside a run: NAME-refit1, NAME-refit2, ..."""
+    run = run.resolve() if run.name in ("", "..") else run
+    names = (f"{run.name.partition('-refit')[0]}-refit{number}" for number in itertools.count(1))
+    return next(path for name in names if not (path := run.with_name(name)).exists())

@@ -1,0 +1,102 @@
+"""Save and load a classifier or a regression, and export it with its encoder."""
+
+import hashlib
+import io
+import json
+from contextlib import redirect_stdout
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import numpy as np
+import torch
+from safetensors import SafetensorError, safe_open
+from safetensors.torch import save
+
+from stopgrad import jobs
+from stopgrad.answers.model import Model
+from stopgrad.collection.images import Collection
+from stopgrad.errors import UsageError, first_line, require
+from stopgrad.files import whole_file
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.stored.formats import CLASSIFIER, KEY
+
+FILE = "classifier.safetensors"
+CHECKED = 64
+"""Number of vectors on which an export is checked."""
+
+
+def save_model(model: Model, path: Path, loaded: LoadedRun) -> None:
+    """Write a model, with a hash of the encoder whose vectors it takes."""
+    about = {"classes": model.classes, "encoder": _digest(loaded), "run": str(loaded.folder.path)}
+    tensors = {name: tensor.contiguous().clone() for name, tensor in model.state_dict().items()}
+    with whole_file(path) as temporary:
+        temporary.write_bytes(save(tensors, {"stopgrad": json.dumps(CLASSIFIER.stamped(about))}))
+
+
+def load_model(path: Path, loaded: LoadedRun) -> Model:
+    """Read a model; `UsageError` if it is missing, damaged, or belongs to another encoder."""
+    if not path.is_file():
+        raise UsageError(f"{path}: no such classifier; stopgrad classify saves one when it has labels")
+    try:
+        with safe_open(path, "pt") as file:
+            about = json.loads(file.metadata()["stopgrad"])
+            CLASSIFIER.check(about[KEY], path)
+            model = Model(about["classes"], **{name: file.get_tensor(name).clone() for name in Model.TENSORS})
+        encoder, run = about["encoder"], about["run"]
+    except UsageError:
+        raise
+    except (SafetensorError, KeyError, TypeError, ValueError) as error:
+        raise UsageError(f"{path}: not a classifier of stopgrad, or damaged ({first_line(error)})") from error
+    if encoder != _digest(loaded):
+        raise UsageError(
+            f"{path}: this classifier was made for another encoder ({run}); use that run, or make a new one "
+            "with --labels"
+        )
+    return model
+
+
+def export_onnx(model: Model, collection: Collection, path: Path) -> None:
+    """Write one file from pixels to the outputs of `Model`. Its metadata has ``classes`` and ``input``."""
+    onnx, runtime = require("onnx", "onnx"), require("onnxruntime", "onnx")
+    with TemporaryDirectory() as folder:
+        exported = jobs.export(collection.source.run, "onnx", folder)
+        if Path(f"{exported['model']}.data").exists():
+            raise UsageError("--onnx: the encoder is too large for one file; export it with stopgrad export")
+        encoder = onnx.load(exported["model"])
+        described = json.loads(Path(exported["description"]).read_bytes())
+    head = onnx.compose.add_prefix(
+        _traced(model, collection.vectors[:CHECKED]), "head/", rename_outputs=False
+    )
+    whole = onnx.compose.merge_models(encoder, head, [("features", head.graph.input[0].name)])
+    onnx.helper.set_model_props(whole, {"classes": json.dumps(model.classes), "input": described["input"]})
+    with whole_file(path) as temporary:
+        temporary.write_bytes(whole.SerializeToString())
+        runtime.InferenceSession(temporary, providers=["CPUExecutionProvider"])
+
+
+def _traced(model: Model, vectors: torch.Tensor) -> Any:
+    """Return the model in ONNX, checked on ``vectors``."""
+    with redirect_stdout(io.StringIO()):  # older versions of onnxscript print
+        program = torch.onnx.export(
+            model.eval(), (vectors[[0, -1]],), dynamo=True, verbose=False, input_names=["vectors"],
+            output_names=model.outputs, dynamic_shapes=[{0: torch.export.Dim("batch", min=1)}],
+        )  # fmt: skip
+    assert program is not None
+    traced = program.model_proto
+    session = require("onnxruntime", "onnx").InferenceSession(
+        traced.SerializeToString(), providers=["CPUExecutionProvider"]
+    )
+    found = session.run(None, {"vectors": vectors.numpy()})
+    for name, theirs, ours in zip(model.outputs, found, model(vectors), strict=True):
+        # rounding may decide a tie between two neighbours or classes in another way
+        if np.isclose(theirs, ours.numpy(), rtol=1e-3, atol=1e-3).mean() < 0.9:
+            raise UsageError(f"--onnx: ONNX Runtime computes another '{name}'; the file was not written")
+    return traced
+
+
+def _digest(loaded: LoadedRun) -> str:
+    digest = hashlib.sha256()
+    for _, weights in sorted(loaded.encoder.state_dict().items()):
+        digest.update(weights.cpu().contiguous().flatten().view(torch.uint8).numpy().data)
+    return digest.hexdigest()

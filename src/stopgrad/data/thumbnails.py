@@ -1,0 +1,53 @@
+"""Pictures that a browser can show, of images in any format and with any number of bands."""
+
+import io
+from functools import partial
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.data.sample import in_colour
+from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources.decoding.decode import UnreadableImage, shrink_to
+from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.errors import require
+
+SMALL = 96
+
+
+def pixels_at(part: Part, row: int, side: int) -> Tensor:
+    """Return an image, uint8 (C, H, W), perhaps shrunk towards ``side``.
+
+    Raises:
+        UnreadableImage: if it is damaged. No other image stands in for it.
+    """
+    if isinstance(part, FilePart):
+        return torch.from_numpy(part.decode(row, partial(shrink_to, side)))
+    return part[row]
+
+
+def thumbnail(pixels: Tensor, side: int, format: str = "PNG", stretch: bool = False) -> bytes:
+    """Encode a whole image (C, H, W), at most ``side`` pixels long. ``stretch`` raises its contrast."""
+    shown = pixels if len(pixels) <= 3 else pixels.float()
+    shown = in_colour(shown[None])[0].to(torch.uint8).permute(1, 2, 0).squeeze(2)
+    image = require("PIL.Image", "vision").fromarray(np.ascontiguousarray(shown.numpy()))
+    image.thumbnail((side, side))
+    if stretch:
+        image = require("PIL.ImageOps", "vision").autocontrast(image, cutoff=0.1)
+    image.save(stream := io.BytesIO(), format, compress_level=1, quality=85)
+    return stream.getvalue()
+
+
+def small_jpegs(part: Part, rows: list[int]) -> list[bytes | None]:
+    """Return a thumbnail of each image, or None if it has been damaged since it was embedded."""
+
+    def one(row: int) -> bytes | None:
+        try:
+            return thumbnail(pixels_at(part, row, SMALL), SMALL, "JPEG")
+        except UnreadableImage:
+            return None
+
+    return list(
+        in_parallel(one, rows, "Making thumbnails", part.workers if isinstance(part, FilePart) else 0)
+    )

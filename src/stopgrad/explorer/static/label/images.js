@@ -1,0 +1,35 @@
+// Images of the folder, small and enlarged, and the buttons around them.
+import { make } from "../page.js";
+import { address } from "./labels.js";
+
+export const picture = (id, side = 192) => make("img", { src: address("image", { id, side }), alt: id });
+
+export function button(text, key, onclick, properties = {}) {
+  const hint = key ? [make("kbd", { textContent: key, ariaHidden: "true" })] : [];
+  return make("button", { type: "button", onclick, ...(key && { ariaKeyShortcuts: key }), ...properties }, ...hint, text);
+}
+
+/** A small image that enlarges on a click. */
+export function tile(id, caption, bands) {
+  const image = Object.assign(picture(id), { loading: "lazy" });
+  return make("figure", {}, button(image, "", () => enlarge(id, bands)), make("figcaption", { textContent: caption }));
+}
+
+export function enlarge(id, bands) {
+  const image = picture(id, 2048), contrast = make("input", { type: "checkbox" });
+  const numbers = Array.from({ length: bands }, (_, i) => new Option(i + 1));
+  const band = make("select", {}, new Option("all", 0), ...numbers);
+  const close = () => dialog.close();
+  const dialog = make(
+    "dialog", { className: "enlarged", ariaLabel: id, onclose: () => dialog.remove() },
+    make(
+      "div", { className: "buttons" }, button("Close", "Escape", close),
+      make("label", { hidden: bands === 1 }, "Band ", band), make("label", {}, contrast, " More contrast"),
+      make("a", { href: `/label/search?${new URLSearchParams({ id })}`, textContent: "Similar images" }),
+    ),
+    image, make("p", { className: "note", textContent: id }),
+  );
+  dialog.onchange = () => { image.src = address("image", { id, side: 2048, band: band.value, stretch: contrast.checked }); };
+  document.querySelector("main").append(dialog);
+  dialog.showModal();
+}

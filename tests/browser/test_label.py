@@ -1,0 +1,132 @@
+"""From a folder to classes.csv, as the README says, in a real browser."""
+
+import csv
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from PIL import Image
+from playwright.sync_api import expect
+
+KINDS = ("red", "=1+1", "<img src=x>")
+STOPGRAD = [sys.executable, "-m", "stopgrad"]
+expect.set_options(timeout=60_000)
+
+
+@pytest.fixture
+def server(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "photos").mkdir()
+    y, x = np.mgrid[:40, :40]
+    for i in range(135):
+        blots = Image.fromarray(np.random.default_rng(i).integers(30, 130, (12, 12), np.uint8))
+        grey = np.asarray(blots.resize((40, 40))) + 12 * np.sin((x, y, x + y)[i % 3] * 1.6 + i)
+        Image.fromarray((grey[..., None] + 90 * np.eye(3)[i % 3]).astype(np.uint8)).save(f"photos/{i:03}.png")
+    shutil.copy("photos/000.png", "photos/000 & #copy.png")
+    adapt = "adapt --data photos --weights patches --ignore none --out runs/first"
+    subprocess.run([*STOPGRAD, *adapt.split()], check=True, capture_output=True)
+    label = "label runs/first --labels labels.csv --port 0 --no-browser --json"
+    with subprocess.Popen([*STOPGRAD, *label.split()], stdout=subprocess.PIPE, text=True) as process:
+        yield process
+        process.kill()
+
+
+@pytest.fixture
+def address(server):
+    return json.loads(server.stdout.readline())["address"]
+
+
+def kind(name):
+    return KINDS[int(name[:3]) % 3]
+
+
+def column(path, name):
+    with open(path, encoding="utf-8", newline="") as file:
+        return {row["id"]: row[name].removeprefix("'") for row in csv.DictReader(file)}
+
+
+def idle(page):
+    page.wait_for_selector("[aria-busy=false]")
+
+
+def press(page, key):
+    page.keyboard.press(key)
+    idle(page)
+
+
+def shown(page):
+    idle(page)
+    return page.locator(".stage img").get_attribute("alt")
+
+
+def answer(page, names):
+    """Label the image by keyboard alone."""
+    if (name := kind(shown(page))) in names:
+        press(page, str(names.index(name) + 1))
+        return
+    if names:
+        press(page, "n")
+    names.append(name)
+    page.keyboard.type(name)
+    press(page, "Enter")
+
+
+def check_accessibility(page):
+    for scheme in ("dark", "light"):
+        page.emulate_media(color_scheme=scheme)
+        found = Axe().run(page).response["violations"]
+        assert not [(one["id"], one["nodes"][0]["html"]) for one in found]
+
+
+def test_from_a_folder_to_classes(open_page, server):
+    page, names = open_page("/"), []
+    for _ in range(12):
+        answer(page, names)
+    name = shown(page)
+    expect(page.locator(".classes .main")).to_contain_text(kind(name))
+    check_accessibility(page)
+    for key, saved in (("Enter", kind(name)), ("s", "")):
+        press(page, key)
+        assert column("labels.csv", "label")[name] == saved
+        press(page, "u")
+        assert shown(page) == name not in column("labels.csv", "label")
+
+    expect(page.get_by_label("Summary")).to_contain_text("too few labels")
+    page.get_by_label("Only random images").check()
+    for _ in range(20):
+        idle(page)
+        assert not page.locator(".classes .main").count()
+        answer(page, names)
+    expect(page.get_by_label("Summary")).to_contain_text("Between 83 and 100 %")
+
+    press(page, "e")
+    check_accessibility(page)
+    page.get_by_role("link", name="Similar images").click()
+    expect(page.locator(".tiles img")).to_have_count(24)
+    page.get_by_label("Picture").set_input_files("photos/007.png")
+    expect(page.locator("figcaption").first).to_have_text("1.00 007.png")
+    check_accessibility(page)
+    page.get_by_role("link", name="Duplicates").click()
+    expect(page.locator("figcaption")).to_have_text(["000 & #copy.png", "000.png"])
+    check_accessibility(page)
+
+    page.get_by_role("link", name="Many at once").click()
+    (box := page.locator(".tiles input").first).uncheck()
+    refused = box.get_attribute("value")
+    check_accessibility(page)
+    press(page, "Enter")
+    expect(page.get_by_label("Summary")).to_contain_text("55 of 136 labelled")
+    command = shlex.split(page.locator(".summary pre").text_content())
+    server.kill()
+
+    labels = column("labels.csv", "label")
+    assert refused not in labels
+    subprocess.run([*STOPGRAD, *command[1:]], check=True, capture_output=True)
+    for table, count in ((labels, 55), (column("classes.csv", "class"), 136)):
+        assert list(table.values()) == [kind(name) for name in table]
+        assert len(table) == count
