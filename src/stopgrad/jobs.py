@@ -74,7 +74,7 @@ def adapt(
 ) -> dict[str, Any]:
     """Fit frozen networks to images by solving for a linear head; evaluate, export, and write the report.
 
-    Labels are not needed. If there are any, they choose among heads that were solved without them.
+    Labels are not needed. If there are any, those of the training images choose and improve the head.
 
     Args:
         data: a folder of images, the name of a data set, or a mapping with the fields of `DataSettings`.
@@ -94,7 +94,7 @@ def adapt(
         resume: whether to continue the stopped run in ``out``, or start one if there is none.
         plan: whether to only return what would be downloaded and done, and how long it would take.
         quiet: whether to hide the progress.
-        settings: any other field of `AdaptSettings`, such as ``width=64``.
+        settings: any other field of `AdaptSettings`, such as ``fast=True``, ``fit="pad"`` or ``width=64``.
 
     Returns:
         The summary, as written to ``summary.json``, or the plan.

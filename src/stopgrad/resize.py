@@ -22,6 +22,13 @@ Border = tuple[Percent, Percent, Percent, Percent]
 NO_BORDER: Border = (0, 0, 0, 0)
 
 
+def leaving_something(border: Border) -> Border:
+    """Return a border; `ValueError` if it covers the whole image."""
+    if max(border[0] + border[1], border[2] + border[3]) >= 100:
+        raise ValueError("leaves nothing of the image")
+    return border
+
+
 class Resize(Frozen):
     """How a whole image is resized for a network. Pretrained weights bring their own values. The random crops
     of the training do not depend on this."""
@@ -41,9 +48,7 @@ class Resize(Frozen):
     @field_validator("trim")
     @classmethod
     def _leaves_something(cls, trim: Border) -> Border:
-        if max(trim[0] + trim[1], trim[2] + trim[3]) >= 100:
-            raise ValueError("leaves nothing of the image")
-        return trim
+        return leaving_something(trim)
 
     def __repr_args__(self) -> Iterable[tuple[str | None, Any]]:
         # the keys of saved vectors are made from this text, and those of release 0.3 must stay valid

@@ -1,15 +1,16 @@
 """Choose among the candidates for the head by cross-validation. All share the sample's features."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import cache, lru_cache
 from typing import Any
 
 import torch
 from torch import Tensor
 
-from stopgrad.adaptation.head import Candidate, Pairing, Reduced, Sample
-from stopgrad.adaptation.rule import MIXTURES, WEIGHTINGS
-from stopgrad.config.adapt import AdaptSettings, Layers
+from stopgrad.adaptation.head import Candidate, Head, Pairing, Reduced, Sample
+from stopgrad.adaptation.labels import wins
+from stopgrad.adaptation.rule import MIXTURES, WEIGHTINGS, Mixture
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.cross_validation import cross_validated
 
@@ -26,15 +27,22 @@ OTHER_WEIGHTINGS = (
     (10.0, 1.0),
 )
 """Pairs of a ridge and a power."""
+OTHER_SHARES = (0.05, 0.35, 0.65, 0.97)
+"""Shares of the published vector."""
 
 
-def usual(layers: Layers, settings: AdaptSettings) -> Candidate:
+def usual(layers: Mixture, settings: AdaptSettings) -> Candidate:
     """Return the rule's candidate for some layers, with what the user has set."""
     return _as_set(Candidate(layers, None, "both", *WEIGHTINGS[layers]), settings)
 
 
 def choose(
-    start: Candidate, sample: Sample, features: Tensor, labels: Tensor, settings: AdaptSettings
+    start: Candidate,
+    sample: Sample,
+    features: Tensor,
+    labels: Tensor,
+    settings: AdaptSettings,
+    groups: Tensor | None = None,
 ) -> tuple[Candidate | None, list[dict[str, Any]]]:
     """Improve on a candidate one choice at a time: layers, source, views, weighting.
 
@@ -43,30 +51,30 @@ def choose(
     Args:
         start: the rule's candidate.
         sample: what the heads are solved on, without labels.
-        features, labels: of training images, (N, D) and (N,). Those with the label -1 are left out.
+        features, labels: of training images, (N, D) and (N,).
         settings: what the user has set is not changed.
+        groups: (N,); images with the same number stay in one fold.
 
     Returns:
-        The best candidate, or None if the first source's own vectors are better; and all that were tried,
-        each with its ``score`` (see `cross_validated`).
+        The best candidate, and all that were tried, each with its ``score`` (see `cross_validated`). Under the
+        first rule, the best is None if the first source's own vectors are better.
     """
-    features, labels = features[labels >= 0], labels[labels >= 0]
     hits: dict[Candidate, Tensor] = {}
 
     @lru_cache(maxsize=4)
-    def reduced(layers: Layers, source: int | None) -> tuple[Reduced, Tensor]:
+    def reduced(layers: Mixture, source: int | None) -> tuple[Reduced, Tensor]:
         found = sample.reduced(start._replace(layers=layers, source=source), COMPARED_RANK)
         return found, found.head(features)
 
     @cache
-    def pairing(layers: Layers, source: int | None, views: Any) -> Pairing:
+    def pairing(layers: Mixture, source: int | None, views: Any) -> Pairing:
         return Pairing(reduced(layers, source)[0], views)
 
     def judged(one: Candidate) -> Tensor:
         if one not in hits:
             try:
                 solution = pairing(*one[:3]).moments.solve(one.ridge, one.power, settings.width)
-                hits[one] = cross_validated(solution(reduced(*one[:2])[1]), labels)
+                hits[one] = cross_validated(solution(reduced(*one[:2])[1]), labels, groups)
             except UsageError:  # its features are constant, or it has too few views
                 hits[one] = torch.zeros(len(labels))
         return hits[one]
@@ -75,7 +83,7 @@ def choose(
         best = max(
             (now, *(_as_set(one, settings) for one in others)), key=lambda one: float(judged(one).mean())
         )
-        return best if _wins(judged(best), judged(now)) else now
+        return best if wins(judged(best), judged(now), groups) else now
 
     def with_features(now: Candidate) -> Candidate:
         now = improved(now, [usual(layers, settings)._replace(views=now.views) for layers in MIXTURES])
@@ -87,7 +95,7 @@ def choose(
     if best.views == "mild":  # the strong views may have hidden what other features are worth
         best = with_features(best)
     best = improved(best, [best._replace(ridge=ridge, power=power) for ridge, power in OTHER_WEIGHTINGS])
-    own = cross_validated(sample.unchanged()(features), labels)
+    own = cross_validated(sample.unchanged()(features), labels, groups)
     tried = [one._asdict() | {"score": float(found.mean())} for one, found in hits.items()]
     tried.append(dict.fromkeys(Candidate._fields) | {"source": 0, "score": float(own.mean())})
     # the network's own vectors follow none of the settings of the head
@@ -95,13 +103,18 @@ def choose(
     free = all(
         getattr(settings, name) == fields[name].default for name in ("layers", "ridge", "power", "width")
     )
-    return None if free and not settings.ignore and _wins(own, judged(best)) else best, tried
+    replaced = settings.rule == 1 and free and not settings.ignore and wins(own, judged(best), groups)
+    return None if replaced else best, tried
+
+
+def choose_share(
+    start: float, join: Callable[[float], Head], both: Tensor, labels: Tensor, groups: Tensor | None
+) -> float:
+    """Improve on a share of the published vector. ``join`` gives its head for the labelled rows ``both``."""
+    hits = {share: cross_validated(join(share)(both), labels, groups) for share in (start, *OTHER_SHARES)}
+    best = max(hits, key=lambda share: float(hits[share].mean()))
+    return best if wins(hits[best], hits[start], groups) else start
 
 
 def _as_set(candidate: Candidate, settings: AdaptSettings) -> Candidate:
     return candidate._replace(**settings.model_dump(include={"layers", "ridge", "power"}, exclude_none=True))
-
-
-def _wins(hits: Tensor, others: Tensor) -> bool:
-    lead = hits - others
-    return float(lead.mean()) > float(lead.std()) / len(lead) ** 0.5

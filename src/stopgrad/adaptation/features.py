@@ -3,8 +3,9 @@
 Shapes: N images, V versions of each, D features.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Literal
 
@@ -12,15 +13,17 @@ import torch
 from torch import Tensor
 
 from stopgrad import progress
-from stopgrad.config.adapt import RESIZE, AdaptSettings
+from stopgrad.adaptation.framing import Framing
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.augment import Affine, ColorJitter, RandomResizedCrop
-from stopgrad.data.invariances import ignoring
-from stopgrad.data.sources import Dataset
+from stopgrad.data.invariances import ignoring, partly_ignoring
+from stopgrad.data.sources import Dataset, FilePart, Part
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
+from stopgrad.evaluation.passes import Passes, Version, Way, is_stream, viewed, whole
 from stopgrad.evaluation.shares import Shares
-from stopgrad.networks.adapted import Joined
+from stopgrad.networks.adapted import Joined, Source
+from stopgrad.resize import NO_BORDER
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import on_first
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
@@ -64,49 +67,109 @@ class Cache:
         return value
 
 
+def pool_of(dataset: Dataset, settings: AdaptSettings) -> Part:
+    """Return the images to adapt to: the training part, and a drawn validation part if no labels are used."""
+    train, val, partition = dataset.train, dataset.val, dataset.partition
+    uses_labels = train.labels is not None and settings.choose_by == "auto"
+    if (
+        uses_labels
+        or settings.rule == 1
+        or settings.data.limit
+        or partition is None
+        or "val" in partition.given
+    ):
+        return train
+    if isinstance(train, FilePart) and isinstance(val, FilePart) and not is_stream(train):
+        return train.followed_by(val)
+    return train
+
+
 @dataclass(frozen=True)
 class Features:
-    """Computes the features of all layers. ``guessed`` names what the strong views ignore in addition."""
+    """Computes the features of all layers of the ``sources``, followed by any ``published`` vector.
 
-    network: Joined
+    ``guessed`` says what a share of the strong views ignores in addition.
+    """
+
+    sources: list[Source]
+    published: Source | None
     dataset: Dataset
     settings: AdaptSettings
-    guessed: tuple[str, ...]
+    guessed: Mapping[str, float]
     passes: Passes
     cache: Cache
 
-    def of(self, part: str, rows: Tensor, views: Sequence[int], strength: Strength = "both") -> Tensor:
-        """Compute features (N, V, D) in this process. View 0 is the unchanged image."""
-        size = self.settings.view_size
-        versions = [self._view(view, strength) if view else whole(size, RESIZE) for view in views]
-        features = self.passes(self.network, getattr(self.dataset, part), rows, size, *versions)
+    @cached_property
+    def pool(self) -> Part:
+        """The images to adapt to."""
+        return pool_of(self.dataset, self.settings)
+
+    @property
+    def networks(self) -> list[Source]:
+        """All networks, in the order of their features."""
+        return self.sources if self.published is None else [*self.sources, self.published]
+
+    @cached_property
+    def width(self) -> int:
+        """The number of features."""
+        return sum(sum(source.widths()) for source in self.networks)
+
+    @property
+    def published_views(self) -> Sequence[int]:
+        """The views that the published network gets. A random one is worth its time if the user named it."""
+        return (0, 1) if self.settings.ignore else (0,)
+
+    def of(
+        self, part: Part, rows: Tensor, views: Sequence[int], strength: Strength = "both",
+        published_views: Sequence[int] = (0,),
+    ) -> Tensor:  # fmt: skip
+        """Compute features (N, V, D) in this process. View 0 is the unchanged image.
+
+        The published vector is computed for ``published_views``, which are the first views; elsewhere it is 0.
+        """
+        settings, framing, network = self.settings, Framing.of(self.settings), Joined(self.sources)
+        square = whole(settings.view_size, settings.resize.but(trim=NO_BORDER))
+        ways: list[Way] = []
+        for view in views:
+            changed = framing.within(self._view(view, strength, settings.window_size))
+            ways.append((changed, network.of_window) if view else (square, network))
+        if self.published is not None:
+            network, changed = Joined([self.published]), self._view(1, "mild", self.published.name.size)
+            ways += [(changed, network.of_window) if view else (square, network) for view in published_views]
+        decode = partial(framing.squares, part, size=settings.view_size)
+        made = self.passes.several(part, rows, decode, ways, len(views))
+        features, layers = torch.zeros(len(rows), len(views), self.width), made[0].shape[1]
+        features[..., :layers] = torch.stack(made[: len(views)], dim=1)
+        for view, vectors in enumerate(made[len(views) :]):
+            features[:, view, layers:] = vectors
         if not features.isfinite().all():
             raise UsageError("--weights: a network gives NaN or infinity for these images; use other weights")
         return features
 
-    def blocks(self, part: str, count: int, views: int = 0) -> Iterator[Tensor]:
-        """Yield the features (N, 1 + views, D) of `drawn` images, cached, by all processes together."""
-        fabric, batch = self.cache.fabric, self.passes.batch
+    def blocks(self, title: str, part: Part, wanted: Tensor, views: int = 0) -> Iterator[Tensor]:
+        """Yield the features (N, 1 + views, D) of the rows ``wanted``, cached, by all processes together."""
+        fabric, batch, published = self.cache.fabric, self.passes.batch, self.published_views[: 1 + views]
         shares = Shares(fabric.global_rank, fabric.world_size, fabric.device)
-        for number, rows in enumerate(drawn(getattr(self.dataset, part), count).split(BLOCK)):
-            name, own = f"{part}-{number}-{len(rows)}", rows[:0]
+        for number, rows in enumerate(wanted.split(BLOCK)):
+            name, own = f"{title}-{number}-{len(rows)}", rows[:0]
             if (features := self.cache.read(name)) is None:
-                own = rows[shares.of(len(rows), batch)]
-                made = self.of(part, own, range(1 + views)).flatten(1) if len(own) else torch.empty(0, 0)
+                own, made = rows[shares.of(len(rows), batch)], torch.empty(0, 0)
+                if len(own):
+                    made = self.of(part, own, range(1 + views), "both", published).flatten(1)
                 features = shares.gather(made, len(rows), batch).unflatten(1, (1 + views, -1))
                 self.cache.write(name, features)
             progress.advance((len(rows) - len(own)) * (1 + views))
             yield features
 
-    def _view(self, view: int, strength: Strength) -> Version:
+    def _view(self, view: int, strength: Strength, size: int) -> Version:
         own = self.settings
         mild, strong = (
             viewed(one, own.seed, view)
-            for one in make_views(own.view_size, own.ignore, self.guessed, own.data.spectral)
+            for one in make_views(size, own.ignore, self.guessed, own.data.spectral)
         )
 
         def both(images: Sequence[Tensor], rows: Tensor) -> Tensor:
-            made = torch.empty(len(rows), len(images[0]), own.view_size, own.view_size)
+            made = torch.empty(len(rows), len(images[0]), size, size)
             for version, chosen in ((mild, is_mild(rows, view)), (strong, ~is_mild(rows, view))):
                 if places := chosen.nonzero()[:, 0].tolist():
                     made[chosen] = version([images[i] for i in places], rows[chosen])
@@ -116,10 +179,10 @@ class Features:
 
 
 def make_views(
-    size: int, ignore: Sequence[str] | None, guessed: Sequence[str], spectral: bool = False
+    size: int, ignore: Sequence[str] | None, guessed: Mapping[str, float], spectral: bool = False
 ) -> tuple[Views, Views]:
     """Return the mild and the strong views, see `Strength`."""
     crop = (RandomResizedCrop(size=size, scale=(0.55, 1.0)), Affine(rotation=0.17, shear=0.14, p=0.5))
     tinted = crop if spectral else (*crop, ColorJitter(saturation=0.3, hue=0.03))
     mild, strong = (ignoring(Views(first=ops, second=ops, size=size), ignore or ()) for ops in (crop, tinted))
-    return mild, ignoring(strong, ("brightness", "blur", *guessed))
+    return mild, ignoring(partly_ignoring(strong, guessed), ("brightness", "blur"))

@@ -3,18 +3,18 @@
 Shapes: N images of the sample, V views of each, D features of all layers, R reduced features, K modes.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
+import numpy as np
 import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
 from stopgrad.adaptation.features import Strength, is_mild
-from stopgrad.adaptation.rule import weight_of
-from stopgrad.config.adapt import Layers
+from stopgrad.adaptation.rule import PUBLISHED, Mixture, familiarity, weight_of
 from stopgrad.networks.adapted import Adapted, Source
 from stopgrad.parts.predictors.fixed_point import PairMoments, Solution, leading_axes
 
@@ -27,7 +27,7 @@ NEIGHBOURS, IMAGES_A_NEIGHBOUR = 4, 25
 class Candidate(NamedTuple):
     """One way to make the head. ``source`` is the number of the only source that is used, or None for all."""
 
-    layers: Layers
+    layers: Mixture
     source: int | None
     views: Strength
     ridge: float
@@ -45,9 +45,14 @@ class Head(NamedTuple):
         """Return the vectors of features."""
         return (features - self.centre) @ self.weight + self.bias
 
-    def then(self, solution: Solution) -> "Head":
-        """Return this map followed by a solution."""
-        return Head(self.centre, self.weight @ solution.weight.float(), solution(self.bias[None])[0])
+    def then(self, other: "Solution | Head") -> "Head":
+        """Return this map followed by another."""
+        return Head(self.centre, self.weight @ other.weight.float(), other(self.bias[None])[0])
+
+    def beside(self, other: "Head") -> "Head":
+        """Return the map that gives the vectors of both, side by side."""
+        weight = torch.cat([self.weight, other.weight], dim=1)
+        return Head(self.centre, weight, torch.cat([self.bias, other(self.centre)]))
 
     def on(self, sources: Sequence[Source]) -> Adapted:
         """Return the network with this head. Unused sources are left out; the others lose unused layers."""
@@ -60,7 +65,7 @@ class Head(NamedTuple):
                     columns.append(torch.arange(start, start + width))
                 start += width
             if layers:
-                source.name = source.name._replace(layers=tuple(layers))
+                source.use(layers)
                 kept.append(source)
         network, used = Adapted(kept, len(self.bias)), torch.cat(columns)
         network.centre.copy_(self.centre[used])
@@ -70,12 +75,16 @@ class Head(NamedTuple):
 
 @dataclass(frozen=True)
 class Sample:
-    """The features (N, 1 + V, D) of the training images ``rows`` and of their views."""
+    """The features (N, 1 + V, D) of the training images ``rows`` and of their views.
+
+    Columns after those of the ``sources`` are the published vector. ``alignment`` is that of `rule.Traits`.
+    """
 
     sources: Sequence[Source]
     features: Tensor
     rows: Tensor
     seed: int
+    alignment: float = 0.0
 
     @cached_property
     def centre(self) -> Tensor:
@@ -95,19 +104,46 @@ class Sample:
                 found.append((number, layer, columns, 0.0 if constant else deviation))
         return found
 
+    @property
+    def published_width(self) -> int:
+        """The width of the published vector if it has a pass of its own, else 0."""
+        return len(self.centre) - int(self.layers[-1][2].stop)
+
+    @property
+    def own(self) -> slice:
+        """The columns of the first network's own vector, at its published size if there is such a pass."""
+        return slice(-self.published_width, None) if self.published_width else self.layers[0][2]
+
     def unchanged(self) -> Head:
-        """Return the head that gives the first source's own vectors."""
-        width = self.layers[0][2].stop
-        return Head(self.centre, torch.eye(len(self.centre), width), self.centre[:width].clone())
+        """Return the head that gives the columns `own`."""
+        mean = self.centre[self.own].clone()
+        weight = torch.zeros(len(self.centre), len(mean))
+        weight[self.own] = torch.eye(len(mean))
+        return Head(self.centre, weight, mean)
+
+    def published_share(self) -> float:
+        """Return the share of the variance that the rule gives to the columns `own`."""
+        if self.sources[0].family == "patches":
+            return 0.0
+        return float(np.interp(familiarity(self.features[:, 0, self.own]), *PUBLISHED))
 
     def reduced(self, candidate: Candidate, rank: int = RANK) -> "Reduced":
         """Weight the layers as a candidate does, and keep their leading principal components."""
+        weights = {
+            (number, layer): weight_of(
+                candidate.layers, number, self.sources[number].family, layer, self.alignment
+            )
+            for number, layer, *_ in self.layers
+            if candidate.source in (None, number)
+        }
+        return self.reduced_by(weights, rank)
+
+    def reduced_by(self, weights: Mapping[tuple[int, str], float], rank: int = RANK) -> "Reduced":
+        """Do the same for weights by the number of the source and the layer."""
         scale = torch.zeros_like(self.centre)
         for number, layer, columns, deviation in self.layers:
-            if deviation and candidate.source in (None, number):
-                scale[columns] = (
-                    weight_of(candidate.layers, number, self.sources[number].family, layer) / deviation
-                )
+            if deviation:
+                scale[columns] = weights.get((number, layer), 0.0) / deviation
         used = scale.nonzero()[:, 0] if scale.any() else torch.arange(1)
         rows = self.features.flatten(0, 1).index_select(1, used).sub_(self.centre[used]).mul_(scale[used])
         torch.manual_seed(self.seed)
@@ -140,7 +176,7 @@ class Pairing:
         places, views = chosen.nonzero()[:, 0], views[chosen]
         self.moments = PairMoments(views.shape[1]).add(self.images[places], views)
         self._first = self.moments.solve(ridge=0.1, power=4, width=256)
-        self._anchors = normalize(self._first(self.images))
+        self._anchors = self._first(self.images)
         self._add_neighbours(self.moments, self.images[places], views, places)
 
     def add(self, moments: PairMoments, images: Tensor, views: Tensor, places: Tensor) -> None:
@@ -148,8 +184,13 @@ class Pairing:
         self._add_neighbours(moments.add(images, views), images, views, places)
 
     def _add_neighbours(self, moments: PairMoments, images: Tensor, views: Tensor, places: Tensor) -> None:
-        count = min(NEIGHBOURS, len(self.images) // IMAGES_A_NEIGHBOUR)
-        similar = self._first(images) @ self._anchors.T
-        similar[places[:, None] == torch.arange(len(self.images))] = -torch.inf
-        for nearest in similar.topk(count).indices.T:
-            moments.add(self.images[nearest], views, 1 / count)
+        neighbours = nearest(self._first(images), self._anchors, places)
+        for rows in neighbours.T:
+            moments.add(self.images[rows], views, 1 / neighbours.shape[1])
+
+
+def nearest(queries: Tensor, sample: Tensor, places: Tensor) -> Tensor:
+    """Return the rows (B, *) of each query's neighbours in the sample, other than its own place."""
+    similar = queries @ normalize(sample).T
+    similar[places[:, None] == torch.arange(len(sample))] = -torch.inf
+    return similar.topk(min(NEIGHBOURS, len(sample) // IMAGES_A_NEIGHBOUR)).indices

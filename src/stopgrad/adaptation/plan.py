@@ -6,28 +6,30 @@ All times are in seconds.
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import product
 from typing import Any
 
+from stopgrad.adaptation.framing import LOOKED_AT, describe_framing
 from stopgrad.adaptation.rule import Traits
-from stopgrad.adaptation.sources import Found
+from stopgrad.adaptation.sources import Found, judge_of
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
 from stopgrad.progress import clock
+from stopgrad.resize import NO_BORDER, Border
 from stopgrad.runs.time_limit import TARGET, comparison_time
 
 HALF = 0.5
-SHARES = (1.0, 0.875, 0.75, 0.625, HALF, 0.375, 0.25)
-"""Image sizes of the first source, as shares of the usual one. The other sources get at most `HALF`."""
+SHARES = (HALF, 0.375, 0.25)
+"""Image sizes of the sources, as shares of the usual one."""
 SAMPLE = 2000
 """Largest number of images, and of views, whose features are held in memory for the choices."""
-FEWEST, FEW, FOR_OBJECTS = 32, 200, 400
-"""Numbers of images: that any run needs, that are worth more than sizes up to `HALF`, and that are worth more
-than any size for objects. For other images that is `SAMPLE`."""
+FEWEST, FEW = 32, 100
+"""Numbers of images: that any run needs, and that are worth more than the size of the sources."""
 UNTIMED, MOST_VIEWS = 10_000, 8
-"""Largest number of images without a time limit, and largest number of views of each."""
-VIEWED = 64, 256
-"""Largest number of test images whose quality is measured on two views: with labels, and without."""
-REST, SOLVING, CHOOSING, REPORT = 8.0, 4e-3, 1e-2, 6e-3
+"""Largest number of images without a time limit (`SAMPLE` on a slow machine), and of views of each."""
+VIEWED = 32
+"""Largest number of test images whose quality is measured on two views."""
+REST, SOLVING, CHOOSING, REPORT = 10.0, 5e-3, 1.4e-2, 6e-3
 """Time to load and write the networks; for each sampled view, to solve, and to use labels; and for each test
 image in the report."""
 
@@ -42,7 +44,7 @@ class Plan:
         reading: the time to decode and augment an image.
         train, val, test: the numbers of images that there are.
         labelled: whether they have labels.
-        traits: what they are like; None if the networks to look at them are not downloaded yet.
+        traits: what they are like; None until the networks have looked at them.
         spent: the time from the start of the command.
         limit: the time for the whole command, if any.
         share, images, views: what `fitted` chooses: one of `SHARES`, and the numbers of images and views.
@@ -64,30 +66,54 @@ class Plan:
     views: int = 1
     machine: Sequence[str] = ()
     """Lines about the device."""
+    focus: Border = NO_BORDER
+    """The outskirts of the images."""
+    hurried: bool = False
+    """Whether the time is too short to run the first network at its published size."""
 
     @property
     def sizes(self) -> list[int]:
         """The image size of each source."""
-        return [one.size_at(min(self.share, HALF) if i else self.share) for i, one in enumerate(self.sources)]
+        return [one.size_at(self.share) for one in self.sources]
+
+    @property
+    def published_size(self) -> int:
+        """The image size for the published vector; 0 if it needs or gets no pass of its own."""
+        given, first = self.given, self.sources[0]
+        if first.is_patches or given.rule == 1 or given.published_share == 0:
+            return 0
+        if given.published_size is not None:
+            return given.published_size
+        needless = first.settings.size or first.published.size == self.sizes[0]
+        return 0 if self.hurried or needless else first.published.size
 
     @property
     def settings(self) -> AdaptSettings:
         """The settings with everything that depends on the time."""
-        sources = [one.settings.but(size=size) for one, size in zip(self.sources, self.sizes, strict=True)]
-        return self.given.but(sources=sources, images=self.images, views=self.views)
+        given, size, resize = self.given, self.published_size, self.sources[0].published.encoder.resize
+        sources = [one.settings.but(size=own) for one, own in zip(self.sources, self.sizes, strict=True)]
+        # without the published network, nothing would see the outskirts
+        focus = given.focus or (self.focus if size and not given.fast else NO_BORDER)
+        side = given.side or (resize.before_crop(size) if resize.fit == "crop" else size) or None
+        return given.but(
+            sources=sources, images=self.images, views=self.views, published_size=size, focus=focus, side=side
+        )
 
     @property
     def each(self) -> float:
         """Time to read and embed one image."""
-        return self.reading + sum(self._pace(i, size) for i, size in enumerate(self.sizes))
+        return self.reading + self._layers + self._pace(0, self.published_size)
+
+    @property
+    def _layers(self) -> float:
+        return sum(self._pace(i, size) for i, size in enumerate(self.sizes))
 
     @property
     def comparison(self) -> float:
         """Time for the comparison with the first source as published."""
         if self.sources[0].is_patches:
             return 0.0
-        _, test, viewed = held_out(self.images, self.val, self.test, self.labelled)
-        count = min(self.images, SAMPLE) + test if self.labelled else 2 * viewed
+        count = min(self.images, SAMPLE) + held_out(self.images, self.val, self.test, self.labelled)[1]
         each = self.reading + self._pace(0, self.sources[0].published.size)
         return min(comparison_time(self.limit), count * each)
 
@@ -95,28 +121,34 @@ class Plan:
     def seconds(self) -> float:
         """Time of the whole command."""
         val, test, viewed = held_out(self.images, self.val, self.test, self.labelled)
-        passes = self.images * (1 + self.views) + val + test + 2 * viewed
-        solving = min(self.images * self.views, SAMPLE) * (SOLVING + self.labelled * CHOOSING)
-        return self.spent + passes * self.each + solving + self.comparison + REST + test * REPORT
+        embedding = (self.images + val + test + 2 * viewed) * self.each
+        viewing = self.images * self.views * (self.reading + self._layers)
+        if self.given.ignore:
+            viewing += min(self.images, SAMPLE) * self._pace(0, self.published_size)
+        teaching = self.labelled and self.given.choose_by == "auto"
+        solving = min(self.images * self.views, SAMPLE) * (
+            SOLVING * (1 + self.given.fast) + teaching * CHOOSING
+        )
+        looking = 0 if self.traits else min(self.train, LOOKED_AT) * 3 * self.paces[judge_of(self.sources)]
+        return self.spent + looking + embedding + viewing + solving + self.comparison + REST + test * REPORT
 
     def fitted(self, slow: bool) -> "Plan":
-        """Choose the largest size at which enough images fit; then as many images, then views, as fit.
+        """Keep the published size if at all possible; then choose sizes, images and views, in this order.
 
         Without a limit the result depends only on whether the machine is ``slow``, not on its exact speed.
 
         Raises:
             UsageError: if not even the smallest run fits.
         """
-        given, objects = self.given, (self.given.layers or (self.traits or Traits()).layers) == "objects"
-        most = min(self.train, given.images or self.train)
+        given = self.given
+        most = min(self.train, given.images or (SAMPLE if given.fast else self.train))
         if self.limit is None:
-            images = min(most, given.images or (SAMPLE // 2 if slow and objects else UNTIMED))
+            images = min(most, given.images or (SAMPLE if slow else UNTIMED))
             views = given.views or min(MOST_VIEWS, max(1, SAMPLE // 4 // images))
-            return replace(self, share=HALF if slow and not objects else 1.0, images=images, views=views)
-        for share in SHARES:
-            enough = FEWEST if share == SHARES[-1] else FEW if share <= HALF else SAMPLE
-            images = min(most, enough, FOR_OBJECTS if objects else enough)
-            plan = replace(self, share=share, images=images, views=given.views or 1)
+            return replace(self, images=images, views=views)
+        for hurried, share in product((False, True), SHARES):
+            images = min(most, FEWEST if share == SHARES[-1] else FEW)
+            plan = replace(self, hurried=hurried, share=share, images=images, views=given.views or 1)
             if plan.seconds <= TARGET * self.limit:
                 return plan._grown("images", most)._grown("views", given.views or MOST_VIEWS)
         needed = 10 * math.ceil(plan.seconds * 1.25 / 10)
@@ -136,10 +168,18 @@ class Plan:
                 state = "already downloaded" if file.done else "to download"
                 licence = file.licence or "on its model card"
                 lines[-1] += f" (licence {licence}, {file.bytes / 1e6:,.0f} MB {state})"
+        if size := self.published_size:
+            lines.append(
+                f"joined with the vector of {self.sources[0].settings.weights} at {size}x{size} pixels"
+            )
+        elif self.hurried:
+            lines.append(
+                "no time to run the first network at its published size: the result may be worse than it"
+            )
+        lines += describe_framing(self.settings)
         if self.traits is None:
-            lines.append("sizes and time may change once the downloaded networks have seen the images")
-        elif self.given.ignore is None and self.traits.symmetries:
-            guessed = " and ".join(self.traits.symmetries)
+            lines.append("symmetries are guessed once the networks are downloaded")
+        elif self.given.ignore is None and (guessed := " and ".join(self.traits.ignored(self.given.rule))):
             lines.append(f"guessed not to matter in these images: {guessed} (if wrong, add --ignore none)")
         lines += self.machine
         left = clock(self.seconds - self.spent)
@@ -157,6 +197,7 @@ class Plan:
             "images": self.images,
             "views": self.views,
             "sources": sources,
+            **self.settings.model_dump(mode="json", include={"published_size", "fit", "trim", "focus"}),
             "traits": None if self.traits is None else self.traits._asdict(),
             "images_per_second": 1 / self.each,
             "seconds": {"all": self.seconds},
@@ -179,11 +220,8 @@ class Plan:
 
 def held_out(images: int, val: int, test: int, labelled: bool) -> tuple[int, int, int]:
     """Return how many validation and test images are embedded, and of how many test images two views too."""
+    viewed = min(test, VIEWED, max(16, images // 16))
     if not labelled:
-        return (
-            0,
-            min(test, SAMPLE // 2, max(FEWEST, images // 4)),
-            min(test, VIEWED[1], max(16, images // 16)),
-        )
-    count = min(SAMPLE, max(FEWEST, images * 2 // 3))
-    return min(val, max(8, count // 6)), min(test, count), min(test, VIEWED[0], max(16, images // 16))
+        return 0, min(test, SAMPLE // 2, max(FEWEST, images // 4)), viewed
+    count = min(SAMPLE, max(FEWEST, images // 2))
+    return min(val, max(8, count // 4)), min(test, count), viewed

@@ -9,18 +9,21 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad.adaptation.comparison import compare, pictures
 from stopgrad.adaptation.features import Features, make_views
-from stopgrad.adaptation.fit import Fitted
+from stopgrad.adaptation.fit import Embedded, Fitted
+from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.plan import REPORT, held_out
-from stopgrad.config.adapt import RESIZE, AdaptSettings, checkpoint_settings
-from stopgrad.data.sample import Sample, in_colour
+from stopgrad.config.adapt import AdaptSettings, checkpoint_settings
+from stopgrad.data.sample import Sample
 from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
 from stopgrad.diagnostics.diagnosis import Diagnosis
+from stopgrad.embedding.known import keep_vectors
 from stopgrad.evaluation.measures import measure
-from stopgrad.evaluation.passes import drawn, whole
+from stopgrad.evaluation.passes import drawn, is_stream
 from stopgrad.evaluation.probes import Probed, figures_of
-from stopgrad.evaluation.published import Prepared, Published, compare_with_published
+from stopgrad.evaluation.published import Prepared, Published
 from stopgrad.files import to_json, write_text
 from stopgrad.networks.adapted import Source
 from stopgrad.networks.encoders import Encoder, EncoderSettings
@@ -40,13 +43,6 @@ LAST = 4.0
 """Seconds to write the report of a few images, and to end the process."""
 
 
-class Vectors(NamedTuple):
-    """The vectors (N, D) of `drawn` images of a part: of the encoder, and of its first network alone."""
-
-    adapted: Tensor
-    unchanged: Tensor
-
-
 class Scores(NamedTuple):
     """The accuracies of the encoder and of its first network alone, and the copies among test images."""
 
@@ -56,34 +52,38 @@ class Scores(NamedTuple):
 
 
 def finish(
-    features: Features, sources: list[Source], fitted: Fitted, published: Published | None,
-    folder: RunFolder, started: float, limit: float | None,
+    features: Features, fitted: Fitted, published: Published | None,
+    folder: RunFolder, started: float, limit: float | None, began: float,
 ) -> dict[str, Any]:  # fmt: skip
     """Write the checkpoint, the export, the evaluation and, last, the summary; return the summary.
 
     All processes embed the held-out images. Then only the first goes on; the others return an empty
     dictionary. The comparison with ``published`` gets the time that is left of ``limit`` since ``started``.
+    ``began`` is `time.time` before the first features were computed.
     """
-    settings, dataset, passes = features.settings, features.dataset, features.passes
+    settings, dataset = features.settings, features.dataset
     parts = _embed_parts(features, fitted)
     if not features.cache.fabric.is_global_zero:
         return {}
     h = parts["test"].adapted
     with phase("Saving the encoder"):
-        result = _save(fitted, sources, settings, dataset, folder)
-        _save_pictures(features, h, folder)
+        result = _save(fitted, features.networks, settings, dataset, folder)
+        _save_pictures(features, parts["test"], folder)
+        if settings.rule > 1 and not is_stream(dataset.train):
+            batches = [(one.images, one.adapted) for one in (fitted.pool, *parts.values())]
+            keep_vectors(folder, batches, began, features.passes.device.type)
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
         spread, views = _measure(features, result, h, labelled="probe" in parts)
     scores = _score(features, parts)
     figures = scores.figures | {"quality": quality(*views) if len(views[0]) > 1 else math.nan}
+    if fitted.label_matrix is not None:  # the head has seen more than a few labels
+        figures |= {"linear_probe_20": None}
     compared = None
     if published is not None:
-        known = (parts["probe"].adapted, h) if "probe" in parts else views
+        train, unlabelled = parts.get("probe", fitted.pool), None if "probe" in parts else views
         left = _time_to_compare(started, limit, len(h))
-        compared = compare_with_published(
-            result, published, dataset, settings.evaluation, passes, left, known
-        )
+        compared = compare(features, result, published, train, parts["test"], unlabelled, left, folder)
     nodes = dict.fromkeys(LAYERS, spread)
     diagnosis = _diagnose(folder, facts, figures, nodes)
     outcome = Outcome(
@@ -100,23 +100,20 @@ def finish(
     )
 
 
-def _embed_parts(features: Features, fitted: Fitted) -> dict[str, Vectors]:
+def _embed_parts(features: Features, fitted: Fitted) -> dict[str, Embedded]:
     """Return the vectors of the part "test", and with labels also of "probe" and "val"."""
     dataset, parts = features.dataset, {}
-    labelled = None if dataset.test.labels is None else fitted.labelled
-    if labelled is not None:
-        parts["probe"] = Vectors(fitted.head(labelled), fitted.unchanged(labelled))
-    val, test, _ = held_out(
-        features.settings.images or 0, len(dataset.val), len(dataset.test), labelled is not None
-    )
+    if dataset.test.labels is not None and fitted.labelled is not None:
+        parts["probe"] = fitted.labelled
+    val, test, _ = held_out(features.settings.images or 0, len(dataset.val), len(dataset.test), bool(parts))
+    in_val = drawn(features.pool, len(fitted.pool.images)) >= len(dataset.train)
+    if val and in_val.any():
+        parts["val"], val = fitted.pool.take(in_val.nonzero()[:, 0]), 0
     with phase("Embedding the held-out images", val + test):
-        for name, count in (("val", val), ("test", test)):
-            if count:
-                blocks = [
-                    (fitted.head(x[:, 0]), fitted.unchanged(x[:, 0])) for x in features.blocks(name, count)
-                ]
-                adapted, unchanged = zip(*blocks, strict=True)
-                parts[name] = Vectors(torch.cat(adapted), torch.cat(unchanged))
+        for name, part, count in (("val", dataset.val, val), ("test", dataset.test, test)):
+            if len(rows := drawn(part, count)):
+                made = torch.cat(list(features.blocks(name, part, rows)))[:, 0]
+                parts[name] = Embedded(part.take(rows), fitted.head(made), made[:, fitted.unchanged].clone())
     return parts
 
 
@@ -137,14 +134,14 @@ def _measure(
     return measure(h, *views), views
 
 
-def _score(features: Features, parts: dict[str, Vectors]) -> Scores:
+def _score(features: Features, parts: dict[str, Embedded]) -> Scores:
     """Run kNN and the linear probes. Without labels, all accuracies are None."""
     dataset, settings = features.dataset, features.settings.evaluation
     after = before = None
     if "probe" in parts:
-        for name, vectors in parts.items():
-            part = getattr(dataset, name)
-            dataset = replace(dataset, **{name: part.take(drawn(part, len(vectors.adapted)))})
+        dataset = replace(
+            dataset, probe=parts["probe"].images, val=parts["val"].images, test=parts["test"].images
+        )
         after = Probed.of([one.adapted for one in parts.values()], dataset, settings)
         before = Probed.of([one.unchanged for one in parts.values()], dataset, settings)
     (figures,) = figures_of([after], dataset, settings, features.passes.device)
@@ -180,7 +177,9 @@ def _diagnose(
     return run.examined(run.readings_with(nodes))
 
 
-def _about(features: Features, fitted: Fitted, result: Prepared, parts: dict[str, Vectors]) -> dict[str, Any]:
+def _about(
+    features: Features, fitted: Fitted, result: Prepared, parts: dict[str, Embedded]
+) -> dict[str, Any]:
     """Return the entry ``adapted`` of the summary."""
     chosen = fitted.about["chosen"]
     guessed = features.guessed if chosen and chosen["views"] != "mild" else ()
@@ -199,30 +198,28 @@ def _save(
 ) -> Prepared:
     """Build the encoder, and write its checkpoint and its export. Each source normalises its own images."""
     network, channels = fitted.head.on(sources).cpu(), dataset.channels
-    own = EncoderSettings(name=network.name, batch_norm="fixed", resize=RESIZE)
+    own = EncoderSettings(name=network.name, batch_norm="fixed", resize=settings.resize)
     encoder = Encoder(network, own, channels, settings.view_size, network.head.out_features).eval()
     facts = DataFacts.of(dataset)._replace(mean=(0.0,) * channels, std=(1.0,) * channels)
     content = {"settings": checkpoint_settings(settings, own), "data": list(facts), "step": 0}
     save_checkpoint(folder.checkpoint, content | {"learner": encoder.state_dict(prefix="encoder.")})
     result = Prepared(encoder, facts.mean, facts.std)
-    save_export(folder, result, settings)
+    save_export(folder, result, settings, dataset.train)
+    if fitted.label_matrix is not None and fitted.labelled is not None:
+        save_label_map(folder, fitted.label_matrix, fitted.labelled.images.ids)
     return result
 
 
 def _save_views(settings: AdaptSettings, dataset: Dataset, folder: RunFolder) -> Sample:
-    mild, _ = make_views(settings.view_size, settings.ignore, ())
-    sample = Sample.of(dataset, mild, RESIZE, settings.seed)
+    mild, _ = make_views(settings.window_size, settings.ignore, {})
+    sample = Sample.of(dataset, mild, settings.resize, settings.seed)
     sample.show(folder.sheet)
     return sample
 
 
-def _save_pictures(features: Features, h: Tensor, folder: RunFolder) -> None:
-    part = features.dataset.test
-    rows = drawn(part, len(h))
-    pixels = features.passes(in_colour, part, rows, THUMBNAIL, whole(THUMBNAIL, RESIZE))[:, 0]
-    shown = part.take(rows)
-    pictures = ArrayPart(pixels.mul(255).round().to(torch.uint8), shown.labels, shown.ids)
-    save_embedding(folder, pictures, THUMBNAIL, features.dataset, h)
+def _save_pictures(features: Features, test: Embedded, folder: RunFolder) -> None:
+    shown = ArrayPart(pictures(features, test.images, THUMBNAIL), test.images.labels, test.images.ids)
+    save_embedding(folder, shown, THUMBNAIL, features.dataset, test.adapted)
 
 
 def _learned(compared: dict[str, Any] | None, minutes: float) -> Learned:

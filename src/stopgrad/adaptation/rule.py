@@ -1,12 +1,13 @@
 """The choices without labels: a few statistics of the images decide on layers, weighting and views.
 
-`benchmarks/adapt` measures what this rule loses against a choice with labels.
+`benchmarks/adapt` judges this rule on many tasks, against the published network.
 
 Shapes: N images, C channels, S side, D features.
 """
 
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
+import numpy as np
 from torch import Tensor
 from torch.nn.functional import normalize
 
@@ -15,6 +16,7 @@ from stopgrad.data.arrangement import ALIGNED, cosines
 from stopgrad.networks.adapted import OUTPUT, Family
 from stopgrad.parts.predictors.fixed_point import POWER, RIDGE
 
+Mixture = Layers | Literal["mixed"]
 MIXTURES: dict[Layers, dict[Family, dict[str, float]]] = {
     # things that the network knows: its last layers
     "objects": {
@@ -38,14 +40,24 @@ MIXTURES: dict[Layers, dict[Family, dict[str, float]]] = {
 """The weight of each layer (see `stopgrad.networks.adapted`), after it is scaled to a total variance of 1."""
 MINOR = 0.3
 """Factor for the weights of all sources but the first, for objects."""
-WEIGHTINGS: dict[Layers, tuple[float, float]] = {
+WEIGHTINGS: dict[Mixture, tuple[float, float]] = {
+    "mixed": (RIDGE, POWER),
     "objects": (1.0, 1.25),
     "shapes": (RIDGE, POWER),
     "textures": (RIDGE, POWER),
 }
 """The ridge and the power of the solver."""
 VARIED, SYMMETRIC = 38.0, {"rotation": 0.012, "flip": 0.005}
-"""Thresholds for the variety and the two asymmetries of `Traits`."""
+"""The first rule's thresholds for the variety and the two asymmetries of `Traits`."""
+OBJECTS = 0.2
+"""Share of `objects` in the mixed layers."""
+# Each of these gives two values of a statistic, and the shares at them. Between them it changes linearly.
+SHAPES = (0.02, 0.18), (0.1, 0.8)
+"""By the alignment: the share of `shapes` in the rest of the mixed layers."""
+TURNED, MIRRORED = ((0.012, 0.036), (1.0, 0.0)), ((0.004, 0.012), (1.0, 0.0))
+"""By the asymmetries: the share of the strong views that ignore them."""
+PUBLISHED = (0.5, 0.7), (0.3, 0.9)
+"""By the `familiarity`: the share of the published vector."""
 
 
 class Traits(NamedTuple):
@@ -66,19 +78,49 @@ class Traits(NamedTuple):
 
     @property
     def layers(self) -> Layers:
-        """The layers that suit these images."""
+        """The layers that the first rule chooses."""
         return "objects" if self.variety > VARIED else "shapes" if self.alignment > ALIGNED else "textures"
 
     @property
     def symmetries(self) -> tuple[str, ...]:
-        """What seems not to matter, by the names of ``--ignore``."""
+        """What the first rule takes not to matter, by the names of ``--ignore``."""
         return tuple(name for name, limit in SYMMETRIC.items() if getattr(self, name) < limit)
 
+    def ignored(self, rule: int) -> dict[str, float]:
+        """Return the share of the strong views that ignore each symmetry, where it is above 0."""
+        if rule == 1:
+            return dict.fromkeys(self.symmetries, 1.0)
+        rotation = float(np.interp(self.rotation, *TURNED))
+        # things that lie in any direction can mostly lie on either side
+        shares = {"rotation": rotation, "flip": max(rotation, float(np.interp(self.flip, *MIRRORED)))}
+        return {name: share for name, share in shares.items() if share}
 
-def weight_of(layers: Layers, source: int, family: Family, layer: str) -> float:
+
+def familiarity(vectors: Tensor) -> float:
+    """X"""
+    return 1 - float(cosines(vectors).mean())
+
+
+def weight_of(layers: Mixture, source: int, family: Family, layer: str, alignment: float = 0.0) -> float:
     """Return the weight of a layer of the source with this number; 0 if it is not used."""
+    if layers == "mixed":
+        shapes = (1 - OBJECTS) * float(np.interp(alignment, *SHAPES))
+        shares: dict[Layers, float] = {"objects": OBJECTS, "shapes": shapes, "textures": 1 - OBJECTS - shapes}
+        parts = (
+            share * weight_of(one, source, family, layer) ** 2 / _variance(one)
+            for one, share in shares.items()
+        )
+        return float(sum(parts) ** 0.5)
     weight = MIXTURES[layers].get(family, {OUTPUT: 1.0}).get(layer, 0.0)
     return weight * MINOR if layers == "objects" and source else weight
+
+
+def _variance(layers: Layers) -> float:
+    """Return the total variance of a mixture with one network of each family."""
+    families = enumerate(MIXTURES[layers].items())
+    return sum(
+        weight_of(layers, number, family, layer) ** 2 for number, (family, own) in families for layer in own
+    )
 
 
 def layers_of(family: Family) -> tuple[str, ...]:

@@ -8,13 +8,14 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.adaptation import rule
-from stopgrad.config.adapt import RESIZE, SourceSettings
+from stopgrad.adaptation.framing import LOOKED_AT, Framing
+from stopgrad.config.adapt import SourceSettings
 from stopgrad.config.auto import LARGE
 from stopgrad.data.arrangement import agreement, alignment
 from stopgrad.data.sample import Sample
 from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.passes import Passes, drawn, read, whole
+from stopgrad.evaluation.passes import Passes, drawn, read
 from stopgrad.evaluation.published import USUAL_SIZE, Published
 from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder, patch_size
@@ -28,8 +29,6 @@ DEFAULTS = {"hf:facebook/dinov2-small": "apache-2.0", "hf:timm/resnet18.a1_in1k"
 """The default networks, and the licences on their model cards. The patch features are added to them."""
 PATCH_IMAGES = 64
 """Side in pixels of the images for the patch features."""
-LOOKED_AT = 256
-"""Number of images from which the patch features and the `rule.Traits` are computed."""
 
 
 @dataclass(frozen=True)
@@ -128,9 +127,14 @@ def _find(source: SourceSettings) -> Found:
     return Found(source, published, download)
 
 
-def small_images(part: Part, size: int) -> Tensor:
+def judge_of(found: Sequence[Found]) -> int:
+    """Return the number of the source that measures the `rule.Traits`: the last pretrained one."""
+    return max((number for number, one in enumerate(found) if not one.is_patches), default=0)
+
+
+def small_images(part: Part, size: int, framing: Framing) -> Tensor:
     """Return `LOOKED_AT` images, (N, C, size, size) in [0, 1]; `UsageError` if all are the same."""
-    version = whole(size, RESIZE)
+    version, size = framing.window(size), framing.enough(size)
     images = torch.cat([version(read(part, rows, size), rows) for rows in drawn(part, LOOKED_AT).split(8)])
     if (images == images[0]).all():
         blank = "; it is blank, so check data.range, data.bands and data.stack"
@@ -148,12 +152,12 @@ def fit_patches(source: Source, images: Tensor, seed: int) -> None:
     source.network.fit(images * source.scale + source.shift)
 
 
-def look(source: Source, part: Part, images: Tensor, passes: Passes) -> rule.Traits:
+def look(source: Source, part: Part, images: Tensor, passes: Passes, framing: Framing) -> rule.Traits:
     """Measure the traits of a part with one source. ``images`` are its `small_images`."""
-    name, version = source.name, whole(source.name.size, RESIZE)
+    name, version = source.name, framing.window(source.name.size)
     source.name = name._replace(layers=(OUTPUT, OUTPUT if source.family == "opaque" else "3a2"))
     features = passes(
-        Joined([source]), part, drawn(part, LOOKED_AT), name.size, version,
+        Joined([source]).of_window, part, drawn(part, LOOKED_AT), framing.enough(name.size), version,
         lambda *given: version(*given).flip(3), lambda *given: version(*given).rot90(1, (2, 3)),
     )  # fmt: skip
     vectors, maps = features.split(source.widths(), dim=2)

@@ -1,7 +1,7 @@
 """The adapt command."""
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 import typer
 
@@ -51,11 +51,19 @@ def adapt(
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     as_json: Json = False,
     labels: Labels = None,
+    fit: Annotated[
+        Literal["crop", "pad", "squeeze"] | None,
+        typer.Option(help="How images become square. Default: squeeze, which keeps everything, as pad does."),
+    ] = None,
+    fast: Annotated[
+        bool, typer.Option("--fast", help="Make the cheapest encoder that gives nearly the same vectors.")
+    ] = False,
 ) -> None:
     """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""
     changes = flags.settings_of(
         {"data": data, "data_dir": data_dir, "labels": labels, "seed": seed, "device": device}
     )
+    changes |= {name: value for name, value in (("fit", fit), ("fast", fast)) if value}
     with at_work(quiet) as jobs:
         from stopgrad.config.adapt import AdaptSettings
 

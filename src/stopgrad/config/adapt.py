@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, ClassVar, Literal
 
-from pydantic import Field, PositiveFloat, ValidationError
+from pydantic import Field, PositiveFloat, ValidationError, field_validator
 
 from stopgrad.config.flags import Device
 from stopgrad.config.messages import describe
@@ -12,12 +12,10 @@ from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
 from stopgrad.frozen import Frozen
 from stopgrad.networks.encoders import EncoderSettings
-from stopgrad.resize import Resize
+from stopgrad.resize import NO_BORDER, Border, Fit, Resize, leaving_something
 from stopgrad.run import ADAPT
 
 Layers = Literal["objects", "shapes", "textures"]
-RESIZE = Resize(interpolation="bicubic")
-"""How an adapted encoder gets whole images."""
 
 
 class SourceSettings(Frozen):
@@ -50,9 +48,28 @@ class AdaptSettings(StoredSettings):
     ignore: tuple[str, ...] | None = None
     """What does not matter in the images. null: guessed from them."""
     choose_by: Literal["auto", "rule"] = "auto"
-    """auto: cross-validation if there are labels. rule: labels are used for the report alone."""
+    """auto: labels, if there are any, choose and improve the head. rule: labels are used for the report alone."""
     layers: Layers | None = None
-    """Which layers and places of the networks are read."""
+    """Which layers and places of the networks are read. null: a mixture of all three."""
+    published_share: float | None = Field(None, ge=0, le=1)
+    """Share of the vectors' variance that is the first network's own vector. null: chosen for the images."""
+    published_size: int | None = Field(None, ge=0, le=2048)
+    """Side in pixels at which that vector is computed. 0: at the size of the first source, without a pass of
+    its own. null: as published, unless that source is given a size, or the time is too short."""
+    fast: bool = False
+    """Keep only the cheapest layers from which the vectors can be predicted."""
+    fit: Fit = "squeeze"
+    """How an image becomes square, as encoder.resize.fit of a training."""
+    trim: Border | None = None
+    """Percent of each image that is cut off: top, bottom, left, right; or none. null: a border that is empty
+    in all images."""
+    focus: Border | None = None
+    """The same for a border of the square that only the published network sees. null: one that is nearly
+    empty."""
+    side: int | None = Field(None, ge=8, le=4096)
+    """Side in pixels of the encoder's square. null: what the networks need."""
+    rule: Literal[1, 2] = 2
+    """Version of the automatic choices. Runs up to release 0.3 have 1, so that they resume as they began."""
     ridge: float | None = Field(None, ge=0, le=1000)
     """How much weak directions of the features are damped."""
     power: float | None = Field(None, ge=0, le=32)
@@ -70,10 +87,30 @@ class AdaptSettings(StoredSettings):
     keep_features: bool = False
     """Keep the folder of cached features after the run has ended."""
 
+    @field_validator("trim", "focus", mode="before")
+    @classmethod
+    def _named(cls, border: Any) -> Any:
+        return NO_BORDER if border == "none" else border
+
+    @field_validator("trim", "focus")
+    @classmethod
+    def _leaves_something(cls, border: Border | None) -> Border | None:
+        return border and leaving_something(border)
+
     @property
     def view_size(self) -> int:
-        """Side in pixels of the encoder's images: that of its largest source."""
+        """Side in pixels of the encoder's images: at least that of each network."""
+        return max(self.side or 0, self.published_size or 0, self.window_size)
+
+    @property
+    def window_size(self) -> int:
+        """Side in pixels of the images of the largest source."""
         return max(source.size or 0 for source in self.sources)
+
+    @property
+    def resize(self) -> Resize:
+        """How the encoder gets whole images."""
+        return Resize(interpolation="bicubic", fit=self.fit, trim=self.trim or NO_BORDER)
 
 
 def validate_adapt(settings: Mapping[str, Any]) -> AdaptSettings:

@@ -46,7 +46,7 @@ def viewed(views: Views, seed: int, number: int) -> Version:
 
 def drawn(part: Part, count: int) -> Tensor:
     """Return the rows of at most ``count`` images, in a fixed random order; a stream keeps its own order."""
-    return (torch.arange(len(part)) if _is_stream(part) else fixed_permutation(len(part)))[:count]
+    return (torch.arange(len(part)) if is_stream(part) else fixed_permutation(len(part)))[:count]
 
 
 def read(part: Part, rows: Tensor, size: int | None) -> list[Tensor]:
@@ -81,17 +81,28 @@ class Passes:
         *versions: Version,
     ) -> Tensor:
         """Return the features (N, V, D) of the images ``rows``, on the CPU. ``size`` is S."""
-        return torch.stack(self.several(part, rows, size, [(one, network) for one in versions]), dim=1)
+        ways = [(version, network) for version in versions]
+        return torch.stack(self.several(part, rows, partial(read, part, size=size), ways), dim=1)
 
-    def several(self, part: Part, rows: Tensor, size: int | None, ways: Sequence[Way]) -> list[Tensor]:
-        """Decode each image once, as `read` does, and return its features (N, *) in each of the ways."""
+    def several(
+        self,
+        part: Part,
+        rows: Tensor,
+        decode: Callable[[Tensor], list[Tensor]],
+        ways: Sequence[Way],
+        steps: int | None = None,
+    ) -> list[Tensor]:
+        """Decode each image once, and return its features (N, *) in each of the ways.
+
+        An image counts as ``steps`` in the progress; by default as one for each way.
+        """
         one_at_a_time = nullcontext() if self._cpu else Lock()  # a GPU needs the memory of one batch only
         batches = rows.split(self.batch)
-        threads = 1 if _is_stream(part) else min(self.threads, len(batches))
+        threads = 1 if is_stream(part) else min(self.threads, len(batches))
         spent: list[float] = []
 
         def embed(index: Tensor) -> list[Tensor]:
-            images, features = read(part, index, size), []
+            images, features = decode(index), []
             for version, network in ways:
                 pixels = version(images, index).contiguous(memory_format=torch.channels_last)
                 with one_at_a_time:
@@ -105,7 +116,7 @@ class Passes:
         try:
             for features in (map if threads == 1 else pool.map)(embed, batches):
                 found.append(features)
-                progress.advance(sum(map(len, features)))
+                progress.advance(len(features[0]) * (steps or len(ways)))
         finally:
             pool.shutdown(cancel_futures=True)
             torch.set_num_threads(own)
@@ -128,5 +139,6 @@ class Passes:
         return inside, outside
 
 
-def _is_stream(part: Part) -> bool:
+def is_stream(part: Part) -> bool:
+    """Return whether the images can only be read in their order."""
     return isinstance(part, FilePart) and part.store.near is not None

@@ -130,7 +130,8 @@ class Prepared(NamedTuple):
 
 def compare_with_published(
     result: Prepared, published: Published, dataset: Dataset, settings: EvaluationSettings, passes: Passes,
-    seconds: float, known: Sequence[Tensor] | None = None,
+    seconds: float, known: Sequence[Tensor] | None = None, frozen: Prepared | None = None,
+    known_frozen: Sequence[Tensor] | None = None,
 ) -> dict[str, Any]:  # fmt: skip
     """Measure an encoder and a published network on the same images, as many as fit into ``seconds``.
 
@@ -141,14 +142,17 @@ def compare_with_published(
         seconds: time for everything. `FEWEST` images are compared however short it is.
         known: the encoder's vectors of `drawn` images, if they are computed already. With labels those of the
             labelled and the test part, without labels those of `Prepared.two_views`.
+        frozen, known_frozen: the published network if it is loaded, and its vectors of the same images.
 
     Returns:
         The entry ``published`` of a summary. Its ``measure`` is "knn", or "quality" without labels.
     """
-    end, both = time.monotonic() + seconds, (result, published.frozen(dataset.channels))
+    end, both = time.monotonic() + seconds, (result, frozen or published.frozen(dataset.channels))
     paces = [passes.pace(one.on(passes.device), dataset.train, one.size, one.unchanged) for one in both]
     each = sum(paces[1]) + (0 if known else sum(paces[0]))
     room = max(2 * FEWEST, int(min(2 * MOST, (end - time.monotonic()) / each)))
+    if known_frozen:
+        room = 2 * sum(map(len, known_frozen))
     labels, truth = dataset.probe.labels, dataset.test.labels
     searched, asked = map(len, known or (dataset.probe, dataset.test))
     asked = min(asked, room // 2)
@@ -157,8 +161,8 @@ def compare_with_published(
     bank, test = drawn(dataset.probe, searched), drawn(dataset.test, asked)
 
     def vectors(one: Prepared) -> Sequence[Tensor]:
-        if known and one is result:
-            return [rows[:count] for rows, count in zip(known, counts, strict=True)]
+        if computed := known if one is result else known_frozen:
+            return [rows[:count] for rows, count in zip(computed, counts, strict=True)]
         if not searched:
             return one.two_views(passes, dataset, asked)
         parts = ((dataset.probe, bank), (dataset.test, test))
@@ -170,7 +174,9 @@ def compare_with_published(
         vote = len(dataset.classes or ()), min(settings.knn_k, searched), settings.knn_temperature
         return knn_hits(second, truth[test], first, labels[bank], *vote)
 
-    with phase("Running the frozen network as published", sum(counts) * (1 if known else 2)):
+    with phase(
+        "Running the frozen network as published", sum(counts) * (1 if known else 2), kept=frozen is None
+    ):
         ours, theirs = (by_image(*vectors(one)) for one in both)
     groups = groups_of(dataset.test, test)
     lead = gain(theirs, ours, groups) if searched else interval_of_mean(ours - theirs, groups)

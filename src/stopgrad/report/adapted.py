@@ -9,6 +9,7 @@ from stopgrad.run import Run
 MODES, ENDS = 8, 4
 """Number of modes that are shown, and of images at each end of one."""
 LAYERS = {
+    "mixed": "a mixture of all depths and places",
     "objects": "objects (the last layers)",
     "shapes": "shapes (middle layers, by place)",
     "textures": "textures (all depths, averaged)",
@@ -21,13 +22,16 @@ def modes(run: Run) -> str:
     if shown is None or not correlations:
         return note("There are none: the run has not ended, or it kept the network's own vectors.")
     rows, ends = [], max(1, min(ENDS, len(shown.h) // 2))
-    for mode, correlation in enumerate(correlations[:MODES]):
+    # the correlations are those of the solver, before anything is joined with its modes
+    plain = not any(map(run.summary["adapted"].get, ("published_share", "labels_used", "fast")))
+    for mode, correlation in enumerate(correlations[: min(MODES, shown.h.shape[1])]):
         order = np.argsort(shown.h[:, mode], kind="stable")
         low, high = (
             "".join(picture(shown, int(i), tone="plain") for i in end)
             for end in (order[:ends], order[-ends:])
         )
-        title = note(f"Mode {mode + 1}: correlation {correlation:.2f}")
+        variance = f"{100 * shown.h[:, mode].var() / (shown.h.var(0).sum() or 1):.0f} % of the variance"
+        title = note(f"Mode {mode + 1}: " + (f"correlation {correlation:.2f}" if plain else variance))
         rows.append(f'<div>{title}<div class="row">{low}<span class="gap">…</span>{high}</div></div>')
     return (
         "<p>Each number of a vector is a mode: a property that an image shares with its views and "

@@ -202,8 +202,13 @@ def _adapted(run: Run) -> Iterator[str]:
         )
     else:
         yield "Accuracy needs labels, so look at the most similar images in the report."
-        if comparison(run) is not None:
-            yield "The quality says how well two views of an image match; it favours an adapted encoder."
+    taken = [one for one in about.get("fast", ()) if one["taken"]]
+    if taken:
+        yield f"The fast encoder uses {taken[0]['layers']}, which predict {100 * taken[0]['explained']:.0f} % of the variance of the full one."
+    elif "fast" in about:
+        yield "No cheaper layers give nearly the same vectors, so --fast has kept the full encoder."
+    if about.get("chosen") and about.get("published_share") and not taken:
+        yield f"The first network's own vector makes up {100 * about['published_share']:.0f} % of the result."
     if about.get("ignored") and "ignore" not in run.settings and about["chosen_by"] == "rule":
         guessed = " and ".join(about["ignored"])
         yield f"It was guessed that {guessed} can be ignored; if that is wrong, add --ignore none."
@@ -216,7 +221,9 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
         yield Step("If the run was stopped, continue it.", f"stopgrad adapt --resume --out {quote(folder)}")
         return
     yield from _using(run, folder)
-    yield Step("Teach it to a small network, which is faster.", student_command(run, folder))
+    if not run.settings.get("fast") and run.summary.get("published"):
+        again = f"stopgrad adapt --config {quote(f'{folder}/config.yaml')} --fast --set focus=none"
+        yield Step("Make a faster encoder, for many more images.", f"{again} --out {quote(f'{folder}-fast')}")
 
 
 def _gained(run: Run) -> str:

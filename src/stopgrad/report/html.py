@@ -70,12 +70,14 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
             section("charts", "Training", f'<div class="charts">{"".join(_charts(run, eigenvalues))}</div>'),
             forecast(run),
         )
+    both = run.neighbours
+    nearest = sections.neighbour_grid(run.evaluation) if both is None else sections.side_by_side(both)
     return sections.header(run) + sections.skipped(run), (
         section("key-figures", "Accuracy", sections.key_figures(run)),
         *([section("read", "What was read", read)] if (read := what_was_read(run)) else []),
         *own,
         *sheet(run),
-        section("neighbours", "Nearest neighbours", sections.neighbour_grid(run.evaluation)),
+        section("neighbours", "Nearest neighbours", nearest),
         section("map", "Map of the embedding", drawn_map),
         section("settings", "Settings", sections.about(run) + sections.settings(run)),
     )

@@ -2,6 +2,7 @@
 
 from typing import Literal, NamedTuple
 
+from stopgrad.files import JsonObject
 from stopgrad.run import Run
 
 Outcome = Literal["better", "worse", "open"]
@@ -25,6 +26,8 @@ class Comparison(NamedTuple):
 def comparison(run: Run) -> Comparison | None:
     """Return the comparison of a run, or None if it has none."""
     found = run.summary.get("published")
+    if found and run.adapted and found["measure"] != "knn":
+        return _of_speeds(found)
     if not found or None in found["interval"]:
         return None
     labelled = found["measure"] == "knn"
@@ -48,3 +51,13 @@ def comparison(run: Run) -> Comparison | None:
     outcome: Outcome = "better" if low > 0 else "worse" if high < 0 else "open"
     head = ("network", "kNN accuracy" if labelled else "quality", "pixels", "images / s")
     return Comparison(outcome if labelled else None, says, head, rows)
+
+
+def _of_speeds(found: JsonObject) -> Comparison:
+    """Leave out the quality, which does not tell whether an adapted encoder is the better one."""
+    rows: list[tuple[str, ...]] = [
+        (name, "no labels", str(one["size"]), f"{one['images_per_second']:,.1f}")
+        for name, one in (("this encoder", found["result"]), ("frozen, as published", found["frozen"]))
+    ]
+    says = f"Against {found['weights']}, frozen and with its own preprocessing:"
+    return Comparison(None, says, ("network", "accuracy", "pixels", "images / s"), rows)

@@ -5,7 +5,7 @@ import io
 import json
 import math
 import re
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from html import escape
 from typing import Any
 
@@ -18,7 +18,7 @@ from stopgrad.report import answer
 from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
 from stopgrad.report.published import comparison
-from stopgrad.run import Evaluation, Run
+from stopgrad.run import Evaluation, Run, SideBySide
 from stopgrad.shell import quote
 
 PROBES = (
@@ -33,6 +33,8 @@ PROBES = (
 QUERIES, NEIGHBOURS = 12, 8
 FIRST = 4, 8
 """Numbers of queries and neighbours on the first screen."""
+FIRST_PAIRS = 3
+"""Number of queries there if each is shown for two networks."""
 FIRST_SAYS = "Left: a test image. Next to it: the images that the encoder finds most similar."
 NEAREST = (
     "Left: a test image. Next to it: the test images with the most similar vectors (cosine similarity). "
@@ -83,6 +85,8 @@ def _accuracies(run: Run) -> str:
 
 def _first_neighbours(run: Run) -> str:
     """Return a few images, each with the images that the encoder finds most similar."""
+    if run.neighbours is not None:
+        return side_by_side(run.neighbours, FIRST_PAIRS)
     rows = [] if run.evaluation is None else neighbour_rows(run.evaluation, *FIRST)
     if run.evaluation is None or not rows:
         return ""
@@ -201,15 +205,27 @@ def neighbour_rows(evaluation: Evaluation, queries: int, neighbours: int) -> lis
 
     chosen = spread_queries(evaluation.h, evaluation.labels, queries)
     order, similarity = nearest_neighbours(evaluation.h, chosen, neighbours)
-    rows = []
-    for place, query in enumerate(chosen):
-        pairs = zip(order[place], similarity[place], strict=True)
-        cells = [
-            picture(evaluation, int(query)),
-            *(picture(evaluation, int(i), int(query), s) for i, s in pairs),
-        ]
-        rows.append(f'<div class="row">{"".join(cells)}</div>')
-    return rows
+    return [_row(evaluation, *found) for found in zip(chosen, order, similarity, strict=True)]
+
+
+def side_by_side(found: SideBySide, most: int = QUERIES) -> str:
+    """Return queries with their neighbours under the encoder, and below these under the frozen network."""
+    count, pairs = found.rows.shape[1], []
+    for place in range(0, count, max(1, count // most))[:most]:
+        sides = zip(("this encoder", "frozen"), found.rows[:, place], found.similarity[:, place], strict=True)
+        rows = (
+            f"<span>{name}</span>{_row(found.images, row[0], row[1:], cosines)}"
+            for name, row, cosines in sides
+        )
+        pairs.append(f'<div class="pair">{"".join(rows)}</div>')
+    says = f"Left: a test image. Next to it: the most similar of {found.searched:,} images, for each network."
+    borders = "" if found.images.labels is None else BORDERS
+    return f'<p class="note">{says}{borders}</p><div class="neighbours">{"".join(pairs)}</div>'
+
+
+def _row(evaluation: Evaluation, query: int, nearest: Iterable[int], similarity: Iterable[float]) -> str:
+    found = (picture(evaluation, int(i), int(query), s) for i, s in zip(nearest, similarity, strict=True))
+    return f'<div class="row">{picture(evaluation, int(query))}{"".join(found)}</div>'
 
 
 def picture(

@@ -72,8 +72,7 @@ def write_summary(
         outcome: all other results.
     """
     found = diagnosis.to_dict()
-    # adapt crops only if it is told to
-    fit = settings.encoder.resize.fit if isinstance(settings, RunSettings) else "squeeze"
+    fit = settings.encoder.resize.fit if isinstance(settings, RunSettings) else settings.fit
     summary = {
         **RunSummary(method=settings.method, data=settings.data.name, seed=settings.seed),
         **{name: nodes["z"][name] for name in ("std", "effective_rank", "alignment", "uniformity")},

@@ -25,6 +25,7 @@ ADDED_IN_3: dict[str, Any] = {
 ADDED_IN_4: dict[str, Any] = {
     "data": {"rules": 3},
 }
+ADDED_TO_ADAPT: dict[int, dict[str, Any]] = {4: {"rule": 1, "fit": "crop"}}
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
 
 # Versions 1 and 2 had no number. Unlike a file written by hand, theirs have all of these entries.
@@ -63,6 +64,8 @@ def migrate_settings(settings: Mapping[str, Any], source: object) -> dict[str, A
     migrated = unstamped(settings)
     for version in range(version_of(settings, source) + 1, SETTINGS.version + 1):
         migrated = renamed(_completed(migrated, ADDED[version]), warn=False)
+        if migrated.get("method") == "adapt":
+            migrated = _completed(migrated, ADDED_TO_ADAPT.get(version, {}))
     return migrated
 
 

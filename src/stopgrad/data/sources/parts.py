@@ -3,6 +3,7 @@
 Shapes: N images, C channels, H W pixels.
 """
 
+import copy
 import io
 import logging
 import os
@@ -278,6 +279,17 @@ class FilePart:
             self.workers, self.cache, None if self.groups is None else self.groups[rows], self.losses,
             self.fit,
         )  # fmt: skip
+
+    def followed_by(self, other: "FilePart") -> "FilePart":
+        """Return a part with these images, and then those of another part of the same store."""
+
+        def both(first: Tensor | None, second: Tensor | None) -> Tensor | None:
+            return None if first is None or second is None else torch.cat([first, second])
+
+        joined = copy.copy(self)
+        joined._rows = torch.cat([self._rows, other._rows])
+        joined.labels, joined.groups = both(self.labels, other.labels), both(self.groups, other.groups)
+        return joined
 
     def __getitem__(self, i: int) -> Tensor:
         return self.read(i)

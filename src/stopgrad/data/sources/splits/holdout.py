@@ -72,6 +72,7 @@ def partition_of(found: Found, rows: dict[str, Ints], labelled: bool, notes: Ite
         pixels=found.contents.says,
         measurements=found.measurements,
         losses=found.contents.losses,
+        square=bool((found.checks.height == found.checks.width)[everything].all()),
         oblong=_oblong(found.checks.height[everything], found.checks.width[everything]),
     )
 

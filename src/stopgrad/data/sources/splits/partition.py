@@ -35,6 +35,7 @@ class Partition:
         measurements: for each row of the store its value or NaN, if a table has these instead of classes.
         losses: what the range takes from the images, if there is one.
         oblong: how many images are longer than 4 to 3, and their mean share outside the middle square.
+        square: whether all images are square.
     """
 
     store: Store
@@ -51,6 +52,7 @@ class Partition:
     losses: RangeLosses | None = None
     oblong: tuple[int, float] = (0, 0.0)
     reading_notes: tuple[str, ...] = ()
+    square: bool = False
 
     @property
     def notes_so_far(self) -> list[str]:

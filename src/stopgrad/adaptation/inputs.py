@@ -1,0 +1,189 @@
+"""The images and the networks of a run of `stopgrad adapt`: find them, plan with them, and load them."""
+
+import hashlib
+import time
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from torch import Tensor
+
+from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
+from stopgrad.adaptation.framing import Framing, find_focus, find_trim
+from stopgrad.adaptation.plan import HALF, Plan
+from stopgrad.adaptation.rule import Traits
+from stopgrad.adaptation.sources import (
+    PATCH_IMAGES,
+    Found,
+    find_sources,
+    fit_patches,
+    judge_of,
+    look,
+    small_images,
+)
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.config.auto import AMPLE, work_in
+from stopgrad.config.machine import describe_device, speed
+from stopgrad.data.sources import Dataset, load_dataset
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.passes import Passes, viewed, whole
+from stopgrad.networks.adapted import NO_MARGINS, OUTPUT, Joined, Source
+from stopgrad.networks.hub import locate
+from stopgrad.progress import phase
+from stopgrad.resize import NO_BORDER
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.processes import on_first
+
+TRIMMING = 0.1
+"""Largest share of a time limit for checking that a border is empty."""
+
+
+@dataclass
+class Inputs:
+    """The images and the networks of a run. ``notes`` say which default networks are missing."""
+
+    given: AdaptSettings
+    fabric: Fabric
+    dataset: Dataset
+    found: list[Found]
+    notes: list[str]
+    passes: Passes
+    _loaded: dict[int, Source] = field(default_factory=dict)
+    _small: dict[int, Tensor] = field(default_factory=dict)
+    _traits: Traits | None = None
+
+    @classmethod
+    def open(cls, settings: AdaptSettings, fabric: Fabric) -> "Inputs":
+        """Find the images and the networks, without loading either."""
+        with phase("Finding the images and the networks", kept=False):
+            with fabric.rank_zero_first():
+                data = settings.data.fitted(settings.fit) if settings.data.image_size else settings.data
+                dataset = load_dataset(data, in_memory=False)
+            settings = settings.but(data=settings.data.but(**dataset.decided))
+            found, notes = on_first(fabric, partial(find_sources, settings.sources))
+        return cls(settings, fabric, dataset, found, notes, Passes(fabric.device, settings.data.workers))
+
+    def download(self) -> float:
+        """Download the missing weights. Return the seconds that this took, which a time limit leaves out."""
+        began = time.monotonic()
+        for number, one in enumerate(self.found):
+            if (file := one.download) is not None and not (file.done and file.folder.is_dir()):
+                with phase(f"Downloading {one.settings.weights} ({file.bytes / 1e6:,.0f} MB)"):
+                    here = one.published._replace(weights=str(locate(one.settings.weights)))
+                self.found[number] = Found(one.settings, here, file._replace(done=True))
+        return time.monotonic() - began
+
+    def plan(self, started: float, seconds: float | None) -> Plan:
+        """Look at the images, measure the speed of this process, and fit the run into the time."""
+        data, world, given, focus = self.dataset, self.fabric.world_size, self.given, NO_BORDER
+        if given.rule > 1 and given.trim is None:
+            given = given.but(trim=find_trim(data, seconds and TRIMMING * seconds))
+        with phase("Looking at the images", kept=False):
+            if given.rule > 1 and given.focus is None and not (given.fast or self.found[0].is_patches):
+                focus = find_focus(data.train, given.resize)
+            paces = [self._pace(number) for number in range(len(self.found))]
+            pool = pool_of(data, given)
+            planned = Plan(
+                given, self.found, [inside / world for inside, _ in paces],
+                max(outside for _, outside in paces) / world, len(pool),
+                len(data.val) if pool is data.train else 0, len(data.test),
+                data.probe.labels is not None and data.test.labels is not None, None,
+                time.monotonic() - started, seconds,
+                machine=describe_device(self.fabric.device, world), focus=focus,
+            ).fitted(slow=work_in(None, world * speed(self.fabric.device)) < AMPLE)  # fmt: skip
+            if all(one.download is None or one.download.done for one in self.found):
+                traits = self.traits(Framing.of(planned.settings))
+                return replace(planned, traits=traits, spent=time.monotonic() - started)
+        return planned
+
+    def traits(self, framing: Framing) -> Traits:
+        """Return the traits of the images."""
+        if self._traits is None:
+            number, images = judge_of(self.found), self._images(PATCH_IMAGES, framing)
+            free = replace(self.found[number], settings=self.found[number].settings.but(size=None))
+            source = self._source(number, free.size_at(HALF), or_published=True)
+            if free.is_patches:
+                self._fitted_patches(source, framing)
+            self._traits = look(source, self.dataset.train, images, self.passes, framing)
+        return self._traits
+
+    def features(self, settings: AdaptSettings, cache: Cache) -> tuple[Features, Traits]:
+        """Load the sources at the sizes of complete settings.
+
+        Raises:
+            UsageError: if the cache was made from other images or other weights.
+        """
+        framing = Framing.of(settings)
+        traits = Traits(*cache.once("traits", lambda: tuple(self.traits(framing))))
+        sources = [self._source(number, one.size or 0) for number, one in enumerate(settings.sources)]
+        digest = hashlib.sha256()
+        for number, (source, one) in enumerate(zip(sources, self.found, strict=True)):
+            source.name = source.name._replace(margins=framing.margins)
+            if one.is_patches:  # clustering would magnify the rounding of another machine
+                source.load_state_dict(
+                    cache.once(f"patches-{number}", partial(self._fitted_patches, source, framing))
+                )
+            else:
+                digest.update(list(source.parameters())[-1].cpu().numpy().tobytes())
+        for part in (self.dataset.train, self.dataset.val, self.dataset.test):
+            digest.update("\n".join(part.ids).encode(errors="backslashreplace"))
+        if cache.once("inputs", digest.hexdigest) != digest.hexdigest():
+            raise UsageError(
+                "--resume: images were added, removed or renamed, or the weights have changed; "
+                "start again with another --out"
+            )
+        guessed = traits.ignored(settings.rule) if settings.ignore is None else {}
+        published = self._published(settings)
+        return Features(sources, published, self.dataset, settings, guessed, self.passes, cache), traits
+
+    def _published(self, settings: AdaptSettings) -> Source | None:
+        """Load the first network for its own vector. It keeps its usual margin, unless content is there."""
+        if not (size := settings.published_size):
+            return None
+        source = self.found[0].load(size, self.dataset.channels)
+        rest = settings.view_size - size
+        margins = (round(rest / 2), rest - round(rest / 2)) * 2
+        usual = settings.view_size == self.found[0].published.encoder.resize.before_crop(size)
+        framed = any(settings.trim or ()) or any(settings.focus or ())
+        source.name = source.name._replace(
+            layers=(OUTPUT,), margins=margins if usual and not framed else NO_MARGINS
+        )
+        return source.to(self.fabric.device)
+
+    def _pace(self, number: int) -> tuple[float, float]:
+        source = self._at_half(number)
+        size = source.name.size
+        versions = whole(size, self.given.resize), viewed(make_views(size, self.given.ignore, {})[1], 0, 0)
+        # decoding at full size is measured once
+        return self.passes.pace(Joined([source]), self.dataset.train, size if number else None, *versions)
+
+    def _at_half(self, number: int) -> Source:
+        """Load a source to measure its speed. One that takes only its published size keeps it from now on."""
+        one = self.found[number]
+        source = self._source(number, one.size_at(HALF), or_published=one.settings.size is None)
+        if source.name.size != one.size_at(HALF):
+            self.found[number] = replace(one, settings=one.settings.but(size=source.name.size))
+        return source
+
+    def _source(self, number: int, size: int, or_published: bool = False) -> Source:
+        one = self.found[number]
+        if number not in self._loaded or self._loaded[number].name.size != size:
+            try:
+                source = one.load(size, self.dataset.channels, one.download is None or one.download.done)
+            except UsageError:
+                if not or_published:
+                    raise
+                return self._source(number, one.published.size)
+            self._loaded[number] = source.to(self.fabric.device)
+        return self._loaded[number]
+
+    def _fitted_patches(self, source: Source, framing: Framing) -> dict[str, Tensor]:
+        """Fit the patch features on the CPU, and return their weights."""
+        fit_patches(source.cpu(), self._images(source.name.size, framing), self.given.seed)
+        weights = {name: values.clone() for name, values in source.state_dict().items()}
+        source.to(self.fabric.device)
+        return weights
+
+    def _images(self, size: int, framing: Framing) -> Tensor:
+        if size not in self._small:
+            self._small[size] = small_images(self.dataset.train, size, framing)
+        return self._small[size]
