@@ -8,13 +8,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-import numpy as np
 import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
 from stopgrad.adaptation.features import Strength, is_mild
-from stopgrad.adaptation.rule import PUBLISHED, Mixture, familiarity, weight_of
+from stopgrad.adaptation.rule import Mixture, familiarity, published_share, weight_of
 from stopgrad.networks.adapted import Adapted, Source
 from stopgrad.parts.predictors.fixed_point import PairMoments, Solution, leading_axes
 
@@ -121,11 +120,16 @@ class Sample:
         weight[self.own] = torch.eye(len(mean))
         return Head(self.centre, weight, mean)
 
+    @cached_property
+    def familiarity(self) -> float:
+        """How well the first network knows the images, see `rule.familiarity`."""
+        return familiarity(self.features[:, 0, self.own], self.features[:, :2, self.layers[0][2]])
+
     def published_share(self) -> float:
         """Return the share of the variance that the rule gives to the columns `own`."""
         if self.sources[0].family == "patches":
             return 0.0
-        return float(np.interp(familiarity(self.features[:, 0, self.own]), *PUBLISHED))
+        return published_share(self.familiarity, len(self.rows))
 
     def reduced(self, candidate: Candidate, rank: int = RANK) -> "Reduced":
         """Weight the layers as a candidate does, and keep their leading principal components."""

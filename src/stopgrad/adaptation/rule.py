@@ -56,8 +56,10 @@ SHAPES = (0.02, 0.18), (0.1, 0.8)
 """By the alignment: the share of `shapes` in the rest of the mixed layers."""
 TURNED, MIRRORED = ((0.012, 0.036), (1.0, 0.0)), ((0.004, 0.012), (1.0, 0.0))
 """By the asymmetries: the share of the strong views that ignore them."""
-PUBLISHED = (0.5, 0.7), (0.3, 0.9)
+PUBLISHED = (0.35, 0.55), (0.25, 0.93)
 """By the `familiarity`: the share of the published vector."""
+HALF_TRUSTED = 200
+"""Number of images with which the solved vectors get half the share that they get with very many."""
 
 
 class Traits(NamedTuple):
@@ -96,9 +98,23 @@ class Traits(NamedTuple):
         return {name: share for name, share in shares.items() if share}
 
 
-def familiarity(vectors: Tensor) -> float:
-    """X"""
-    return 1 - float(cosines(vectors).mean())
+def familiarity(published: Tensor, small: Tensor) -> float:
+    """Return how well a network knows images, from about 0 to 1. The number of classes hardly changes it.
+
+    It spreads the things that it knows widely, and recognises each of them in a view.
+
+    Args:
+        published: its vectors (N, D) of the images.
+        small: its vectors (N, 2, D) of the same images and of a view of each, at any size.
+    """
+    images, views = normalize(small - small.mean(0), dim=2).unbind(1)
+    return (1 - float(cosines(published).mean())) * float((images * views).sum(1).mean())
+
+
+def published_share(known: float, images: int) -> float:
+    """Return the published vector's share of the variance, for a `familiarity` and a number of images."""
+    solved = 1 - float(np.interp(known, *PUBLISHED))
+    return 1 - solved * images / (images + HALF_TRUSTED)
 
 
 def weight_of(layers: Mixture, source: int, family: Family, layer: str, alignment: float = 0.0) -> float:

@@ -1,0 +1,94 @@
+"""The features of a set, computed once, and the heads of `stopgrad adapt` on them.
+
+Shapes: N training images, M test images, D features of all layers, P width of the published vector.
+"""
+
+from pathlib import Path
+from time import monotonic
+from types import SimpleNamespace
+from typing import NamedTuple
+
+import torch
+from torch import Tensor
+
+from stopgrad.adaptation.choice import usual
+from stopgrad.adaptation.features import Cache
+from stopgrad.adaptation.head import Head, Pairing, Sample
+from stopgrad.adaptation.inputs import Inputs
+from stopgrad.adaptation.joining import joined
+from stopgrad.adaptation.rule import Mixture
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.evaluation.passes import drawn
+from stopgrad.runs.processes import launch
+
+SETTINGS = AdaptSettings()
+
+
+class Images(NamedTuple):
+    """Features (N, V, D) of images and any view, their vectors (N, P) from the download, labels and groups."""
+
+    features: Tensor
+    download: Tensor
+    labels: Tensor
+    groups: Tensor
+
+    def take(self, rows: Tensor) -> "Images":
+        """Return only the images ``rows``."""
+        return Images(*(column[rows] for column in self))
+
+
+class Cached(NamedTuple):
+    """A set. ``layout`` has the family, the layers and their widths for each source."""
+
+    train: Images
+    test: Images
+    layout: list[tuple[str, tuple[str, ...], list[int]]]
+    alignment: float
+
+    def sample(self) -> Sample:
+        """Return the training images as the solver takes them. It needs only the shapes of the networks."""
+        sources = [
+            SimpleNamespace(family=family, name=SimpleNamespace(layers=layers), widths=widths.copy)
+            for family, layers, widths in self.layout
+        ]
+        return Sample(sources, self.train.features, torch.arange(len(self.train.labels)), 0, self.alignment)
+
+
+def cached(folder: Path, work: Path) -> Cached:
+    """Read the features of a set from ``work``; compute them from FOLDER/PART/CLASS/* if they are missing."""
+    if not (file := work / "features.pt").exists():
+        torch.save(_computed(folder, work), file)
+    train, test, *rest = torch.load(file, mmap=True)
+    return Cached(Images(*train), Images(*test), *rest)
+
+
+def solved(sample: Sample, layers: Mixture = "mixed", source: int | None = None) -> Head:
+    """Return the solver's head, without the published vector."""
+    candidate = usual(layers, SETTINGS)._replace(source=source)
+    reduced = sample.reduced(candidate)
+    moments = Pairing(reduced, candidate.views).moments
+    return reduced.head.then(moments.solve(candidate.ridge, candidate.power, SETTINGS.width))
+
+
+def adapted(sample: Sample) -> Head:
+    """Return the head that a run without labels ends with."""
+    head, published = solved(sample), sample.features[:, :1, sample.own]
+    top = joined(head(sample.features[:, 0]), published, sample.published_share(), SETTINGS.width)
+    return head.beside(sample.unchanged()).then(top)
+
+
+def _computed(folder: Path, work: Path) -> tuple:
+    settings = SETTINGS.but(data={"name": str(folder)}, choose_by="rule", views=1)
+    inputs = Inputs.open(settings, launch(settings))
+    inputs.download()
+    features, traits = inputs.features(inputs.plan(monotonic(), None).settings, Cache(work / "cache", inputs.fabric))
+    frozen, passes, parts = inputs.found[0].published.frozen(), inputs.passes, []
+    for part, views in ((features.pool, (0, 1)), (inputs.dataset.test, (0,))):
+        rows = drawn(part, len(part))
+        download = passes(frozen.on(passes.device), part, rows, None, frozen.unchanged)[:, 0]
+        # the files of traffic signs are named TRACK_FRAME, and the frames of a track are near copies
+        names = [name.rpartition("_")[0] if folder.name == "signs" else name for name in part.ids]
+        groups = torch.tensor([names.index(name) for name in names])
+        parts.append((features.of(part, rows, views), download, part.labels[rows], groups[rows]))
+    layout = [(source.family, source.name.layers, source.widths()) for source in features.sources]
+    return (*parts, layout, traits.alignment)
