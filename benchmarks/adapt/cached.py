@@ -81,7 +81,9 @@ def _computed(folder: Path, work: Path) -> tuple:
     settings = SETTINGS.but(data={"name": str(folder)}, choose_by="rule", views=1)
     inputs = Inputs.open(settings, launch(settings))
     inputs.download()
-    features, traits = inputs.features(inputs.plan(monotonic(), None).settings, Cache(work / "cache", inputs.fabric))
+    features, traits = inputs.features(
+        inputs.plan(monotonic(), None).settings, Cache(work / "cache", inputs.fabric)
+    )
     frozen, passes, parts = inputs.found[0].published.frozen(), inputs.passes, []
     for part, views in ((features.pool, (0, 1)), (inputs.dataset.test, (0,))):
         rows = drawn(part, len(part))

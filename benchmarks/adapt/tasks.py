@@ -67,7 +67,9 @@ def in_folds(vectors: Tensor, images: Images) -> list[float]:
 
 def _mixed(own: Cached, other: Cached) -> Cached:
     first, second = own.train, other.train.take(torch.arange(MOST // 2))
-    second = second._replace(labels=second.labels + first.labels.max() + 1, groups=second.groups + first.groups.max() + 1)
+    second = second._replace(
+        labels=second.labels + first.labels.max() + 1, groups=second.groups + first.groups.max() + 1
+    )
     both = Images(*map(torch.cat, zip(first, second, strict=True)))
     # each set has patch filters of its own, so their features cannot be mixed
     widths = [sum(widths) for *_, widths in own.layout]

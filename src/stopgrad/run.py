@@ -100,7 +100,7 @@ class Evaluation:
 class SideBySide:
     """The content of `neighbours.npz`: Q queries, each with its k nearest among ``searched`` images.
 
-    ``rows`` (2, Q, 1 + k) are rows of ``images``, the query first: for the encoder, and for the frozen network.
+    ``rows`` (2, Q, 1 + k) are rows of ``images``, the query first: for the encoder and the frozen network.
     ``similarity`` (2, Q, k) has the cosines.
     """
 

@@ -1,5 +1,6 @@
 """The rule, the cross-validation and the plan, on inputs whose right answer is known."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -79,25 +80,29 @@ def test_the_rule_stays_where_labels_see_no_difference():
     assert chosen(list(range(60))) == usual("shapes", AdaptSettings())
 
 
-def planned(limit, variety=0.0, train=50_000, pace=0.03):
+def planned(limit, train=50_000, pace=0.03, **settings):
     networks = [EncoderSettings(name=name) for name in ("timm/vit_small_patch14_dinov2", "timm/resnet18")]
     found = [Found(SourceSettings(weights="w"), Published("w", "w", one, 224)) for one in networks]
-    traits = rule.Traits(variety)
+    traits = rule.Traits()
     return Plan(
-        AdaptSettings(), found, [pace, 0.008], 0.002, train, 500, 500, True, traits, 10, limit
+        AdaptSettings(**settings), found, [pace, 0.008], 0.002, train, 500, 500, True, traits, 10, limit
     ).fitted(True)
 
 
-def test_more_time_buys_images_then_pixels_then_views():
-    plans = [planned(limit) for limit in (40, 120, 300, 1200, 7200)]
+def test_more_time_buys_the_published_size_then_images_then_views():
+    plans = [planned(limit) for limit in (35, 120, 300, 1200, 7200)]
     assert all(0.9 * plan.limit < plan.seconds <= plan.limit for plan in plans)
-    assert [plan.sizes for plan in plans] == [[56, 64], [112, 128], [112, 128], [224, 128], [224, 128]]
+    assert [plan.published_size for plan in plans] == [0, 224, 224, 224, 224]
+    assert ["may be worse" in "".join(plan.lines()) for plan in plans] == [True] + [False] * 4
+    assert [plan.sizes for plan in plans] == [[56, 64]] + [[112, 128]] * 4
     assert plans[1].images < plans[2].images < plans[3].images < plans[4].images
     assert (plans[4].views, planned(7200, train=2000).views) == (1, 8)
 
 
-def test_objects_get_pixels_before_images():
-    assert planned(300, variety=60).sizes[0] == 224
+@pytest.mark.parametrize("settings", [{}, {"fast": True}, {"published_share": 0}])
+def test_a_focus_needs_the_published_network_to_see_the_rest(settings):
+    plan = replace(planned(None, **settings), focus=(20, 20, 20, 20))
+    assert any(plan.settings.focus) == (not settings)
 
 
 def test_without_a_limit_the_speed_decides_nothing():

@@ -67,8 +67,8 @@ def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp
 
 
 def test_if_the_networks_own_vectors_win_they_are_exported(stripes, sources, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.adaptation.choice._wins", lambda *_: True)
-    summary = sg.adapt(stripes, tmp_path, sources=sources, views=1)
+    monkeypatch.setattr("stopgrad.adaptation.choice.wins", lambda *_: True)
+    summary = sg.adapt(stripes, tmp_path, sources=sources, views=1, rule=1)
     assert (summary["exported"], summary["knn"]) == ("frozen", summary["start"]["knn"])
     network = timm.create_model("test_resnet", checkpoint_path=sources[0]["weights"]).eval()
     network.reset_classifier(0)

@@ -61,7 +61,7 @@ def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sour
         if stops and len(done) == stops[0]:
             stops.pop(0)
             raise KeyboardInterrupt
-        done.append((part, *rows.tolist(), views))
+        done.append((*part.take(rows).ids, views))
         return compute(self, part, rows, views, *more)
 
     monkeypatch.setattr(features.Features, "of", stopping)
@@ -75,3 +75,9 @@ def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sour
     sg.adapt(out=out, resume=True)
     assert len(done) == len(set(done))
     assert torch.equal(vectors(out, stripes), vectors(alone, stripes))
+
+
+def test_embed_reuses_the_vectors_of_streamed_images(alone, stripes, tmp_path, embedding):
+    assert sg.embed(alone, tmp_path / "v.npz", stripes, quiet=True)["reused"] == 90
+    reused = torch.from_numpy(embedding(tmp_path / "v.npz")["vectors"])
+    torch.testing.assert_close(reused, vectors(alone, stripes), atol=1e-3, rtol=0)

@@ -103,7 +103,9 @@ def folder(tmp_path_factory, draw):
 @pytest.fixture(scope="module")
 def ended(folder):
     """Exit status, stdout and stderr of each command."""
-    return dict(zip(["pretrain", "adapt", *MISSING], json.loads((folder / "ended.json").read_text()), strict=True))
+    return dict(
+        zip(["pretrain", "adapt", *MISSING], json.loads((folder / "ended.json").read_text()), strict=True)
+    )
 
 
 def test_the_base_install_trains_probes_and_exports(folder, ended):

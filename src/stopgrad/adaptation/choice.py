@@ -56,8 +56,8 @@ def choose(
         groups: (N,); images with the same number stay in one fold.
 
     Returns:
-        The best candidate, and all that were tried, each with its ``score`` (see `cross_validated`). Under the
-        first rule, the best is None if the first source's own vectors are better.
+        The best candidate, and all that were tried, each with its ``score`` (see `cross_validated`). Under
+        the first rule, the best is None if the first source's own vectors are better.
     """
     hits: dict[Candidate, Tensor] = {}
 

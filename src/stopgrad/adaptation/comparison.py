@@ -61,7 +61,7 @@ def pictures(features: Features, part: Part, size: int) -> Tensor:
 
 
 def _ran_as_published(features: Features, frozen: Prepared) -> bool:
-    """Whether the published network inside the encoder has got exactly the pixels of its own preprocessing."""
+    """Whether the published network inside the encoder got the very pixels of its own preprocessing."""
     settings, dataset, theirs = features.settings, features.dataset, frozen.encoder.settings.resize
     square = dataset.partition is not None and dataset.partition.square
     if isinstance(dataset.train, ArrayPart):

@@ -125,7 +125,7 @@ class Features:
     ) -> Tensor:  # fmt: skip
         """Compute features (N, V, D) in this process. View 0 is the unchanged image.
 
-        The published vector is computed for ``published_views``, which are the first views; elsewhere it is 0.
+        The published vector is computed for ``published_views``, the first of them; elsewhere it is 0.
         """
         settings, framing, network = self.settings, Framing.of(self.settings), Joined(self.sources)
         square = whole(settings.view_size, settings.resize.but(trim=NO_BORDER))

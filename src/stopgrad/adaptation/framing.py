@@ -67,6 +67,10 @@ class Framing(NamedTuple):
         return self.resize.before_trim(self.side or size)
 
 
+MIDDLE = Framing(Resize(interpolation="bicubic"), None)
+"""The middle square of an image."""
+
+
 def find_trim(dataset: Dataset, seconds: float | None) -> Border:
     """Return the border that is empty in every image, if it is worthwhile and is checked in ``seconds``."""
     parts, began = (dataset.train, dataset.val, dataset.test), time.monotonic()
@@ -87,10 +91,8 @@ def find_trim(dataset: Dataset, seconds: float | None) -> Border:
 
 def find_focus(part: Part, resize: Resize) -> Border:
     """Return the border of the encoder's square in which the images have hardly any content."""
-    squares = []
-    for image in _images(part, LOOKED_AT, resize.before_trim(SIDE) // 2):
-        squares.append(resize_square(image[None], SIDE, resize))
-    return outskirts(torch.cat(squares))
+    images = _images(part, LOOKED_AT, resize.before_trim(SIDE) // 2)
+    return outskirts(torch.cat([resize_square(image[None], SIDE, resize) for image in images]))
 
 
 def describe_framing(settings: AdaptSettings) -> Iterator[str]:

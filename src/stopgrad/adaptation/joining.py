@@ -9,7 +9,7 @@ from torch import Tensor
 from stopgrad.adaptation.head import Head, nearest
 from stopgrad.parts.predictors.fixed_point import PairMoments
 
-RIDGE, POWER = 1.0, 1.25
+RIDGE, POWER = 0.7, 2.25
 """The solver's weighting for the published vectors. It changes them only mildly."""
 PRIOR = 50
 """All directions of the published vectors are kept, as if so many more images varied evenly in them."""

@@ -56,7 +56,7 @@ SHAPES = (0.02, 0.18), (0.1, 0.8)
 """By the alignment: the share of `shapes` in the rest of the mixed layers."""
 TURNED, MIRRORED = ((0.012, 0.036), (1.0, 0.0)), ((0.004, 0.012), (1.0, 0.0))
 """By the asymmetries: the share of the strong views that ignore them."""
-PUBLISHED = (0.35, 0.55), (0.25, 0.93)
+PUBLISHED = (0.37, 0.53), (0.2, 0.93)
 """By the `familiarity`: the share of the published vector."""
 HALF_TRUSTED = 200
 """Number of images with which the solved vectors get half the share that they get with very many."""

@@ -8,7 +8,7 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.adaptation import rule
-from stopgrad.adaptation.framing import LOOKED_AT, Framing
+from stopgrad.adaptation.framing import LOOKED_AT, MIDDLE, Framing
 from stopgrad.config.adapt import SourceSettings
 from stopgrad.config.auto import LARGE
 from stopgrad.data.arrangement import agreement, alignment
@@ -132,7 +132,7 @@ def judge_of(found: Sequence[Found]) -> int:
     return max((number for number, one in enumerate(found) if not one.is_patches), default=0)
 
 
-def small_images(part: Part, size: int, framing: Framing) -> Tensor:
+def small_images(part: Part, size: int, framing: Framing = MIDDLE) -> Tensor:
     """Return `LOOKED_AT` images, (N, C, size, size) in [0, 1]; `UsageError` if all are the same."""
     version, size = framing.window(size), framing.enough(size)
     images = torch.cat([version(read(part, rows, size), rows) for rows in drawn(part, LOOKED_AT).split(8)])
@@ -152,7 +152,9 @@ def fit_patches(source: Source, images: Tensor, seed: int) -> None:
     source.network.fit(images * source.scale + source.shift)
 
 
-def look(source: Source, part: Part, images: Tensor, passes: Passes, framing: Framing) -> rule.Traits:
+def look(
+    source: Source, part: Part, images: Tensor, passes: Passes, framing: Framing = MIDDLE
+) -> rule.Traits:
     """Measure the traits of a part with one source. ``images`` are its `small_images`."""
     name, version = source.name, framing.window(source.name.size)
     source.name = name._replace(layers=(OUTPUT, OUTPUT if source.family == "opaque" else "3a2"))

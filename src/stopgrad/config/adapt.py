@@ -48,7 +48,7 @@ class AdaptSettings(StoredSettings):
     ignore: tuple[str, ...] | None = None
     """What does not matter in the images. null: guessed from them."""
     choose_by: Literal["auto", "rule"] = "auto"
-    """auto: labels, if there are any, choose and improve the head. rule: labels are used for the report alone."""
+    """auto: any labels choose and improve the head. rule: labels are used for the report alone."""
     layers: Layers | None = None
     """Which layers and places of the networks are read. null: a mixture of all three."""
     published_share: float | None = Field(None, ge=0, le=1)

@@ -204,7 +204,8 @@ def _adapted(run: Run) -> Iterator[str]:
         yield "Accuracy needs labels, so look at the most similar images in the report."
     taken = [one for one in about.get("fast", ()) if one["taken"]]
     if taken:
-        yield f"The fast encoder uses {taken[0]['layers']}, which predict {100 * taken[0]['explained']:.0f} % of the variance of the full one."
+        layers, percent = taken[0]["layers"], 100 * taken[0]["explained"]
+        yield f"The fast encoder uses {layers}, which predict {percent:.0f} % of the full one's variance."
     elif "fast" in about:
         yield "No cheaper layers give nearly the same vectors, so --fast has kept the full encoder."
     if about.get("chosen") and about.get("published_share") and not taken:

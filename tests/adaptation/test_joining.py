@@ -1,0 +1,81 @@
+"""The published vector's place in the result, and the fast head, on features whose answer is known."""
+
+from types import SimpleNamespace
+
+import pytest
+import torch
+
+from stopgrad.adaptation import rule
+from stopgrad.adaptation.choice import choose_share
+from stopgrad.adaptation.fast import cheapest
+from stopgrad.adaptation.head import Head, Sample
+from stopgrad.adaptation.joining import deviation, joined
+from stopgrad.networks.adapted import SourceName
+
+
+@pytest.fixture(autouse=True)
+def _seeded():
+    torch.manual_seed(0)
+
+
+@pytest.mark.parametrize("share", [0.2, 0.9, 1.0])
+def test_the_published_vector_gets_its_share_of_the_variance(share):
+    solved, published = 50 * torch.randn(300, 6), 3 + 0.1 * torch.randn(300, 10)
+    weight = joined(solved, published[:, None], share, 16).weight
+    assert deviation(published @ weight[6:]) ** 2 == pytest.approx(share, abs=1e-4)
+    assert deviation(solved @ weight[:6]) ** 2 == pytest.approx(1 - share, abs=1e-4)
+
+
+def test_few_images_erase_no_direction_of_the_published_vector():
+    weight = joined(torch.randn(8, 4), torch.randn(8, 1, 40), 0.9, 256).weight[4:]
+    strengths = torch.linalg.svdvals(weight)
+    assert len(strengths) == 40
+    assert strengths[-1] > 0.3 * strengths[0]
+
+
+def test_what_the_views_change_is_taken_out_of_the_published_vector():
+    published = torch.randn(1000, 1, 4).repeat(1, 2, 1)
+    published[:, 1, 0] = torch.randn(1000)
+    lengths = joined(torch.randn(1000, 2), published, 0.5, 6).weight[2:].norm(dim=1)
+    assert lengths[0] < 0.05 * lengths[1:].min()
+
+
+@pytest.mark.parametrize(("common", "noise", "expected"), [(0, 0, 1), (3, 0, 0.1), (0, 3**0.5, 0.5)])
+def test_familiarity_is_spread_times_recognition(common, noise, expected):
+    vectors = common + torch.randn(300, 200)
+    both = torch.stack([vectors, vectors + noise * torch.randn(300, 200)], dim=1)
+    assert rule.familiarity(vectors, both) == pytest.approx(expected, abs=0.01)
+
+
+def test_the_rule_has_no_jump_and_doubt_favours_the_published_vector():
+    grid = torch.linspace(0, 1, 1001).tolist()
+    shares = torch.tensor([rule.published_share(x, 1000) for x in grid])
+    weights = torch.tensor([rule.weight_of("mixed", 1, "convolutional", "2c4", x) for x in grid])
+    turned = torch.tensor([rule.Traits(rotation=x / 20).ignored(2).get("rotation", 0) for x in grid])
+    for course in (shares, weights, -turned):
+        assert 0 <= course.diff().min() < course.diff().max() < 0.01
+    assert rule.published_share(0, 20) > 0.9 > rule.published_share(0, 2000) > 0.2
+
+
+def test_labels_choose_the_share():
+    labels, both = torch.arange(200) % 2, torch.randn(200, 24)
+    both[:, 4] += 4 * labels
+
+    def join(share):
+        return joined(both[:, :4], both[:, None, 4:], share, 24)
+
+    assert choose_share(0.05, join, both, labels, None) > 0.5
+
+
+@pytest.mark.parametrize(("start", "taken"), [(8, [True]), (0, [False, True]), (16, [False, False])])
+def test_the_fast_head_takes_the_cheapest_layers_that_predict_the_vectors(start, taken):
+    """The features are a network's last layer, an early one, and the published vector."""
+    name = SourceName("", "", 1, ("out", "2a1"))
+    source = SimpleNamespace(name=name, family="convolutional", widths=lambda: [8, 8])
+    sample = Sample([source], torch.randn(400, 1, 24).repeat(1, 2, 1), torch.arange(400), 0)
+    full = Head(sample.centre, torch.eye(24)[:, start : start + 8], torch.zeros(8))
+    head, tried = cheapest(sample, full, share=0.3)
+    assert [one["taken"] for one in tried] == taken
+    assert head.weight.any(1).sum() == (16 if start == 0 else 8)
+    new = torch.randn(50, 24)
+    assert torch.cosine_similarity(head(new), full(new)).min() > 0.95
