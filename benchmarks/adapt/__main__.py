@@ -1,9 +1,9 @@
-"""`stopgrad adapt` beside frozen networks, whitening, `pretrain` and a training with lightly.
+"""`stopgrad adapt` beside the frozen network, on whole sets and on tasks that are derived from them.
 
-    python -m benchmarks.adapt --data FOLDER --work WORK [--sets cells signs] [--sides adapt dino]
+    python -m benchmarks.adapt --data FOLDER --work WORK [--sets cells signs] [--sides heads tasks]
 
 FOLDER has a subfolder for each set, with train/CLASS/* and test/CLASS/*. docs/measurements/adapt.md says how
-they are drawn. Runs and vectors go into WORK. What stands in results/adapt.json is not run again. The tables
+they are drawn. Runs and features go into WORK. What results/adapt.json has is not run again. The tables
 of that page and of accuracy.md are written at the end; without --data, nothing else is done.
 """
 
@@ -14,40 +14,27 @@ from typing import Any
 
 import torch
 
-from benchmarks.adapt import more_time, ours, rivals, tables
+from benchmarks.adapt import heads, ours, rivals, tables, tasks
+from benchmarks.adapt.cached import cached
 from benchmarks.adapt.sets import Vectors, scores
 from benchmarks.harness import ROOT, load, save
 from stopgrad.runs.memory import freed_memory_kept
 
-USUAL = ("adapt", "dino", "resnet", "pretrain")
-RUNS = {
-    "adapt": ("--time", "5m"),
-    "seed-1": ("--time", "5m", "--seed", 1),
-    "seed-2": ("--time", "5m", "--seed", 2),
-    "longer": ("--time", "20m"),
-    "patches": ("--weights", "patches"),
-}
+USUAL = ("heads", "tasks")
+RUNS = {"run": ("--time", "5m"), "run-fast": ("--time", "5m", "--fast")}
 
 
 def measured(side: str, folder: Path, work: Path) -> Iterator[tuple[str, Any]]:
     if side in RUNS:
-        yield "run", ours.adapted(folder, work / side, *RUNS[side])
-        yield from (
-            (name, scores(found) | more) for name, found, more in ours.heads(work / side, side == "adapt")
-        )
-    elif side == "variants":
-        yield from ((name, scores(found)) for name, found in more_time.variants(folder))
-    elif side == "memory":  # run it alone, on a set with at least 20,000 training images
-        for count in (2000, 20_000):
-            flags = (
-                "--weights",
-                f"hf:{rivals.RESNET}",
-                "--set",
-                f"images={count}",
-                "--set",
-                f"data.limit={count}",
-            )
-            yield str(count), ours.command("adapt", "--data", folder, "--out", work / str(count), *flags)
+        yield from ours.adapted(folder, work / side, *RUNS[side]).items()
+    elif side == "heads":
+        yield from heads.scored(cached(folder, work))
+    elif side == "tasks":
+        names = list(tables.SETS)
+        number = names.index(folder.name)
+        other = names[(number + 3) % len(tables.CHARTED)]
+        both = cached(folder, work), cached(folder.with_name(other), work.with_name(other))
+        yield from ((name, tasks.judged(task)) for name, task in tasks.derived(*both, seed=number))
     else:
         make = {
             "dino": lambda: rivals.frozen_dino(folder),
@@ -64,7 +51,7 @@ def main() -> None:
     parser.add_argument("--data", type=Path)
     parser.add_argument("--work", type=Path, default=ROOT / "runs/adapt-benchmark")
     parser.add_argument("--sets", nargs="+", default=list(tables.SETS))
-    sides = sorted({*USUAL, *RUNS, *tables.RECIPES, "lightly", "variants", "memory"})
+    sides = sorted({*USUAL, *RUNS, *tables.RECIPES, "dino", "resnet", "lightly"})
     parser.add_argument("--sides", nargs="+", default=USUAL, choices=sides)
     parser.add_argument("--draw", action="store_true", help="also draw the chart of the README")
     given = parser.parse_args()

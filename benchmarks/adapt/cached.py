@@ -25,7 +25,7 @@ SETTINGS = AdaptSettings()
 
 
 class Images(NamedTuple):
-    """Features (N, V, D) of images and any view, their vectors (N, P) from the download, labels and groups."""
+    """Features (N, V, D) of images and any view, the download's vectors (N, P), labels and groups."""
 
     features: Tensor
     download: Tensor
@@ -57,6 +57,7 @@ class Cached(NamedTuple):
 def cached(folder: Path, work: Path) -> Cached:
     """Read the features of a set from ``work``; compute them from FOLDER/PART/CLASS/* if they are missing."""
     if not (file := work / "features.pt").exists():
+        work.mkdir(parents=True, exist_ok=True)
         torch.save(_computed(folder, work), file)
     train, test, *rest = torch.load(file, mmap=True)
     return Cached(Images(*train), Images(*test), *rest)
@@ -70,9 +71,9 @@ def solved(sample: Sample, layers: Mixture = "mixed", source: int | None = None)
     return reduced.head.then(moments.solve(candidate.ridge, candidate.power, SETTINGS.width))
 
 
-def adapted(sample: Sample) -> Head:
-    """Return the head that a run without labels ends with."""
-    head, published = solved(sample), sample.features[:, :1, sample.own]
+def with_published(sample: Sample, head: Head) -> Head:
+    """Return the head that a run without labels ends with, from the `solved` one."""
+    published = sample.features[:, :1, sample.own]
     top = joined(head(sample.features[:, 0]), published, sample.published_share(), SETTINGS.width)
     return head.beside(sample.unchanged()).then(top)
 

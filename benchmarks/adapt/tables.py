@@ -2,32 +2,32 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from itertools import pairwise, product
-from statistics import mean
+from itertools import product
 from typing import Any
 
+import numpy as np
+
+from benchmarks.adapt.tasks import SHARES
 from benchmarks.harness import ROOT, markdown
-from stopgrad.adaptation.rule import MIXTURES, Traits
+from stopgrad.adaptation.rule import HALF_TRUSTED
 from stopgrad.files import write_text
 
 PAGE = ROOT / "docs/measurements/adapt.md"
 SETS = {
     "cells": "blood cells", "eurosat": "EuroSAT", "signs": "traffic signs", "omniglot": "Omniglot",
-    "imagenette": "Imagenette", "cifar": "CIFAR-10",
+    "imagenette": "Imagenette", "cifar": "CIFAR-10", "birds": "birds", "coffee": "coffee leaves",
+    "plankton": "plankton", "galaxies": "radio galaxies", "nuclei": "colon nuclei",
+    "brains": "brain scans", "symptoms": "leaf lesions",
 }  # fmt: skip
-ROWS = {
-    "**`adapt --time 5m`, labels hidden**": ("adapt", "hidden"),
-    "the same, seed 1": ("seed-1", "hidden"),
-    "the same, seed 2": ("seed-2", "hidden"),
-    "`adapt --time 5m`, with labels": ("adapt", "labels"),
-    "`adapt --time 20m`, labels hidden": ("longer", "hidden"),
-    "frozen DINOv2-small, as published": ("dino", None),
-    "frozen ResNet-18, as published": ("resnet", None),
-    "frozen DINOv2-small at `adapt`'s size": ("adapt", "first"),
-    "`adapt`'s layers, whitened without views": ("adapt", "whitened"),
-    "lightly's BYOL from ResNet-18, 5 minutes": ("lightly", None),
-    "`adapt --weights patches`": ("patches", "hidden"),
-}
+CHARTED, PRETRAINED = list(SETS)[:11], list(SETS)[:6]
+UNSEEN = ("imagenette", "nuclei", "brains", "symptoms")
+"""The sets on which no share of the published vector was tried before the rule was fixed."""
+HEADS = {
+    "download": "download", "adapt": "**`adapt`**", "solved": "without the published vector",
+    "layers": "joined layers, no head", "fast": "`--fast`", "patches": "offline",
+}  # fmt: skip
+LOSS = 2.0
+"""Points below the download from which a task counts as lost."""
 RECIPES = {
     "pretrain": ("**the default**", []),
     "unsolved": ("without closed forms", ["--recipe=photographs"]),
@@ -40,67 +40,72 @@ def table(head: Iterable[str], rows: Iterable[Sequence[object]]) -> str:
     return markdown([["", *head], *rows])
 
 
-def accuracy(results: Results, rows: dict[str, tuple[str, str | None]], sets: Sequence[str]) -> str:
-    def cell(side: str, head: str | None, name: str) -> str:
-        found = results[side].get(name)
-        return "–" if found is None else "{knn:.1f} / {five:.1f}".format(**found.get(head, found))
+def cell(found: Results | None) -> str:
+    return "–" if found is None else "{knn:.1f} / {five:.1f}".format(**found)
 
-    known = {title: row for title, row in rows.items() if results.get(row[0], {}).keys() & sets}
-    return table(
-        (SETS.get(name, name) for name in sets),
-        ([title, *(cell(*row, name) for name in sets)] for title, row in known.items()),
-    )
+
+def with_labels(heads: Results) -> str:
+    def row(one: Results) -> list[float]:
+        return [*(one[head]["linear"] for head in ("download", "layers", "adapt")), one["labels"]["knn"]]
+
+    rows = {SETS[name]: row(one) for name, one in heads.items()}
+    rows["mean"] = np.mean(list(rows.values()), axis=0)
+    head = ("probe on the download", "on the joined layers", "on `adapt`", "kNN, `adapt` with labels")
+    return table(head, ([name, *(f"{x:.1f}" for x in scores)] for name, scores in rows.items()))
 
 
 def costs(results: Results) -> str:
     rows = []
-    for side, name in product(("adapt", "longer"), SETS):
-        if run := results.get(side, {}).get(name, {}).get("run"):
-            speeds = " / ".join(
-                f"{run['published'][one]['images_per_second']:.0f}" for one in ("result", "frozen")
-            )
-            outside = f"{100 * (1 - run['forward_seconds'] / run['seconds']):.0f} %"
-            plan = run["chosen"]["layers"], run["sizes"][0], f"{run['images']:,} x {run['views']}"
-            rows.append([SETS[name], *plan, run["seconds"], outside, speeds])
-    head = ("layers", "DINOv2's pixels", "images x views", "seconds", "outside the networks")
-    return table((*head, "images / s, result / frozen"), rows)
+    for side, flag in (("run", ""), ("run-fast", ", `--fast`")):
+        for name, run in results.get(side, {}).items():
+            ours, frozen = (run["published"][one]["images_per_second"] for one in ("result", "frozen"))
+            spent = run["seconds"], run["peak_gb"], run["embed_seconds"], f"{ours / frozen:.1f}"
+            rows.append([SETS[name] + flag, cell(run), run["images"], *spent])
+    return table(
+        ("accuracy", "images fitted", "seconds", "peak GB", "`embed`, seconds", "speed / download's"), rows
+    )
 
 
-def left_out(results: Results) -> str:
-    """Fit the rule's two thresholds and its three answers on five sets, and apply it to the sixth."""
-    runs = {name: results["adapt"][name] for name in SETS}
-    traits = {name: Traits(**run["run"]["traits"]) for name, run in runs.items()}
-    # the first candidates are the mixtures, each with its usual weighting
-    tried = {name: run["labels"]["tried"] for name, run in runs.items()}
-    score = {
-        name: {one["layers"]: 100 * one["score"] for one in tried[name][: len(MIXTURES)]} for name in runs
+def gains(task: Results, ramp: Sequence[float]) -> np.ndarray:
+    """Interpolate a task's two gains for other values of `rule.PUBLISHED`."""
+    trusted = task["images"] / (task["images"] + HALF_TRUSTED)
+    share = 1 - trusted * (1 - np.interp(task["familiarity"], ramp[:2], ramp[2:]))
+    return (
+        np.array([np.interp(share, SHARES, one) for one in np.transpose(task["shares"])]) - task["download"]
+    )
+
+
+def left_out(tasks: Results) -> list[np.ndarray]:
+    """Return the gains of each set's tasks, with a ramp that is fitted on the other sets."""
+    ramps = list(product((0.1, 0.25, 0.4), (0.45, 0.55, 0.7), (0.0, 0.2, 0.5), (0.7, 0.95)))
+    found = {
+        name: np.array([[gains(task, ramp) for ramp in ramps] for task in own.values()])
+        for name, own in tasks.items()
     }
+    blind = []
+    for name, own in found.items():
+        others = np.concatenate([one for other, one in found.items() if other != name])
+        worth = np.where(others < 0, 5 * others, others).sum((0, 2))  # a loss counts five times
+        blind += list(own[:, worth.argmax()])
+    return blind
 
-    def answer(name: str, others: list[str]) -> str:
-        def cuts(trait: str) -> list[float]:  # of equally good thresholds, that in the widest gap is taken
-            gaps = pairwise(sorted(getattr(traits[one], trait) for one in others))
-            return [mean(gap) for gap in sorted(gaps, key=lambda gap: gap[0] - gap[1])]
 
-        def applied(rule: tuple[Any, ...], one: str) -> str:
-            varied, aligned, *layers = rule
-            return layers[0 if traits[one].variety > varied else 1 if traits[one].alignment > aligned else 2]
+def derived(tasks: Results) -> str:
+    def row(title: str, found: Sequence[np.ndarray]) -> list[object]:
+        both = np.round(found, 1)
+        figures = ("{:+.1f} / {:+.1f}".format(*one) for one in (both.mean(0), both.min(0)))
+        return [title, len(both), *figures, "{} / {}".format(*(both < -LOSS).sum(0))]
 
-        rules = product(cuts("variety"), cuts("alignment"), *[list(MIXTURES)] * 3)
-        return applied(
-            max(rules, key=lambda rule: sum(score[one][applied(rule, one)] for one in others)), name
-        )
-
-    columns = []
-    for name, own in traits.items():
-        blind, best = answer(name, [one for one in runs if one != name]), max(score[name].values())
-        figures = [
-            *(score[name][layers] for layers in MIXTURES),
-            *(best - score[name][x] for x in (own.layers, blind)),
-        ]
-        columns.append([f"{own.variety:.0f}", f"{own.alignment:.2f}", *(f"{x:.1f}" for x in figures)])
-    names = ["variety", "alignment", *(f"score of `{layers}`" for layers in MIXTURES)]
-    names += ["points lost by the rule", "**points lost with this set left out**"]
-    return table(SETS.values(), zip(names, *columns, strict=True))
+    every = [(name, kind, task) for name, own in tasks.items() for kind, task in own.items()]
+    ruled = [(name, kind, np.subtract(task["rule"], task["download"])) for name, kind, task in every]
+    rows = [
+        row("**`adapt`**", [gain for *_, gain in ruled]),
+        row("only the four unseen sets", [gain for name, _, gain in ruled if name in UNSEEN]),
+        row("only one class at 90 %", [gain for _, kind, gain in ruled if "90" in kind]),
+        row("share fitted on the other sets", left_out(tasks)),
+        row("without the published vector", [np.subtract(t["shares"][0], t["download"]) for *_, t in every]),
+    ]
+    return table(("tasks", "mean gain", "worst", "more than 2 points behind"), rows)
 
 
 def draw(results: Results) -> None:
@@ -111,16 +116,16 @@ def draw(results: Results) -> None:
 
     figure = graph_objects.Figure()
     for title, side, colour in (
-        ("frozen ResNet-18", "resnet", "#c3c9d1"),
-        ("frozen DINOv2-small", "dino", "#6b7583"),
-        ("stopgrad adapt, 5 minutes, no labels", "adapt", "#2b83d6"),
+        ("frozen DINOv2-small", "download", "#6b7583"),
+        ("stopgrad adapt, no labels", "adapt", "#2b83d6"),
     ):
-        found = [results[side][name].get("hidden", results[side][name])["knn"] for name in SETS]
+        found = [results["heads"][name][side]["knn"] for name in CHARTED]
+        names = [SETS[name].replace(" ", "<br>") for name in CHARTED]
         figure.add_bar(
-            name=title, x=list(SETS.values()), y=found, marker_color=colour, texttemplate="%{y:.0f}"
+            name=title, x=names, y=found, marker_color=colour, texttemplate="%{y:.0f}", textangle=0
         )
     figure.update_layout(
-        template="simple_white", height=300, font_size=15, yaxis_title="kNN accuracy (%)",
+        template="simple_white", height=300, font_size=12, xaxis_tickangle=0, yaxis_title="kNN accuracy (%)",
         legend={"orientation": "h", "y": 1.18}, margin={"t": 40, "b": 30, "l": 60, "r": 10},
     )  # fmt: skip
     write_figure(figure, PAGE.parents[1] / "img/adapt.svg")
@@ -128,20 +133,18 @@ def draw(results: Results) -> None:
 
 def write(results: Results) -> None:
     """Replace what stands between ``<!-- NAME -->`` and ``<!-- end -->`` in the pages."""
-    variants, adapted = results.get("variants", {}), results.get("adapt", {})
-    titles = {title: ("variants", title) for one in variants.values() for title in one}
-    memory = [(int(count), one) for runs in results.get("memory", {}).values() for count, one in runs.items()]
+    heads = {name: results["heads"][name] for name in SETS if name in results["heads"]}
+    scores = ([SETS[name], *(cell(one[head]) for head in HEADS)] for name, one in heads.items())
+    recipes = (
+        [title, *(cell(results[side].get(name)) for name in PRETRAINED)]
+        for side, (title, _) in RECIPES.items()
+    )
     made = {
-        "accuracy": accuracy(results, ROWS, list(SETS)),
-        "recipes": accuracy(
-            results, {title: (side, None) for side, (title, _) in RECIPES.items()}, list(SETS)
-        ),
+        "accuracy": table(HEADS.values(), scores),
+        "labels": with_labels(heads),
+        "tasks": derived(results["tasks"]),
+        "recipes": table(map(SETS.get, PRETRAINED), recipes),
         "costs": costs(results),
-        "rule": left_out(results) if SETS.keys() <= adapted.keys() else "",
-        "variants": accuracy(results, titles, list(variants)),
-        "memory": table(
-            ["peak memory"], ([f"{count:,} images", f"{one['peak_gb']} GB"] for count, one in memory)
-        ),
     }
     marked = re.compile(r"<!-- (\w+) -->\n.*?<!-- end -->", re.DOTALL)
     for path in (PAGE, PAGE.with_name("accuracy.md")):

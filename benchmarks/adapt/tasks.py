@@ -1,4 +1,4 @@
-"""Tasks like users' folders, drawn from the training images of the cached sets, and the rule's score on them."""
+"""Tasks like users' folders, drawn from the training images of the cached sets."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -13,8 +13,8 @@ from stopgrad.evaluation.knn import knn_hits
 
 FEWEST, MOST = 40, 300
 """Numbers of images of a task."""
-SHARES = (0.0, 0.2, 0.4, 0.6, 0.8, 0.95)
-"""Shares of the published vector at which each task is scored, so that other rules can be judged for free."""
+SHARES = (0.0, 0.4, 0.7, 0.97)
+"""Shares of the published vector at which each task is scored, to judge other rules for free."""
 
 
 def derived(own: Cached, other: Cached, seed: int) -> Iterator[tuple[str, Cached]]:
@@ -47,6 +47,7 @@ def judged(task: Cached) -> dict[str, Any]:
 
     return {
         "familiarity": round(sample.familiarity, 3),
+        "images": len(vectors),
         "download": in_folds(task.train.download, task.train),
         "rule": at(sample.published_share()),
         "shares": [at(share) for share in SHARES],

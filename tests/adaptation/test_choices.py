@@ -94,7 +94,7 @@ def test_more_time_buys_the_published_size_then_images_then_views():
     assert all(0.9 * plan.limit < plan.seconds <= plan.limit for plan in plans)
     assert [plan.published_size for plan in plans] == [0, 224, 224, 224, 224]
     assert ["may be worse" in "".join(plan.lines()) for plan in plans] == [True] + [False] * 4
-    assert [plan.sizes for plan in plans] == [[56, 64]] + [[112, 128]] * 4
+    assert [plan.sizes for plan in plans] == [[84, 96]] + [[112, 128]] * 4
     assert plans[1].images < plans[2].images < plans[3].images < plans[4].images
     assert (plans[4].views, planned(7200, train=2000).views) == (1, 8)
 

@@ -35,8 +35,7 @@ def marked(file, place):
 
 @pytest.fixture
 def tiny(sources):
-    """A network without a given size, so that it also runs at its published one."""
-    return [{**sources[0], "size": None}]
+    return {"sources": sources[:1], "published_size": 160, "views": 1}
 
 
 @pytest.mark.parametrize("level", [101, 255, 0])
@@ -93,11 +92,11 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
     if shape[0] == shape[1]:  # the encoder has computed the published vectors already
         monkeypatch.delattr("stopgrad.adaptation.comparison._with_frozen")
     folder = written(tmp_path / "images", 32, shape, np.s_[:])
-    summary = sg.adapt(folder, tmp_path / "run", sources=tiny, views=1, quiet=True)
+    summary = sg.adapt(folder, tmp_path / "run", quiet=True, **tiny)
     run, files = Run(tmp_path / "run"), sorted(folder.iterdir())
     assert run.settings["images"] == 32 - summary["read"]["splits"]["test"]
     assert summary["adapted"]["encoder"].endswith("@160:4,4,4,4[out]")
-    network = timm.create_model("test_resnet", checkpoint_path=tiny[0]["weights"]).eval()
+    network = timm.create_model("test_resnet", checkpoint_path=tiny["sources"][0]["weights"]).eval()
     network.reset_classifier(0)
     prepare = timm.data.create_transform(**timm.data.resolve_model_data_config(network))
     encoder, shown = sg.load_encoder(run.path), run.neighbours
@@ -114,9 +113,7 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
 @pytest.mark.parametrize("settings", [{"focus": (10, 20, 30, 0), "ignore": "flip"}, {"fast": True}])
 def test_windows_and_early_layers_are_embedded_and_exported(settings, tiny, stripes, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
-    name = sg.adapt(stripes, tmp_path, sources=tiny, views=1, choose_by="rule", quiet=True, **settings)[
-        "adapted"
-    ]["encoder"]
+    name = sg.adapt(stripes, tmp_path, **tiny, choose_by="rule", quiet=True, **settings)["adapted"]["encoder"]
     sources = parse_name(name)[1]
     if "fast" in settings:
         assert {layer[0] for source in sources for layer in source.layers} == set("123")

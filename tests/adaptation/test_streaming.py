@@ -24,7 +24,7 @@ def _small_blocks(quick_probes):
 @pytest.fixture(scope="module")
 def alone(stripes, sources, tmp_path_factory):
     out = tmp_path_factory.mktemp("alone")
-    sg.adapt(stripes, out, sources=sources[::2], views=2, width=12, keep_features=True)
+    sg.adapt(stripes, out, sources=sources[::2], views=2, width=12, ignore="none", keep_features=True)
     return out
 
 
@@ -67,7 +67,7 @@ def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sour
     monkeypatch.setattr(features.Features, "of", stopping)
     while stops:
         with pytest.raises(KeyboardInterrupt):
-            sg.adapt(images, out, sources=sources[::2], views=2, width=12, resume=True)
+            sg.adapt(images, out, sources=sources[::2], views=2, width=12, ignore="none", resume=True)
     (images / "a/00.png").rename(images / "a/new.png")
     with pytest.raises(UsageError, match=r"missing or unreadable \(a/00.png\), 1 image added"):
         sg.adapt(out=out, resume=True)

@@ -165,7 +165,7 @@ def _solved(
     join = partial(joined, solution(reduced.features[:, 0]), published, width=settings.width)
     share = settings.published_share
     if share is None:
-        share = sample.published_share() if settings.rule > 1 else 0.0
+        share = sample.published_share(bool(settings.ignore)) if settings.rule > 1 else 0.0
         if labelled is not None and share:
             share = choose_share(
                 share, join, both(labelled.features), labelled.labels, labelled.images.groups

@@ -13,7 +13,7 @@ from torch import Tensor
 from torch.nn.functional import normalize
 
 from stopgrad.adaptation.features import Strength, is_mild
-from stopgrad.adaptation.rule import Mixture, familiarity, published_share, weight_of
+from stopgrad.adaptation.rule import Mixture, familiarity, published_share, recognition, weight_of
 from stopgrad.networks.adapted import Adapted, Source
 from stopgrad.parts.predictors.fixed_point import PairMoments, Solution, leading_axes
 
@@ -125,11 +125,15 @@ class Sample:
         """How well the first network knows the images, see `rule.familiarity`."""
         return familiarity(self.features[:, 0, self.own], self.features[:, :2, self.layers[0][2]])
 
-    def published_share(self) -> float:
-        """Return the share of the variance that the rule gives to the columns `own`."""
+    def published_share(self, ignoring: bool = False) -> float:
+        """Return the share of the variance that the rule gives to the columns `own`.
+
+        ``ignoring`` says that the user has named things to ignore. These columns then have a first view.
+        """
         if self.sources[0].family == "patches":
             return 0.0
-        return published_share(self.familiarity, len(self.rows))
+        wanted = recognition(self.features[:, :2, self.own]) if ignoring else 1.0
+        return published_share(self.familiarity, len(self.rows), wanted)
 
     def reduced(self, candidate: Candidate, rank: int = RANK) -> "Reduced":
         """Weight the layers as a candidate does, and keep their leading principal components."""

@@ -25,8 +25,8 @@ SAMPLE = 2000
 """Largest number of images, and of views, whose features are held in memory for the choices."""
 FEWEST, FEW = 32, 100
 """Numbers of images: that any run needs, and that are worth more than the size of the sources."""
-UNTIMED, MOST_VIEWS = 10_000, 8
-"""Largest number of images without a time limit (`SAMPLE` on a slow machine), and of views of each."""
+UNTIMED, UNTIMED_SLOW, MOST_VIEWS = 10_000, 3000, 8
+"""Largest numbers: of images without a time limit, of the same on a slow machine, and of views of each."""
 VIEWED = 32
 """Largest number of test images whose quality is measured on two views."""
 REST, SOLVING, CHOOSING, REPORT = 10.0, 5e-3, 1.4e-2, 6e-3
@@ -143,7 +143,7 @@ class Plan:
         given = self.given
         most = min(self.train, given.images or (SAMPLE if given.fast else self.train))
         if self.limit is None:
-            images = min(most, given.images or (SAMPLE if slow else UNTIMED))
+            images = min(most, given.images or (UNTIMED_SLOW if slow else UNTIMED))
             views = given.views or min(MOST_VIEWS, max(1, SAMPLE // 4 // images))
             return replace(self, images=images, views=views)
         for hurried, share in product((False, True), SHARES):

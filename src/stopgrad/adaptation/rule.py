@@ -107,14 +107,23 @@ def familiarity(published: Tensor, small: Tensor) -> float:
         published: its vectors (N, D) of the images.
         small: its vectors (N, 2, D) of the same images and of a view of each, at any size.
     """
-    images, views = normalize(small - small.mean(0), dim=2).unbind(1)
-    return (1 - float(cosines(published).mean())) * float((images * views).sum(1).mean())
+    return (1 - float(cosines(published).mean())) * recognition(small)
 
 
-def published_share(known: float, images: int) -> float:
-    """Return the published vector's share of the variance, for a `familiarity` and a number of images."""
-    solved = 1 - float(np.interp(known, *PUBLISHED))
-    return 1 - solved * images / (images + HALF_TRUSTED)
+def recognition(vectors: Tensor) -> float:
+    """Return the mean cosine between the centred vectors (N, 2, D) of an image and its view; at least 0."""
+    images, views = normalize(vectors - vectors.mean(0), dim=2).unbind(1)
+    return max(0.0, float((images * views).sum(1).mean()))
+
+
+def published_share(known: float, images: int, wanted: float = 1.0) -> float:
+    """Return the published vector's share of the variance, for a `familiarity` and a number of images.
+
+    ``wanted`` is its `recognition` of views that change what the user has told to ignore.
+    """
+    solved = (1 - float(np.interp(known, *PUBLISHED))) * images / (images + HALF_TRUSTED)
+    published = (1 - solved) * wanted**2
+    return published / (published + solved)
 
 
 def weight_of(layers: Mixture, source: int, family: Family, layer: str, alignment: float = 0.0) -> float:
