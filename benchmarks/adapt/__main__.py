@@ -14,7 +14,7 @@ from typing import Any
 
 import torch
 
-from benchmarks.adapt import heads, ours, rivals, tables, tasks
+from benchmarks.adapt import faster, heads, ours, rivals, tables, tasks
 from benchmarks.adapt.cached import cached
 from benchmarks.adapt.sets import Vectors, scores
 from benchmarks.harness import ROOT, load, save
@@ -27,6 +27,8 @@ RUNS = {"run": ("--time", "5m"), "run-fast": ("--time", "5m", "--fast")}
 def measured(side: str, folder: Path, work: Path) -> Iterator[tuple[str, Any]]:
     if side in RUNS:
         yield from ours.adapted(folder, work / side, *RUNS[side]).items()
+    elif side == "faster":
+        yield from faster.compared(folder, work / "run", work / "run-fast", work / "student")
     elif side == "heads":
         yield from heads.scored(cached(folder, work))
     elif side == "tasks":
@@ -51,7 +53,7 @@ def main() -> None:
     parser.add_argument("--data", type=Path)
     parser.add_argument("--work", type=Path, default=ROOT / "runs/adapt-benchmark")
     parser.add_argument("--sets", nargs="+", default=list(tables.SETS))
-    sides = sorted({*USUAL, *RUNS, *tables.RECIPES, "dino", "resnet", "lightly"})
+    sides = sorted({*USUAL, *RUNS, *tables.RECIPES, *tables.RIVALS, "faster"})
     parser.add_argument("--sides", nargs="+", default=USUAL, choices=sides)
     parser.add_argument("--draw", action="store_true", help="also draw the chart of the README")
     given = parser.parse_args()

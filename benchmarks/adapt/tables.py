@@ -33,6 +33,13 @@ RECIPES = {
     "unsolved": ("without closed forms", ["--recipe=photographs"]),
 }
 """The sides that run ``pretrain --time 3m``: title and flags."""
+RIVALS = {
+    "dino": "frozen DINOv2-small",
+    "resnet": "frozen ResNet-18",
+    "lightly": "lightly's BYOL from ResNet-18, 5 minutes",
+}
+NOT_CACHED = {("galaxies", "fast"), ("galaxies", "patches")}
+"""These runs would have no focus, but the cached features have one."""
 Results = dict[str, Any]
 
 
@@ -41,7 +48,7 @@ def table(head: Iterable[str], rows: Iterable[Sequence[object]]) -> str:
 
 
 def cell(found: Results | None) -> str:
-    return "–" if found is None else "{knn:.1f} / {five:.1f}".format(**found)
+    return "–" if "knn" not in (found or {}) else "{knn:.1f} / {five:.1f}".format(**found)
 
 
 def with_labels(heads: Results) -> str:
@@ -134,10 +141,13 @@ def draw(results: Results) -> None:
 def write(results: Results) -> None:
     """Replace what stands between ``<!-- NAME -->`` and ``<!-- end -->`` in the pages."""
     heads = {name: results["heads"][name] for name in SETS if name in results["heads"]}
-    scores = ([SETS[name], *(cell(one[head]) for head in HEADS)] for name, one in heads.items())
+    scores = (
+        [SETS[name], *(cell(None if (name, head) in NOT_CACHED else one[head]) for head in HEADS)]
+        for name, one in heads.items()
+    )
     recipes = (
         [title, *(cell(results[side].get(name)) for name in PRETRAINED)]
-        for side, (title, _) in RECIPES.items()
+        for side, title in ({side: title for side, (title, _) in RECIPES.items()} | RIVALS).items()
     )
     made = {
         "accuracy": table(HEADS.values(), scores),
@@ -145,6 +155,14 @@ def write(results: Results) -> None:
         "tasks": derived(results["tasks"]),
         "recipes": table(map(SETS.get, PRETRAINED), recipes),
         "costs": costs(results),
+        "faster": table(
+            ("accuracy", "speed / download's"),
+            (
+                [title, cell(one), one["speed"]]
+                for own in results.get("faster", {}).values()
+                for title, one in own.items()
+            ),
+        ),
     }
     marked = re.compile(r"<!-- (\w+) -->\n.*?<!-- end -->", re.DOTALL)
     for path in (PAGE, PAGE.with_name("accuracy.md")):

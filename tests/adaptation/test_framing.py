@@ -35,7 +35,7 @@ def marked(file, place):
 
 @pytest.fixture
 def tiny(sources):
-    return {"sources": sources[:1], "published_size": 160, "views": 1}
+    return {"sources": sources[1:2], "published_size": 160, "views": 1}
 
 
 @pytest.mark.parametrize("level", [101, 255, 0])
@@ -96,7 +96,7 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
     run, files = Run(tmp_path / "run"), sorted(folder.iterdir())
     assert run.settings["images"] == 32 - summary["read"]["splits"]["test"]
     assert summary["adapted"]["encoder"].endswith("@160:4,4,4,4[out]")
-    network = timm.create_model("test_resnet", checkpoint_path=tiny["sources"][0]["weights"]).eval()
+    network = timm.create_model("test_vit", checkpoint_path=tiny["sources"][0]["weights"]).eval()
     network.reset_classifier(0)
     prepare = timm.data.create_transform(**timm.data.resolve_model_data_config(network))
     encoder, shown = sg.load_encoder(run.path), run.neighbours
@@ -116,7 +116,7 @@ def test_windows_and_early_layers_are_embedded_and_exported(settings, tiny, stri
     name = sg.adapt(stripes, tmp_path, **tiny, choose_by="rule", quiet=True, **settings)["adapted"]["encoder"]
     sources = parse_name(name)[1]
     if "fast" in settings:
-        assert {layer[0] for source in sources for layer in source.layers} == set("123")
+        assert {layer[0] for source in sources for layer in source.layers} == set("12")
     else:
         assert [source.margins for source in sources] == [(16, 33, 50, 0), (0, 0, 0, 0)]
     assert sg.embed(tmp_path, tmp_path / "v.npz", stripes, quiet=True)["reused"] == 90

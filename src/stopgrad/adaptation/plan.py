@@ -93,7 +93,7 @@ class Plan:
         given, size, resize = self.given, self.published_size, self.sources[0].published.encoder.resize
         sources = [one.settings.but(size=own) for one, own in zip(self.sources, self.sizes, strict=True)]
         # without the published network, nothing would see the outskirts
-        focus = given.focus or (self.focus if size and not given.fast else NO_BORDER)
+        focus = (given.focus or self.focus) if size and not given.fast else NO_BORDER
         side = given.side or (resize.before_crop(size) if resize.fit == "crop" else size) or None
         return given.but(
             sources=sources, images=self.images, views=self.views, published_size=size, focus=focus, side=side

@@ -32,6 +32,7 @@ from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
+from stopgrad.runs.seen_labels import without_few_labels
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.checkpoint import save_checkpoint
 from stopgrad.stored.formats import METRICS
@@ -77,8 +78,8 @@ def finish(
         spread, views = _measure(features, result, h, labelled="probe" in parts)
     scores = _score(features, parts)
     figures = scores.figures | {"quality": quality(*views) if len(views[0]) > 1 else math.nan}
-    if fitted.label_matrix is not None:  # the head has seen more than a few labels
-        figures |= {"linear_probe_20": None}
+    if fitted.label_matrix is not None:
+        figures = without_few_labels(figures)
     compared = None
     if published is not None:
         train, unlabelled = parts.get("probe", fitted.pool), None if "probe" in parts else views

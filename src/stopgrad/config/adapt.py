@@ -65,7 +65,7 @@ class AdaptSettings(StoredSettings):
     in all images."""
     focus: Border | None = None
     """The same for a border of the square that only the published network sees. null: one that is nearly
-    empty."""
+    empty. There is none without that network's own pass, or with fast."""
     side: int | None = Field(None, ge=8, le=4096)
     """Side in pixels of the encoder's square. null: what the networks need."""
     rule: Literal[1, 2] = 2

@@ -20,7 +20,7 @@ def modes(run: Run) -> str:
     """Return for each leading mode a row of the test images with its lowest and its highest values."""
     shown, correlations = run.evaluation, run.summary.get("adapted", {}).get("correlations")
     if shown is None or not correlations:
-        return note("There are none: the run has not ended, or it kept the network's own vectors.")
+        return note("There are none: the run has not ended, was refitted, or kept the network's own vectors.")
     rows, ends = [], max(1, min(ENDS, len(shown.h) // 2))
     # the correlations are those of the solver, before anything is joined with its modes
     plain = not any(map(run.summary["adapted"].get, ("published_share", "labels_used", "fast")))
@@ -58,7 +58,7 @@ def choice(run: Run) -> str:
         ("images", text(run.settings.get("images"))),
         ("views of each", text(run.settings.get("views"))),
         ("ignored", text(", ".join(about["ignored"]) or None)),
-        ("chosen by", "cross-validation" if about["tried"] else "a rule, without labels"),
+        ("chosen by", "cross-validation" if about["chosen_by"] == "labels" else "a rule, without labels"),
         *zip(head, cells(about["chosen"] or {"source": 0}), strict=True),
     ]
     rows = [[*cells(one), percent(one["score"])] for one in about["tried"]]

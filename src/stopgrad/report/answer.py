@@ -200,13 +200,13 @@ def _adapted(run: Run) -> Iterator[str]:
             f"For {100 * knn:.1f} % of {about['test_images']:,} test images, most of the nearest among "
             f"{about['labelled_images']:,} training images show the same class."
         )
-    else:
+    elif "refit" not in about:
         yield "Accuracy needs labels, so look at the most similar images in the report."
     taken = [one for one in about.get("fast", ()) if one["taken"]]
     if taken:
         layers, percent = taken[0]["layers"], 100 * taken[0]["explained"]
         yield f"The fast encoder uses {layers}, which predict {percent:.0f} % of the full one's variance."
-    elif "fast" in about:
+    elif "fast" in about and "refit" not in about:
         yield "No cheaper layers give nearly the same vectors, so --fast has kept the full encoder."
     if about.get("chosen") and about.get("published_share") and not taken:
         yield f"The first network's own vector makes up {100 * about['published_share']:.0f} % of the result."
@@ -223,7 +223,7 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
         return
     yield from _using(run, folder)
     if not run.settings.get("fast") and run.summary.get("published"):
-        again = f"stopgrad adapt --config {quote(f'{folder}/config.yaml')} --fast --set focus=none"
+        again = f"stopgrad adapt --config {quote(f'{folder}/config.yaml')} --fast"
         yield Step("Make a faster encoder, for many more images.", f"{again} --out {quote(f'{folder}-fast')}")
 
 

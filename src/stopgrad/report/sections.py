@@ -162,7 +162,10 @@ def key_figures(run: Run) -> str:
             gain = f"{100 * (now - then):+.1f}" if finite(now) and finite(then) else "–"
             rows.append([name, percent(now), percent(then), gain])
     if not rows:
-        return note("No accuracy was measured: the images have no labels.")
+        return note(
+            "No accuracy was measured: "
+            + ("no labels were held out." if run.labelled_ids else "the images have no labels.")
+        )
     return table(
         ["accuracy on test images (%)", "this run", earlier, "gain"],
         rows,
