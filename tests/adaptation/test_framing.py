@@ -8,6 +8,8 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.adaptation.framing import find_trim
+from stopgrad.adaptation.request import settings_for
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.borders import empty_border, loses_content, outskirts
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.evaluation.neighbours import nearest_neighbours
@@ -132,3 +134,10 @@ def test_a_network_stops_after_its_last_used_layer(name, last):
     network.get_submodule(last).register_forward_hook(lambda *_: calls.append(1))
     assert torch.equal(source(images)[0], expected)
     assert not calls
+
+
+def test_the_border_of_a_runs_config_is_not_trusted_for_other_images(tmp_path):
+    found = AdaptSettings(data={"name": "mine"}, trim=(9, 9, 9, 9), published_size=0)
+    (config := tmp_path / "config.yaml").write_text(found.to_yaml())
+    assert settings_for({"data": {"name": "mine"}}, config, None, False).trim == found.trim
+    assert settings_for({"data": {"name": "other"}}, config, None, False).trim is None

@@ -54,7 +54,7 @@ class Fitted(NamedTuple):
         about: what the summary says about the choices.
         pool: the first `drawn` images of the pool.
         labelled: labelled training images, if there are any.
-        label_matrix: the part of the head that their labels have shaped, if they have.
+        label_matrix: the part of the head that their labels have shaped; None if no choice has used them.
     """
 
     head: Head
@@ -81,10 +81,8 @@ def fit(features: Features, traits: rule.Traits) -> Fitted:
     if teaching is not None and settings.rule > 1:
         with phase("Solving with the labels"):
             solved = fit_labels(head(teaching.features), teaching.labels, teaching.images.groups)
-        about |= solved.about
-        if about["labels_used"]:
-            matrix = solved.matrix
-            head, adapted = Head(head.centre, head.weight @ matrix, head.bias @ matrix), adapted @ matrix
+        about, matrix = about | solved.about, solved.matrix
+        head, adapted = Head(head.centre, head.weight @ matrix, head.bias @ matrix), adapted @ matrix
     pool, probe = Embedded(features.pool.take(drawn(features.pool, len(adapted))), adapted, unchanged), None
     if labelled is not None:
         probe = Embedded(labelled.images, head(labelled.features), labelled.features[:, sample.own].clone())

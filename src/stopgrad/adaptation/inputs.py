@@ -89,6 +89,7 @@ class Inputs:
                 data.probe.labels is not None and data.test.labels is not None, None,
                 time.monotonic() - started, seconds,
                 machine=describe_device(self.fabric.device, world), focus=focus,
+                some_labelled=0 if data.probe is data.train else len(data.probe),
             ).fitted(slow=work_in(None, world * speed(self.fabric.device)) < AMPLE)  # fmt: skip
             if all(one.download is None or one.download.done for one in self.found):
                 traits = self.traits(Framing.of(planned.settings))
@@ -136,7 +137,11 @@ class Inputs:
         return Features(sources, published, self.dataset, settings, guessed, self.passes, cache), traits
 
     def _published(self, settings: AdaptSettings) -> Source | None:
-        """Load the first network for its own vector. It keeps its usual margin, unless content is there."""
+        """Load the first network for its own vector.
+
+        It leaves out the margin that its own preprocessing does, which the other sources see. With a trim or
+        a focus it gets the whole square.
+        """
         if not (size := settings.published_size):
             return None
         source = self.found[0].load(size, self.dataset.channels)

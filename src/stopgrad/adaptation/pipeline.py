@@ -10,7 +10,7 @@ from typing import Any
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit
 from stopgrad.adaptation.inputs import Inputs
-from stopgrad.adaptation.plan import Plan
+from stopgrad.adaptation.plan import Plan, risks
 from stopgrad.adaptation.results import finish
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources.describe import describe
@@ -75,7 +75,9 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
         features, traits = inputs.features(settings, cache)
         try:
             fitted = fit(features, traits)
-            fitted.about.update(traits=traits._asdict(), notes=inputs.notes)
+            fitted.about.update(
+                traits=traits._asdict(), notes=[*inputs.notes, *risks(settings, inputs.found[0])]
+            )
             first = inputs.found[0]
             published = None if first.is_patches else first.published
             summary = finish(features, fitted, published, folder, started, seconds, began)

@@ -68,6 +68,8 @@ class Plan:
     """Lines about the device."""
     focus: Border = NO_BORDER
     """The outskirts of the images."""
+    some_labelled: int = 0
+    """The number of labelled training images, if these are not all. Those outside the sample cost a pass."""
     hurried: bool = False
     """Whether the time is too short to run the first network at its published size."""
 
@@ -121,7 +123,9 @@ class Plan:
     def seconds(self) -> float:
         """Time of the whole command."""
         val, test, viewed = held_out(self.images, self.val, self.test, self.labelled)
-        embedding = (self.images + val + test + 2 * viewed) * self.each
+        sampled = min(self.images, SAMPLE)
+        outside = min(self.some_labelled, sampled) * (1 - sampled / self.train)
+        embedding = (self.images + outside + val + test + 2 * viewed) * self.each
         viewing = self.images * self.views * (self.reading + self._layers)
         if self.given.ignore:
             viewing += min(self.images, SAMPLE) * self._pace(0, self.published_size)
@@ -172,10 +176,7 @@ class Plan:
             lines.append(
                 f"joined with the vector of {self.sources[0].settings.weights} at {size}x{size} pixels"
             )
-        elif self.hurried:
-            lines.append(
-                "no time to run the first network at its published size: the result may be worse than it"
-            )
+        lines += risks(self.settings, self.sources[0])
         lines += describe_framing(self.settings)
         if self.traits is None:
             lines.append("symmetries are guessed once the networks are downloaded")
@@ -216,6 +217,19 @@ class Plan:
             tried = replace(self, **{name: middle})
             best, most = (tried, most) if tried.seconds <= room else (best, middle - 1)
         return best
+
+
+def risks(settings: AdaptSettings, first: Found) -> list[str]:
+    """Return a line if complete settings do without the published vector."""
+    if first.is_patches:
+        return []
+    if settings.rule == 1:
+        return [
+            "These settings are of an earlier release (rule: 1); the result may be worse than the download."
+        ]
+    if max(settings.published_size or 0, settings.sources[0].size or 0) < first.published.size:
+        return ["Time or settings keep the first network below its published size; the result may be worse."]
+    return []
 
 
 def held_out(images: int, val: int, test: int, labelled: bool) -> tuple[int, int, int]:

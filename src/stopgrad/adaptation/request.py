@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.config.adapt import AdaptSettings, validate_adapt
+from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.invariances import read_ignored
 from stopgrad.errors import UsageError
@@ -48,7 +49,7 @@ def settings_for(
     Raises:
         UsageError: for a wrong setting, or one that differs from the resumed run; if ``out`` is taken.
     """
-    given = merge({} if config is None else _read(config), changes)
+    given = merge({} if config is None else _still_valid(_read(config), changes), changes)
     if given.get("ignore") is not None:
         given["ignore"] = read_ignored(given["ignore"])
     asked = validate_adapt(given)
@@ -68,8 +69,22 @@ def settings_for(
     for number, (one, old) in enumerate(zip(sources, before.sources, strict=False)):
         sources[number] = one.but(size=one.size or old.size)
     now = now.but(sources=sources, images=min(now.images or 0, before.images or 0) or None)
+    if before.fast or not before.published_size:
+        now = now.but(focus=before.focus)
     check_resumed(folder, before.but(device=now.device, keep_features=now.keep_features), now)
     return now
+
+
+def _still_valid(config: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Leave out what a run has found for its own images or networks, if others are given."""
+    stale: set[str] = set()
+    if "published_size" in config:  # as in every file that a run writes
+        then, now = section(config, "data"), section(changes, "data")
+        if any(str(value) != str(then.get(key)) for key, value in now.items()):
+            stale |= {"trim", "focus"}
+        if "sources" in changes:
+            stale |= {"side", "published_size"}
+    return {key: value for key, value in config.items() if key not in stale}
 
 
 def _normalising_sources(given: Mapping[str, Any], asked: AdaptSettings) -> dict[str, Any]:

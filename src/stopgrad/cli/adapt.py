@@ -56,7 +56,7 @@ def adapt(
         typer.Option(help="How images become square. Default: squeeze, which keeps everything, as pad does."),
     ] = None,
     fast: Annotated[
-        bool, typer.Option("--fast", help="Make the cheapest encoder that gives nearly the same vectors.")
+        bool, typer.Option("--fast", help="Make a much cheaper encoder, which is somewhat less accurate.")
     ] = False,
 ) -> None:
     """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""

@@ -202,12 +202,14 @@ def _adapted(run: Run) -> Iterator[str]:
         )
     elif "refit" not in about:
         yield "Accuracy needs labels, so look at the most similar images in the report."
+    if about.get("labels_used") and "refit" not in about:
+        yield f"The head was solved with {about['labels_used']:,} labels, which the frozen network has not seen."
     taken = [one for one in about.get("fast", ()) if one["taken"]]
     if taken:
         layers, percent = taken[0]["layers"], 100 * taken[0]["explained"]
         yield f"The fast encoder uses {layers}, which predict {percent:.0f} % of the full one's variance."
     elif "fast" in about and "refit" not in about:
-        yield "No cheaper layers give nearly the same vectors, so --fast has kept the full encoder."
+        yield "No cheaper layers predict the vectors well, so --fast has kept the full encoder."
     if about.get("chosen") and about.get("published_share") and not taken:
         yield f"The first network's own vector makes up {100 * about['published_share']:.0f} % of the result."
     if about.get("ignored") and "ignore" not in run.settings and about["chosen_by"] == "rule":
@@ -222,7 +224,7 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
         yield Step("If the run was stopped, continue it.", f"stopgrad adapt --resume --out {quote(folder)}")
         return
     yield from _using(run, folder)
-    if not run.settings.get("fast") and run.summary.get("published"):
+    if run.settings.get("rule") != 1 and not run.settings.get("fast") and run.summary.get("published"):
         again = f"stopgrad adapt --config {quote(f'{folder}/config.yaml')} --fast"
         yield Step("Make a faster encoder, for many more images.", f"{again} --out {quote(f'{folder}-fast')}")
 
