@@ -203,7 +203,7 @@ def _adapted(run: Run) -> Iterator[str]:
     elif "refit" not in about:
         yield "Accuracy needs labels, so look at the most similar images in the report."
     if about.get("labels_used") and "refit" not in about:
-        yield f"The head was solved with {about['labels_used']:,} labels, which the frozen network has not seen."
+        yield f"The head was solved with {about['labels_used']:,} labels; the frozen network saw none."
     taken = [one for one in about.get("fast", ()) if one["taken"]]
     if taken:
         layers, percent = taken[0]["layers"], 100 * taken[0]["explained"]
