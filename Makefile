@@ -15,15 +15,16 @@ demo: $(READY)
 
 # mypy uses one core, so it runs beside the tests
 test: $(READY)
-	@$(MAKE) --no-print-directory -j2 check pytest MARKS="not slow and not ci"
-
-test-ci: $(READY)
-	@$(MAKE) --no-print-directory -j2 check pytest MARKS="not slow"
+	@$(MAKE) --no-print-directory -j2 check pytest
 
 # a process a core, a thread a process; without bytecode, each new process would compile the package again
-MARKS := not slow
+PYTEST := PYTHONDONTWRITEBYTECODE= OMP_NUM_THREADS=1 $(BIN)/pytest -n auto --dist loadfile
 pytest: $(READY)
-	PYTHONDONTWRITEBYTECODE= OMP_NUM_THREADS=1 $(BIN)/pytest -n auto --dist loadfile -m "$(MARKS)"
+	$(PYTEST) -m "not slow and not ci"
+
+# only the tests that `make test` leaves to continuous integration
+test-ci: $(READY)
+	$(PYTEST) -m "not slow and ci"
 
 test-slow: $(READY)
 	OMP_NUM_THREADS=1 $(BIN)/pytest -m slow
