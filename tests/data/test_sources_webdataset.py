@@ -57,6 +57,15 @@ def test_samples_are_those_that_webdataset_reads(tmp_path: Path):
     assert store.name(3) == "a.tar/dir.one/0003.png"
 
 
+@pytest.mark.parametrize("suffix", ["jp2", "nii.gz"])
+def test_newer_formats_do_not_change_the_images_of_a_shard(suffix, tmp_path: Path):
+    pairs = [(f"{i:03}.{own}", png(i)) for i in range(12) for own in (suffix, "png")]
+    write_shard(tmp_path / "a.tar", [*pairs, (f"012.{suffix}", png(12))])
+    pictures = [f"a.tar/{i:03}.png" for i in range(12)]
+    assert everything(load(tmp_path)) == [*pictures, f"a.tar/012.{suffix}"]
+    assert everything(load(tmp_path, rules=3)) == pictures
+
+
 def test_patterns_name_shards_in_order(tmp_path: Path):
     for name in ("a-00", "a-01", "a-02", "b-00"):
         plain(tmp_path / f"{name}.tar", range(2))

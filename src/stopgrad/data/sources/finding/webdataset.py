@@ -30,12 +30,12 @@ import torch
 from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped, skipped_rows
 from stopgrad.data.sources.blobs import Columns, Texts
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
-from stopgrad.data.sources.decoding.decode import SUFFIXES, UnreadableImage, printable
+from stopgrad.data.sources.decoding.decode import ADDED_SUFFIXES, SUFFIXES, UnreadableImage, printable
 from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
 from stopgrad.data.sources.parts import Skipped
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.errors import ReadFailure, UsageError, require
 
 log = logging.getLogger(__name__)
@@ -193,7 +193,7 @@ def _tell_of_unlabelled(store: Shards, rows: Ints, images: int, label: str | Non
 def _shard(path: str, number: str, settings: DataSettings) -> _Shard:
     """Return the samples of a shard, from the cache if the shard has not changed."""
     info = os.stat(path)
-    key = "\0".join([os.path.realpath(path), settings.image or "", settings.label or ""])
+    key = "\0".join([os.path.realpath(path), settings.image or "", settings.label or "", str(settings.rules)])
     stamp = np.array([info.st_size, info.st_mtime_ns])
     known = read_cache("shard", key)
     if known and np.array_equal(known["stamp_of_file"], stamp):
@@ -236,7 +236,7 @@ def _list_shard(path: str, settings: DataSettings) -> _Shard:
             for sample in _samples(tar, settings.label or LABEL):
                 if not sample.members:
                     continue  # the empty one before the first
-                name, at, many = _image_of(sample, settings.image)
+                name, at, many = _image_of(sample, settings)
                 names.append(name)
                 labels.append(sample.label)
                 offset.append(at)
@@ -294,10 +294,12 @@ def _label(content: bytes, key: str) -> str:
     return str(value) if isinstance(value, str | int) and not isinstance(value, bool) else ""
 
 
-def _image_of(sample: _Sample, suffix: str | None) -> tuple[str, int, int]:
+def _image_of(sample: _Sample, settings: DataSettings) -> tuple[str, int, int]:
     """Name, offset and size of the sample's image; offset -1 if it has none."""
-    # an array beside a picture is usually its vector or its mask
-    for own, place in sorted(sample.members.items(), key=lambda member: member[0] == "npy"):
-        if f".{own}" in SUFFIXES if suffix is None else own == suffix.lower():
-            return place
+    known = SUFFIXES if settings.rules >= RULES else SUFFIXES - ADDED_SUFFIXES
+    # An array beside a picture is usually its vector or its mask. Newer formats come last, so that a sample
+    # gives the image that it gave in earlier releases.
+    for own in sorted(sample.members, key=lambda own: (f".{own}" in ADDED_SUFFIXES, own == "npy")):
+        if f".{own}" in known if settings.image is None else own == settings.image.lower():
+            return sample.members[own]
     return sample.key, -1, 0
