@@ -85,6 +85,23 @@ def test_one_column_for_each_class(marks, root, table):
         read(root, labels=table("a\tb\tc", ["#REF!\t0\t0", *cells[1:]]))
 
 
+def test_one_label_in_brackets_does_not_hide_other_lists(root, table):
+    cells = ["[not sure]", "a|b", "b|a", *ABC[3:]]
+    assert labels_of(root, table("label", cells)) == ["[not sure]", None, None, *ABC[3:]]
+
+
+@pytest.mark.parametrize("title", ["classname", "classlabel", "labelname"])
+def test_numbers_under_a_heading_of_classes_are_classes(title, root, table):
+    cells = [str(100 + i % 20) for i in range(40)]
+    assert labels_of(root, table(title, cells)) == cells
+
+
+def test_minus_one_far_from_all_measurements_is_a_missing_value(root, table):
+    found = load_all(at(root, labels=table("age", [-1, *range(30, 69)])))
+    np.testing.assert_array_equal(found.partition.measurements, [np.nan, *range(30, 69)])
+    assert "read as no label: -1" in found.partition.notes
+
+
 def test_independent_findings_are_not_one_hot(root, table):
     with pytest.raises(UsageError, match="choose the column"):
         read(root, labels=table("a\tb", ["0\t0", "0\t1", "1\t0", "1\t1"] * 10))

@@ -4,6 +4,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Collection
+from itertools import pairwise
 
 from stopgrad.data.sources.labels.usual_names import some, words
 from stopgrad.errors import UsageError
@@ -14,7 +15,18 @@ _NUMBER = re.compile(
     r"[$€£]? ?(?P<number>[-+−]?[.,]?\d(?:[\d.,]|[ '’](?=\d{3}))*(?:[eE][-+]?\d+)?) ?"
     r"(?P<unit>[%$€£]|°?[^\W\d_]{0,6}(?:/\w{1,3})?)"
 )
-_OF_CLASSES = {"label", "labels", "class", "classes", "choice", "species", "breed"}
+_OF_CLASSES = {
+    "label",
+    "labels",
+    "class",
+    "classes",
+    "classname",
+    "classlabel",
+    "labelname",
+    "choice",
+    "species",
+    "breed",
+}
 _OF_CODES = {"id", "code", "category", "diagnosis", "dx", "icd", "classid", "labelid", "categoryid"}
 _OF_MEASUREMENTS = {
     "age", "boneage", "count", "counts", "score", "size", "area", "length", "width", "height", "depth",
@@ -71,6 +83,13 @@ def measured(cells: Collection[str]) -> dict[str, float]:
     return {cell: values[match["number"]] for cell, match in matches.items()}
 
 
+def reach_minus_one(values: Collection[float]) -> bool:
+    """Whether -1 is as near to measurements as they are to each other. If not, it marks a missing one."""
+    ordered = sorted(values)
+    widest_gap = max((high - low for low, high in pairwise(ordered)), default=0)
+    return ordered[0] < 0 or ordered[0] + 1 <= widest_gap
+
+
 def _parsed(numbers: Collection[str], point: str) -> dict[str, float]:
     """Return the values of numbers with this decimal point; none at all if one of them has another form."""
     thousands = "[, '’]" if point == "." else "[. '’]"
@@ -89,6 +108,8 @@ def labels_in(cells: Collection[str]) -> dict[str, list[str]]:
     """
     distinct = set(cells)
     lists = {cell: _items(match[1]) for cell in distinct if (match := _LIST.fullmatch(cell))}
+    if len(lists) < len(distinct):  # among plain labels, words in brackets are a remark, such as [not sure]
+        lists = {cell: own for cell, own in lists.items() if not cell[1:-1].replace(" ", "").isalpha()}
     # numbers in brackets with nothing but pairs are intervals, such as [0, 10]
     if any(len(own) != 2 or not all(map(_NUMBER.fullmatch, own)) for own in lists.values()):
         return lists

@@ -13,7 +13,13 @@ from pathlib import Path
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.decode import SUFFIXES, printable
-from stopgrad.data.sources.labels.label_kinds import are_many_numbers, are_measurements, labels_in, measured
+from stopgrad.data.sources.labels.label_kinds import (
+    are_many_numbers,
+    are_measurements,
+    labels_in,
+    measured,
+    reach_minus_one,
+)
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
 from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, rows_of
 from stopgrad.data.sources.labels.table_columns import Unusable, find_columns, find_header, meanings, same
@@ -87,7 +93,7 @@ def read_tables(
         except UsageError as error:
             raise UsageError(f"{some(map(str, files))}: {error}") from error
         _resolve_lists(table, as_classes=settings.label_kind == "classes")
-    if table.minus_one and not table.measurements:
+    if table.minus_one:
         table.notes.append("read as no label: -1")
     return table
 
@@ -232,9 +238,10 @@ def _take_measurements(table: LabelTable, kind: str) -> None:
     labels, title = table.columns["label"], some([table.title])
     if kind == "measurements" or (kind == "auto" and are_measurements(labels.values(), table.title)):
         value = measured(labels.values())
-        table.measurements = dict.fromkeys(table.minus_one, -1.0) | {
-            row: value[cell] for row, cell in labels.items()
-        }
+        table.measurements = {row: value[cell] for row, cell in labels.items()}
+        if reach_minus_one(value.values()):
+            table.measurements = dict.fromkeys(table.minus_one, -1.0) | table.measurements
+            table.minus_one = []
         table.columns["label"] = {}
         low, high = min(table.measurements.values()), max(table.measurements.values())
         table.notes.append(
