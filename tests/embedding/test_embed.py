@@ -105,7 +105,7 @@ def test_only_new_and_changed_images_are_embedded(out, embed, check, photos, dra
     check(out)
     assert sorted(os.listdir()) == [f".{out}.stopgrad", "photos", out]
     (left,) = (np.load(file) for file in Path(f".{out}.stopgrad").iterdir() if file.name != "lock")
-    assert (left.shape, left.dtype.names) == ((20,), ("key", "content", "cut"))
+    assert (left.shape, left.dtype.names) == ((20,), ("key", "content", "cut", "loss"))
 
 
 def stop_at_the_second_batch(done, images):
@@ -147,6 +147,18 @@ def test_a_signal_loses_no_batch_and_a_cut_piece_is_made_again(embed, check, tmp
             piece.write_bytes(piece.read_bytes()[:-4])
         assert embed(out) == left
         check(out)
+
+
+def test_a_smaller_selection_does_not_discard_a_stopped_one(embed, check, photos, tmp_path, caplog):
+    with pytest.raises(KeyboardInterrupt):
+        embed("v.npz", stop_at_the_second_batch)
+    os.mkdir("few")
+    shutil.copy(photos / "b/19.bmp", "few")
+    embed("v.npz", data="few")
+    assert embed("v.npz") == 13
+    check("v.npz")
+    assert caplog.text.count("6 vectors of a stopped command") == 1
+    assert not list(tmp_path.glob(".v*/*.piece"))
 
 
 def test_a_full_disk_at_any_write_keeps_the_old_file_and_its_vectors(embed, check, photos, draw, tmp_path):

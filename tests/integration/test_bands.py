@@ -217,6 +217,8 @@ def test_brighter_than_the_run(scaled, says, run, tmp_path):
     notes = sg.embed(run, tmp_path / "v.npz", tmp_path / "new", **QUIET)["notes"]
     assert notes[-1].startswith(f"1 of 40 measured images are {says}")
     assert "train/a/0.tif" in notes[-1]
+    again = sg.embed(run, tmp_path / "v.npz", tmp_path / "new", **QUIET)
+    assert (again["reused"], again["notes"]) == (40, notes)
     assert notes[-1] in sg.probe(run, tmp_path / "new", device="cpu")["read"]["notes"]
     transform = sg.load_encoder(run).transform
     for picture in (odd, scaled(tile(0))):

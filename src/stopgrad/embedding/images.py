@@ -21,6 +21,7 @@ from stopgrad.data.sources import (
     load_dataset,
 )
 from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.sources.decoding.range_losses import RangeLoss
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition
 from stopgrad.data.thumbnails import small_jpegs
@@ -90,9 +91,17 @@ class Images:
         split = np.repeat([SPLIT_NAMES.index(name) for name in PARTS], [len(part) for part in parts])
         return cls(joined, dataset.classes, split.astype(np.int8), dataset.skipped, ())
 
-    def range_notes(self) -> list[str]:
-        """Return lines about the images that were clipped or flattened so far."""
-        return self.part.losses.notes() if isinstance(self.part, FilePart) and self.part.losses else []
+    def range_notes(self, rows: Ints, losses: NDArray[np.float32]) -> list[str]:
+        """Return lines about clipped and flattened images.
+
+        ``losses`` (M, 2) were saved with the vectors of ``rows``, perhaps by another command or process.
+        """
+        if not isinstance(self.part, FilePart) or self.part.losses is None:
+            return []
+        measured = ~np.isnan(losses[:, 0])
+        for i, (clipped, flattened) in zip(rows[measured], losses[measured], strict=True):
+            self.part.losses.add(self.part.row(int(i)), RangeLoss(clipped, bool(flattened)), warn=False)
+        return self.part.losses.notes()
 
     def name(self, i: int) -> str:
         """Return the id of an image."""

@@ -13,6 +13,7 @@ from torch import Tensor
 from stopgrad.data.sources import ArrayPart, Part
 from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, fingerprint, keys_of
 from stopgrad.embedding.pieces import RECORD, Pieces, Records
+from stopgrad.embedding.squares import loss_of
 from stopgrad.errors import ReadFailure, first_line
 from stopgrad.run import RunFolder
 from stopgrad.runs.loading import LoadedRun, load_run
@@ -67,6 +68,7 @@ def _records(part: Part, how: bytes, since: float) -> tuple[Tensor, Records]:
     rows = [i for i in part.readable.tolist() if _is_unchanged(part, i, since)]
     index = torch.tensor(rows, dtype=torch.int64)
     records = np.zeros(len(rows), RECORD)
+    records["loss"] = np.reshape([loss_of(part, i) for i in rows], (-1, 2))
     records["content"] = [content_key(files_of(part, i), how) for i in rows]
     if (records["content"] == NO_CONTENT).any():
         records["key"] = keys_of(part.take(index), how)

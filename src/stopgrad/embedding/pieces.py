@@ -16,8 +16,9 @@ from stopgrad.embedding.keys import NO_CONTENT
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
 from stopgrad.files import whole_file
 
-RECORD = [("key", "<i8"), ("content", "<i8"), ("cut", "?")]
-"""What is known about a vector: its two keys, and whether its image has content in the trimmed border."""
+RECORD: list[Any] = [("key", "<i8"), ("content", "<i8"), ("cut", "?"), ("loss", "<f4", (2,))]
+"""What is known about a vector: its two keys, whether its image has content in the trimmed border, and the
+`RangeLoss` of the image, or NaN."""
 Records = NDArray[Any]
 By = Literal["key", "content"]
 
@@ -41,7 +42,7 @@ class Pieces:
         """Save vectors (N, D) as a new piece, all or none."""
         if len(records):
             piece = np.empty(len(records), [*RECORD, ("vector", "<f4", vectors.shape[1:])])
-            for name, _ in RECORD:
+            for name, *_ in RECORD:
                 piece[name] = records[name]
             piece["vector"] = vectors
             save_array(file := folder / f"{uuid.uuid4().hex}.piece", piece)
@@ -87,9 +88,10 @@ def load_records(file: Path) -> Records | None:
     except (FileNotFoundError, ValueError, EOFError):
         return None
     records = np.zeros(len(array), RECORD)
+    records["loss"] = np.nan
     if array.dtype.names is None:  # release 0.3 stored the keys alone, and its pieces have no other record
         records["key"] = array
-    for name in dict(RECORD).keys() & set(array.dtype.names or ()):
+    for name in {name for name, *_ in RECORD} & set(array.dtype.names or ()):
         records[name] = array[name]
     return records
 

@@ -89,7 +89,7 @@ def _compute(
     recognised, unreadable = 0, dict[int, str]()
 
     def records(images: list[Seen]) -> Records:
-        return np.array([(keys[row], content, cut) for row, content, cut in images], RECORD)
+        return np.array([(keys[row], content, cut, loss) for row, content, cut, loss in images], RECORD)
 
     def save(made: list[Round]) -> None:
         for one in made:
@@ -133,7 +133,7 @@ def _write(
         "backup": saved.backup,
         "content_in_border": cut,
         "skipped": [asdict(file) for file in (*images.skipped, *damaged)],
-        "notes": [*images.notes, *images.range_notes(), *_border_notes(cut)],
+        "notes": [*images.notes, *images.range_notes(kept, records["loss"]), *_border_notes(cut)],
     }
 
 

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.keys import NO_CONTENT
-from stopgrad.embedding.pieces import Pieces, Records, load_records, save_array
+from stopgrad.embedding.pieces import RECORD, Pieces, Records, load_records, save_array
 from stopgrad.errors import UsageError, first_line
 from stopgrad.evaluation.vector_files import Floats, read_blocks, read_ids
 from stopgrad.files import replace_file
@@ -42,6 +42,7 @@ class Saved:
         self.out, self.folder = out, out.with_name(f".{out.name}.stopgrad")
         self.pieces = Pieces()
         self.backup: str | None = None
+        self._stopped: Records = np.empty(0, RECORD)
 
     @classmethod
     def below(cls, place: Path) -> list["Saved"]:
@@ -70,6 +71,7 @@ class Saved:
     def missing(self, keys: Ints, known: Path) -> Ints:
         """Collect earlier vectors, also in the folder ``known``; return the rows of ``keys`` without one."""
         self.pieces.collect(self.folder)
+        self._stopped = self.pieces.records()
         self.pieces.collect(known)
         if (old := self._records_of_output()) is not None:
             useful = np.isin(old["key"], keys)
@@ -96,7 +98,8 @@ class Saved:
         """Yield the path at which to write the rows ``records``; that file then replaces the output.
 
         An output that was written or changed by another program is kept under another name. With ``backup``,
-        so is one that is replaced by a smaller or a different selection of images.
+        so is one that is replaced by a smaller or a different selection of images, and so are the vectors of
+        a stopped command if more of them are unused than the new output has.
         """
         new = self.folder / f"new{self.out.suffix}"
         with self._writing():
@@ -107,8 +110,15 @@ class Saved:
                 log.warning("%s: %s; it is kept as %s", self.out, reason, self.backup)
             else:
                 replace_file(new, self.out)
+        unused = int(_not_among(self._stopped, records).sum())
         with suppress(OSError):  # the work is done
-            self._remove("*.piece")
+            if backup and unused > len(records):
+                log.warning(
+                    "%s keeps %d vectors of a stopped command; run that again, or delete this folder",
+                    self.folder, unused,
+                )  # fmt: skip
+            else:
+                self._remove("*.piece")
             if self.backup is None:  # a backup that gets its name back needs its records
                 self._remove("*.keys", but=current)
 
@@ -117,8 +127,7 @@ class Saved:
             return None
         if (old := self._records_of_output()) is None:
             return "was written or changed by something else"
-        lost = ~np.isin(old["key"], records["key"])
-        lost &= (old["content"] == NO_CONTENT) | ~np.isin(old["content"], records["content"])
+        lost = _not_among(old, records)
         if lost.any():
             lost &= ~np.isin(_hashes(read_ids(self.out)), _hashes(read_ids(new)))
         if backup and (len(records) < len(old) or lost.mean() > EXCHANGED):
@@ -162,6 +171,13 @@ class Saved:
         except OSError as error:
             kept = f"; {AGAIN}" if self.pieces else ""
             raise UsageError(f"{self.out}: {error.strerror or first_line(error)}{kept}") from error
+
+
+def _not_among(old: Records, new: Records) -> NDArray[np.bool_]:
+    """Return for each old vector whether neither of its keys is among the new ones."""
+    by_content = (old["content"] != NO_CONTENT) & np.isin(old["content"], new["content"])
+    found: NDArray[np.bool_] = np.isin(old["key"], new["key"]) | by_content
+    return ~found
 
 
 def _hashes(ids: Iterable[str]) -> Ints:

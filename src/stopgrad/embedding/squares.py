@@ -23,14 +23,21 @@ from stopgrad.resize import Resize, resize_square
 
 IN_MEMORY = 64
 """Number of images in memory that are resized at once."""
+NOT_MEASURED = (np.nan, np.nan)
 
 
 class Seen(NamedTuple):
-    """An image that was read: its row in the part, its content key, and whether trimming cuts off content."""
+    """An image that was read: its row in the part, and the fields of its `RECORD`."""
 
     row: int
     content: int
     cut: bool
+    loss: tuple[float, ...] = NOT_MEASURED
+
+
+def loss_of(part: Part, i: int) -> tuple[float, ...]:
+    """Return the `RangeLoss` of an image that has been decoded, as numbers."""
+    return part.losses.of_row(part.row(i)) if isinstance(part, FilePart) and part.losses else NOT_MEASURED
 
 
 class Read(NamedTuple):
@@ -100,7 +107,7 @@ class Squares:
         if stamps(files) != before:  # the pixels may belong to another content
             raise ReadFailure(f"{files[0]}: changed while it was read; try again")
         cut = any(self.resize.trim) and loses_content(torch.from_numpy(image), self.resize.trim)
-        return image, Seen(row, content, cut)
+        return image, Seen(row, content, cut, loss_of(part, row))
 
     def _has_vector(self, content: int) -> bool:
         place = self.contents.searchsorted(content)

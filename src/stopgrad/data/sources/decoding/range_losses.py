@@ -79,6 +79,10 @@ class RangeLosses:
             for note in self.notes() if warn else ():
                 log.warning("%s", note)
 
+    def of_row(self, row: int) -> tuple[float, ...]:
+        """Return the `RangeLoss` of a row as numbers; NaN if it was not measured."""
+        return tuple(self._losses[row].tolist())
+
     def notes(self) -> list[str]:
         """Return a line on the clipped images and one on the flattened ones, if there are any."""
         shares, flattened = self._losses.numpy().T
