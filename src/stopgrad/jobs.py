@@ -1,6 +1,7 @@
 """The main tasks of the package as Python functions. The command line calls the same functions."""
 
 import logging
+import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -20,12 +21,12 @@ from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import (
     DataSettings,
-    is_data_set,
     listed_once,
     load_all,
     load_dataset,
 )
-from stopgrad.data.sources.finding.data_names import data_name
+from stopgrad.data.sources.decoding.failures import FileForbidden
+from stopgrad.data.sources.finding.data_names import data_name, folder_of
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding.images import Images, PartName
 from stopgrad.errors import MissingExtra, ReadFailure, UsageError, local_output, names_checked
@@ -432,15 +433,16 @@ def export(
 
 
 def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Path]:
-    """Return some files of a folder. The run's own may be gone, which does not prevent an export."""
-    place = str(data or loaded.settings.data.name)
+    """Return some files of a folder. The run's own may be gone or forbidden, which is no error."""
+    folder = folder_of(DataSettings(name=data_name(data)) if data else loaded.settings.data)
     try:
-        if is_data_set(place) or not Path(place).is_dir():
-            raise UsageError(f"--data {place}: not a folder of images")
+        if folder is None or not os.path.isdir(folder):
+            raise UsageError(f"--data {data}: not a folder of images")
         with display(False), _data(loaded, data, None, None) as settings:
             return sample_files(load_all(settings).images)
     except UsageError as error:
-        if data is not None or isinstance(error, ReadFailure):
+        of_machine = isinstance(error, ReadFailure) and not isinstance(error, FileForbidden)
+        if data is not None or of_machine:
             raise
         return []
 

@@ -1,6 +1,8 @@
 """The example of an export reads the user's kind of files as `embed` does."""
 
+import errno
 import json
+import os
 import shutil
 from pathlib import Path
 
@@ -177,3 +179,22 @@ def test_a_training_writes_the_example_for_its_files_and_is_exported_without_the
     assert stopgrad("export", run, "--data", data).status == 2
     assert stopgrad("export", run, "--data", moved, "--json").json["notes"] == []
     assert "pydicom" in (run / "exported/config.json").read_text()
+
+
+@pytest.mark.usefixtures("quick_probes")
+def test_the_folder_of_a_run_may_have_any_spelling_or_be_forbidden(tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    run, data, stat = tmp_path / "run", tmp_path / "data", os.stat
+    small = {"view_size": 16, "epochs": 1, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
+    named = written("dicom", data) | {"name": "folder", "dir": str(data)}
+    sg.pretrain(named, "simclr", run, encoder={"name": "resnet-s"}, quiet=True, **small)
+    assert "pydicom" in (run / "exported/config.json").read_text()
+    assert sg.export(run)["notes"] == []
+
+    def of_another_user(path, **options):
+        if str(path).startswith(str(data)):
+            raise PermissionError(errno.EACCES, "Permission denied", str(path))
+        return stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", of_another_user)
+    assert "none of your files" in sg.export(run)["notes"][0]

@@ -1,4 +1,5 @@
 import contextlib
+import errno
 import itertools
 import json
 import os
@@ -372,3 +373,18 @@ def test_damaged_exports_are_named_in_one_line(encoder, tmp_path):
     with pytest.raises(UsageError, match="not the description") as error:
         read_encoder(tmp_path)
     assert "\n" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [OSError(errno.EIO, "Input/output error"), RuntimeError("DefaultCPUAllocator: can't allocate memory")],
+)
+def test_a_failure_of_the_machine_is_not_blamed_on_the_weights(error, encoder, tmp_path, monkeypatch):
+    def fail(*_):
+        raise error
+
+    export_encoder(encoder, tmp_path, "safetensors", INFO)
+    monkeypatch.setattr("stopgrad.exports.encoder.load_file", fail)
+    with pytest.raises(type(error)) as raised:
+        read_encoder(tmp_path)
+    assert raised.value is error

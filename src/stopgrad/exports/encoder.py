@@ -13,6 +13,7 @@ from torch import Tensor
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources.decoding.formats.raster import Values
 from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
 from stopgrad.networks.encoders import (
     Encoder,
@@ -106,5 +107,6 @@ def read_encoder(path: Path) -> PretrainedEncoder:
     try:
         encoder.body.load_state_dict(load_file(weights), strict=True)
     except (RuntimeError, SafetensorError, OSError) as error:
+        reraise_machine_failure(error)
         raise UsageError(f"{weights}: not the weights of {settings.name} ({first_line(error)})") from error
     return PretrainedEncoder(encoder, transform)

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, NoReturn
 import torch
 from torch import Tensor, nn
 
+from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, require
 from stopgrad.networks.encoders import (
     RESNETS,
@@ -383,8 +384,9 @@ def _converted(weights: Mapping[str, Tensor], body: nn.Module) -> Mapping[str, T
     convert = getattr(sys.modules[type(body).__module__], "checkpoint_filter_fn", None)
     try:
         return weights if convert is None else dict(convert(dict(weights), body))
-    except (AssertionError, AttributeError, KeyError, RuntimeError, ValueError):  # from another network
-        return weights
+    except (AssertionError, AttributeError, KeyError, RuntimeError, ValueError) as error:
+        reraise_machine_failure(error)
+        return weights  # they are from another network
 
 
 # ---- details of a network that the shapes of its weights do not show

@@ -13,6 +13,7 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import ArrayPart, Dataset, Part
+from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.evaluation.published import Prepared
 from stopgrad.exports import export_encoder, sample_files
@@ -54,7 +55,7 @@ def save_export(
         "method": settings.method,
         "reading": settings.data.reading,
     }
-    files = [] if images is None else sample_files(images, settings.data.name)
+    files = [] if images is None else sample_files(images, folder_of(settings.data) or settings.data.name)
     export_encoder(result.encoder, folder.exported, "safetensors", info, files)
 
 
