@@ -142,7 +142,7 @@ class Refit:
     def annotated(self, dataset: Dataset) -> Dataset:
         """Add what reading has found. Every run has a test part; say if the head has learned from it."""
         assert dataset.partition is not None
-        notes = list(dict.fromkeys([*self.late.found.partition.notes, *dataset.partition.notes]))
+        notes = list(dict.fromkeys([*self.late.found.partition.reading_notes, *dataset.partition.notes]))
         if count := int(self.seen[self.vectors.rows_of(dataset.test)].sum()):
             notes.append(f"the head has seen the labels of {counted(count)} of the test part")
         lost = self.late.found.partition.rows_without_file
