@@ -5,6 +5,7 @@
 FOLDER has NAME.npz for each set, with the arrays download_train, ours_train and labels_train, and the same
 three with _test: the vectors of frozen DINOv2-small and of `stopgrad adapt`, and the classes as numbers.
 Labels are asked for among the training images, and the saved classifier is scored on the test images.
+All these labels are chosen; the random images that the page adds for the accuracy come on top.
 Needs: pip install cleanlab
 """
 
@@ -39,7 +40,8 @@ class Folder:
     def at_random(self, seed):
         """Return the test images' classes, from random labels and logistic regression."""
         rows = np.random.default_rng(seed).permutation(self.size)[: self.budget]
-        return logistic().fit(normalize(self.train[rows]), self.truth[rows]).predict(normalize(self.test))
+        train, test = (normalize(vectors - self.train.mean(0)) for vectors in (self.train[rows], self.test))
+        return logistic().fit(train, self.truth[rows]).predict(test)
 
     def at_once(self, seed):
         """Return them from labels that are all chosen before the first answer."""

@@ -74,9 +74,20 @@ def test_subfolders_are_labels_and_a_wrong_one_is_marked(run, tmp_path):
         ("a/100.png", "b")
     ]
     assert [row["class"] for row in rows[-2:]] == ["a", "b"]
-    assert result["cross_validated"]["value"] == 30 / 31
-    sg.classify(run, "c.csv", "sorted", classifier=run / "classifier-1.safetensors")
+    assert float(rows[15]["confidence"]) < 0.1
+    assert result["cross_validated"]["value"] in (30 / 31, 29 / 31)  # it may mislead its nearest neighbour
+    sg.classify(run, "c.csv", "sorted", classifier=run)
     assert all(row["class"] == as_text(kind(row["id"])) for row in rows_of("c.csv"))
+
+
+def test_an_edited_table_and_a_better_classifier_are_kept(run):
+    sg.classify(run, "c.csv", labels=table())
+    Path("c.csv").write_bytes(edited := Path("c.csv").read_bytes().replace(b"red", b"pink", 1))
+    better = (run / "classifier.safetensors").read_bytes()
+    sg.classify(run, "c.csv", labels=table(3))
+    assert Path("c.csv.bak").read_bytes() == edited
+    assert (run / "classifier-1.safetensors").read_bytes() == better
+    assert "lacks your 3 earlier labels" in sg.suggest(run, 2, "next.csv", labels="labels.csv")["notes"][-1]
 
 
 def test_measurements_get_a_regression(run, stopgrad):

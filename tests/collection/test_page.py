@@ -82,10 +82,11 @@ def test_edits_stay_and_labels_under_an_old_copy_come_back(page):
     save(page, "001.png", "dog")
     FILE.write_bytes("Label;ID;remark\r\nMöwe;000.png;=A1\r\nfox;gone.png;\r\n".encode("cp1252"))
     save(page, "002.png", "owl")
-    assert page.get("summary").json()["lost"] == 1
+    assert page.get("summary").json()["lost"] == 2
+    assert "Möwe" in FILE.read_text("utf-8-sig")
     page.post("lost", params={"restore": True})
     assert FILE.read_text("utf-8-sig").splitlines() == [
-        "Label;ID;remark;asked", "Möwe;000.png;=A1", "fox;gone.png;", "owl;002.png;;chosen",
+        "Label;ID;remark;asked", "cat;000.png;=A1;chosen", "fox;gone.png;", "owl;002.png;;chosen",
         "dog;001.png;;chosen",
     ]  # fmt: skip
     FILE.unlink()
@@ -114,7 +115,15 @@ def test_a_table_of_another_form_is_only_read(run):
     FILE.write_text(text := "file,species\n000.png,cat\n")
     save(open_page(run), "001.png", "dog")
     assert FILE.read_text() == text
-    assert sg.classify(run, "c.csv")["labels"] == 2
+    assert sg.classify(run, "c.csv", labels=FILE)["labels"] == 2
+
+
+def test_the_pages_table_is_the_default_but_takes_no_measurements(page, run):
+    FILE.write_text("id,label\n" + "".join(f"{i:03}.png,{i}.25\n" for i in range(25)))
+    assert "holds measurements" in save(page, "100.png", "3.3").json()["detail"]
+    FILE.unlink()
+    answer(page, 1)
+    assert sg.classify(run, "c.csv")["labels"] == 4
 
 
 def test_other_sites_cannot_write_and_other_files_are_not_given_out(page, photos, tmp_path):

@@ -38,6 +38,8 @@ class Fit(NamedTuple):
     left_out: Ints
     doubt: NDArray[np.float64]
     doubtful: Mask
+    against: NDArray[np.float64]
+    """The confidence in another class, for doubtful labels; otherwise 0."""
 
 
 def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
@@ -64,10 +66,18 @@ def fit_classes(space: Space, labels: Labels, unseen: Mask | None = None) -> Fit
     doubtful = np.zeros(len(labels.index), bool)
     outvoted = (behind > 0) & (torch.sigmoid(slope * behind + intercept) > WRONG)
     doubtful[rows] = (outvoted & (truth.bincount()[truth] >= FEWEST_WITNESSES)).numpy()
+    against = np.zeros(len(labels.index))
+    against[rows] = torch.sigmoid(slope * behind + intercept).numpy()
     left_out, doubt = np.full(len(labels.index), -1), np.zeros(len(labels.index))
     left_out[rows] = scores.argmax(1).numpy()
     doubt[rows] = ((1 - (SHARPNESS * scores).softmax(1)[own]) * testable).numpy()
-    return Fit(Model.of(space, solution, labels.classes, (slope, intercept)), left_out, doubt, doubtful)
+    return Fit(
+        Model.of(space, solution, labels.classes, (slope, intercept)),
+        left_out,
+        doubt,
+        doubtful,
+        against * doubtful,
+    )
 
 
 def _calibration(leads: Tensor, right: Tensor) -> tuple[float, float]:

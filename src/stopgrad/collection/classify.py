@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from stopgrad.answers import trust
 from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.labels import Labels
+from stopgrad.answers.labels import GIVEN, Labels
 from stopgrad.answers.model import Model
 from stopgrad.answers.regression import fit_values
 from stopgrad.collection.images import Collection, Source
@@ -89,6 +89,11 @@ def classify(
                 answers = _classes(collection, _labels(collection, table, labels is None, notes))
         notes += write_result(path, {"id": collection.ids, **answers.columns})
         if answers.is_new:
+            if labels is None and not source.own and saved.exists():  # its subfolders may be plates or days
+                notes.append(
+                    f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
+                )
+                saved = saved.with_stem(saved.stem + source.suffix)
             notes += _set_aside(saved, answers.model, source.loaded)
             save_model(answers.model, saved, source.loaded)
         if onnx is not None:
@@ -132,7 +137,7 @@ def _own_table(labels: str | Path | None, data: Data) -> Path | None:
 def _has_labels(source: Source) -> bool:
     partition = source.images.partition
     measured = partition is not None and partition.measurements is not None
-    return bool(source.images.classes) or measured or source.default_table.exists()
+    return bool(source.images.classes) or measured or source.page_table is not None
 
 
 def _no_labels(source: Source) -> UsageError:
@@ -144,15 +149,31 @@ def _no_labels(source: Source) -> UsageError:
 
 def _labels(collection: Collection, table: Path | None, by_default: bool, notes: list[str]) -> Labels:
     """Return the labels to learn from, and add to ``notes``."""
-    if table is None and not by_default:
+    source = collection.source
+    page = source.page_table
+    if table is None and page is not None and (by_default or _extends(collection, page)):
+        table = page
+        notes.append(f"with the labels of the page, in {page}")
+    elif page is not None and not (table and table.samefile(page)):
+        notes.append(f"the labels of the page, in {page}, were not used")
+    if table is None:
         return Labels.of(collection.given, len(collection.ids))
-    work = Labelling(collection, table or collection.source.default_table, {} if table else collection.given)
+    work = Labelling(
+        collection, table, collection.given if table is page and page == source.default_table else {}
+    )
     notes += work.notes(labels := work.labels())
     if lost := len(work.file.lost()):
         notes.append(
             f"{work.file.path} lacks {counted(lost, 'label')} of the page; stopgrad label restores them"
         )
     return labels
+
+
+def _extends(collection: Collection, page: Path) -> bool:
+    """Whether the page's table began as a copy of the labels that are given now."""
+    entries = Labelling(collection, page, {}).file.read().entries
+    copied = {row: entry for row, entry in entries.items() if entry.label and entry.asked == GIVEN}
+    return bool(copied) and copied.items() <= collection.given.items()
 
 
 def _classes(collection: Collection, labels: Labels) -> Answers:
@@ -163,7 +184,8 @@ def _classes(collection: Collection, labels: Labels) -> Answers:
         columns = _columns(fit.model, collection)
     for row in np.flatnonzero(labels.known):
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
-        columns["confidence"][row], columns["doubt"][row] = 1.0, round(float(fit.doubt[row]), 4)
+        columns["confidence"][row] = round(1 - float(fit.against[row]), 4)
+        columns["doubt"][row] = round(float(fit.doubt[row]), 4)
         doubtful = fit.doubtful[row]
         columns["flag"][row] = DOUBTFUL if doubtful else None
         columns["instead"][row] = labels.classes[fit.left_out[row]] if doubtful else None
@@ -210,15 +232,16 @@ def _columns(model: Model, collection: Collection) -> dict[str, list[Any]]:
 
 
 def _set_aside(path: Path, new: Model, loaded: LoadedRun) -> list[str]:
-    """Keep a saved classifier that answers another question, and return a note about it."""
+    """Keep a saved classifier of more or other labels, and return a note about it."""
     if not path.exists():
         return []
     with suppress(UsageError):
-        old = load_model(path, loaded).classes
-        if bool(old) == bool(new.classes) and set(old) <= set(new.classes):
+        old = load_model(path, loaded)
+        alike = bool(old.classes) == bool(new.classes) and set(old.classes) <= set(new.classes)
+        if alike and len(old.support) <= len(new.support):
             return []
     number = 1
     while (kept := path.with_stem(f"{path.stem}-{number}")).exists():
         number += 1
     path.rename(kept)
-    return [f"the earlier classifier had other classes; to apply it, add --classifier {quote(str(kept))}"]
+    return [f"the earlier classifier had more or other labels; it is --classifier {quote(str(kept))}"]

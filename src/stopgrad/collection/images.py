@@ -22,6 +22,7 @@ from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
 from stopgrad.errors import UsageError
+from stopgrad.files import write_text
 from stopgrad.progress import phase
 from stopgrad.run import Run
 from stopgrad.runs.loading import LoadedRun, load_run
@@ -71,6 +72,21 @@ class Source:
     def default_table(self) -> Path:
         """Where the page saves labels if the user names no file."""
         return self.loaded.folder.path / f"labels{self.suffix}.csv"
+
+    @property
+    def page_table(self) -> Path | None:
+        """The table in which the page has last saved labels of these images, if it still exists."""
+        pointer = self.default_table.with_suffix(".path")
+        table = (
+            pointer.parent / pointer.read_text(encoding="utf-8") if pointer.is_file() else self.default_table
+        )
+        return table if table.is_file() else None
+
+    def remember(self, table: Path) -> None:
+        """Make a table the `page_table`."""
+        name = table.name if table == self.default_table else str(table.resolve())
+        if self.page_table != self.default_table.parent / name:
+            write_text(self.default_table.with_suffix(".path"), name)
 
     def embedded(self) -> "Collection":
         """Compute the vectors that are missing; `UsageError` if no image can be read."""

@@ -133,10 +133,19 @@ class LabelFile:
         with self._threads:
             record = {self._rows[name]: one for name, one in self._confirmed().items() if name in self._rows}
             entries = self.read().entries if record else {}
-        return {row: entry for row, entry in record.items() if not entries.get(row, Entry()).label}
+        return {
+            row: entry
+            for row, entry in record.items()
+            if same(entries.get(row, Entry()).label) != same(entry.label)
+        }
+
+    def restore_lost(self) -> None:
+        """Write them into the file again."""
+        now = {row: entry.label for row, entry in self.read().entries.items()}
+        self.write(self.lost(), now, {})
 
     def forget_lost(self) -> None:
-        """Accept that the user has removed them."""
+        """Accept that the user has removed or changed them."""
         with self._locked():
             gone = {self._ids[row] for row in self.lost()}
             self._keep({name: entry for name, entry in self._confirmed().items() if name not in gone})

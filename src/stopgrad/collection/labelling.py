@@ -13,10 +13,11 @@ from stopgrad.answers import choice, trust
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Entry, Labels, lots_of
 from stopgrad.collection.images import Collection, Source
-from stopgrad.collection.label_file import COLUMNS, LabelFile, class_name, columns_of
+from stopgrad.collection.label_file import COLUMNS, LabelFile, class_name, columns_of, record_of
 from stopgrad.collection.tables import check_table, write_table
 from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.data.sources.labels.label_kinds import are_measurements
+from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.errors import UsageError, names_checked
 from stopgrad.progress import display
 
@@ -39,7 +40,10 @@ class Labelling:
                 raise UsageError(f"--labels {table}: no such file; the name of a new one must end in .csv")
             return cls(Source.find(run, data, device).embedded(), table, {})
         collection = Source.find(run, data, device, labels=labels).embedded()
-        return cls(collection, collection.source.default_table, collection.given)
+        source = collection.source
+        if labels is None and (last := source.page_table) and last != source.default_table:
+            return cls(collection, last, {})
+        return cls(collection, source.default_table, collection.given)
 
     def labels(self) -> Labels:
         """Return the labels as they are now. Those of the table win."""
@@ -53,6 +57,11 @@ class Labelling:
         unanswered = ~labels.known & np.isin(labels.asked, (SKIPPED, RANDOM)) & (self.lots < RESERVED)
         if count := int(unanswered.sum()):
             notes.append(f"{counted(count, 'random image')} got no label; the figures leave out such images")
+        ids, now = self.collection.ids, labels.entries()
+        if other := [ids[row] for row, entry in self.given.items() if now[row].label != entry.label]:
+            notes.append(f"{self.file.path} overrules your other labels for {some(other)}")
+        if (self.lots < RESERVED).sum() < trust.FEWEST and not labels.known.all():
+            notes.append("this folder is too small to draw the random images for an accuracy")
         return notes
 
     def assess(self, labels: Labels) -> dict[str, Any]:
@@ -64,11 +73,15 @@ class Labelling:
     def save(self, changes: Mapping[int, Entry], before: Mapping[int, str]) -> dict[int, Entry]:
         """Save a person's answers, see `LabelFile.write`. Return them with the classes' usual spelling."""
         classes, spelled = self.labels().classes, {}
+        measured = not record_of(self.file.path).exists() and classes and are_measurements(classes, "label")
+        if measured and not self.given:
+            raise UsageError(f"Not saved: {self.file.path} holds measurements; add to it with --suggest.")
         for row, (label, asked) in changes.items():
             if asked == RANDOM and self.lots[row] >= RESERVED:
                 raise UsageError(f"{self.collection.ids[row]} is not in the random sample")
             spelled[row] = Entry(label and class_name(label, classes), asked)
         self.file.write(spelled, before, self.given)
+        self.collection.source.remember(self.file.path)
         return spelled
 
     @property
@@ -97,6 +110,7 @@ class Labelling:
             }
             jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type)
         collection = source.with_run(out).embedded()
+        collection.source.remember(self.file.path)
         return Labelling(collection, self.file.path, self.given)
 
 
@@ -143,6 +157,11 @@ def suggest(
     drawn = choice.draw(known, work.lots, random + count - len(chosen)).tolist()
     if len(chosen) + len(drawn) < count + random:
         notes.append(f"only {len(chosen)} chosen and {len(drawn)} random images are left")
+    inside = target.file.read().entries
+    if outside := sum(row not in inside for row in np.flatnonzero(known.known)):
+        notes.append(
+            f"{path} lacks your {counted(outside, 'earlier label')}; join the tables before you classify"
+        )
     changes = _asking(chosen, CHOSEN) | _asking(drawn, RANDOM)
     if path.exists():
         unanswered = [row for row, one in target.file.read().entries.items() if one == Entry("", CHOSEN)]

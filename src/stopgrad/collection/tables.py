@@ -1,13 +1,13 @@
 """Write tables whose text stays text in a spreadsheet."""
 
 import csv
+import hashlib
 import io
 import itertools
 import os
 import re
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 
 from stopgrad.errors import UsageError, local_output, require
@@ -42,22 +42,21 @@ def check_table(out: str | Path, suffixes: Sequence[str] = (".csv", ".parquet"))
 
 
 def write_result(path: Path, columns: Mapping[str, Sequence[object]]) -> list[str]:
-    """Do `write_table`. A file with other columns, such as one of labels, is kept; a note says where."""
-    notes = []
-    if path.is_file() and path.stat().st_size and _headings(path) != list(columns):
+    """Do `write_table`. A file that anything else has written or changed is kept; a note says where."""
+    notes, record = [], path.with_name(f".{path.name}.sha256")
+    written = record.read_text(encoding="utf-8") if record.is_file() else None
+    if path.is_file() and path.stat().st_size and _digest(path) != written:
         names = (f"{path}.bak{number or ''}" for number in itertools.count())
         shutil.copy2(path, kept := next(name for name in names if not os.path.lexists(name)))
-        notes.append(f"{path} was another kind of table; it is kept as {kept}")
+        notes.append(f"{path} was written or changed by something else; it is kept as {kept}")
     write_table(path, columns)
+    write_text(record, _digest(path))
     return notes
 
 
-def _headings(path: Path) -> list[str]:
-    with path.open("rb") as file, suppress(ValueError):
-        if path.suffix.lower() == ".parquet":
-            return list(require("pyarrow.parquet", "data").read_schema(file).names)
-        return file.readline(1000).decode("utf-8-sig").strip().split(",")
-    return []
+def _digest(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def write_table(path: Path, columns: Mapping[str, Sequence[object]]) -> None:

@@ -118,7 +118,7 @@ class LabelPage:
     def lost(self, restore: bool) -> None:
         """Write confirmed labels that the file has lost into it again, or forget them."""
         if restore:
-            self.work.file.write(self.work.file.lost(), {}, self.work.given)
+            self.work.file.restore_lost()
         else:
             self.work.file.forget_lost()
 

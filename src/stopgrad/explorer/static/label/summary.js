@@ -20,7 +20,7 @@ export class Summary {
     this.missing = make("p", { className: "wrong" });
     this.lost = make("div", { role: "alert" }, this.missing, make(
       "div", { className: "buttons" },
-      button("Restore them", "", () => post("lost", { restore: true })), button("I removed them", "", () => post("lost", { restore: false })),
+      button("Restore them", "", () => post("lost", { restore: true })), button("Keep my edits", "", () => post("lost", { restore: false })),
     ));
     const words = "Improve the encoder", title = "Solves the encoder's head again with your labels, as a new run.";
     this.refit = button(words, "", async () => {
@@ -40,7 +40,7 @@ export class Summary {
   draw() {
     const { accuracy, verdict, classes, labelled, images, file, notes, lost, command, adapted } = this.labels.state;
     this.lost.hidden = !lost;
-    this.missing.textContent = `Labels that you gave here are no longer in ${file}: ${lost}.`;
+    this.missing.textContent = `Labels that you gave here were removed or changed in ${file}: ${lost}.`;
     if (this.command.textContent !== command) { // lines break between words, not after a flag's dashes
       this.command.replaceChildren(...command.split(/(?<= )/).map((textContent) => make("span", { textContent })));
     }
