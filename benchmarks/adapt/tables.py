@@ -152,7 +152,7 @@ def write(results: Results) -> None:
     made = {
         "accuracy": table(HEADS.values(), scores),
         "labels": with_labels(heads),
-        "tasks": derived(results["tasks"]),
+        "tasks": derived(results["tasks"]) if results.get("tasks", {}).keys() >= SETS.keys() else "",
         "recipes": table(map(SETS.get, PRETRAINED), recipes),
         "costs": costs(results),
         "faster": table(

@@ -72,7 +72,7 @@ def finish(
         _save_pictures(features, parts["test"], folder)
         if settings.rule > 1 and not is_stream(dataset.train):
             batches = [(one.images, one.adapted) for one in (fitted.pool, *parts.values())]
-            keep_vectors(folder, batches, began, features.passes.device.type)
+            keep_vectors(folder, batches, began, settings.device)
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
         spread, views = _measure(features, result, h, labelled="probe" in parts)

@@ -22,7 +22,7 @@ def cautions(result: JsonObject) -> list[str]:
             f"({copies['exact']:,} exact, {copies['near']:,} near), so the accuracy may be too high. "
             "data.group keeps related images in one split."
         )
-    if read and (tested := read["splits"]["test"]) < FEW_TESTED:
+    if read and (tested := result.get("test_images") or read["splits"]["test"]) < FEW_TESTED:
         more = "" if "test" in read["given"] else "; data.held_out sets their share"
         said.append(f"The test images are few ({tested}), so the accuracy is rough{more}.")
     if untested := sum(not counts["test"] for counts in read.get("classes", {}).values()):

@@ -190,7 +190,7 @@ def embedding_map(evaluation: Evaluation | None) -> str:
     names = [evaluation.ids[i] for i in drawn.index]
     figure = embedding.embedding_map(drawn.points, names, labels, drawn.method)
     reading = (
-        f"{drawn.method} of the vectors of {len(names)} test images. Points that are near each other have "
+        f"{drawn.method} of the vectors of {len(names)} images. Points that are near each other have "
         "similar vectors. The size of a group and the distance between groups mean nothing, and even a "
         "collapsed encoder has a map that looks spread out."
     )
