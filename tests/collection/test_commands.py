@@ -65,6 +65,9 @@ def test_the_saved_classifier_serves_tomorrow(run, tmp_path):
 
 
 def test_subfolders_are_labels_and_a_wrong_one_is_marked(run, tmp_path):
+    # whether the wrong label misleads another image depends on the encoder, so its rule is pinned
+    old, run = run, tmp_path / "pinned"
+    sg.adapt(out=run, config=f"{old}/config.yaml", rule=1, fit="crop", trim="none", quiet=True)
     sg.classify(run, "c.csv", labels=table())
     paint(tmp_path / "sorted/a", [*range(0, 45, 3), 100])
     paint(tmp_path / "sorted/b", range(1, 45, 3))
@@ -75,7 +78,7 @@ def test_subfolders_are_labels_and_a_wrong_one_is_marked(run, tmp_path):
     ]
     assert [row["class"] for row in rows[-2:]] == ["a", "b"]
     assert float(rows[15]["confidence"]) < 0.1
-    assert result["cross_validated"]["value"] in (30 / 31, 29 / 31)  # it may mislead its nearest neighbour
+    assert result["cross_validated"]["value"] == 30 / 31
     sg.classify(run, "c.csv", "sorted", classifier=run)
     assert all(row["class"] == as_text(kind(row["id"])) for row in rows_of("c.csv"))
 

@@ -84,8 +84,7 @@ def test_the_command_stores_forecasts_and_outcomes_once(tmp_path, monkeypatch, c
 def test_the_shipped_record_is_what_the_stored_trials_on_features_give(monkeypatch):
     """The test of the committed pages compares this whole file, with digits and photographs."""
     monkeypatch.chdir(Path(__file__).parents[2])
-    monkeypatch.setattr(page.markdown, "render", lambda _: "")
-    monkeypatch.setattr(page.tables, "by_paper", lambda _: {})
+    monkeypatch.setattr(page.markdown, "pages", lambda _: {})
     counted = json.loads(page.pages([])[record.SHIPPED])
     for family in design.DRAWS:
         for model in design.CHANGES:
