@@ -50,6 +50,8 @@ OUTCOMES: dict[str, tuple[Tone, str]] = {
 """The tone and the headline for each outcome of the comparison with the published network."""
 OTHERS = ("isoloss", "patches")
 """Methods that a report may suggest to try next."""
+REPLACEABLE = 0.7
+"""Share of the published vector from which cheaper layers can hardly predict an adapted encoder."""
 LATE = 0.75
 """Fraction of a run after which an increase in accuracy counts as late."""
 
@@ -224,7 +226,8 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
         yield Step("If the run was stopped, continue it.", f"stopgrad adapt --resume --out {quote(folder)}")
         return
     yield from _using(run, folder)
-    if run.settings.get("rule") != 1 and not run.settings.get("fast") and run.summary.get("published"):
+    share = _part(run.summary, "adapted").get("published_share") or 0
+    if 0 < share < REPLACEABLE and not run.settings.get("fast"):
         again = f"stopgrad adapt --config {quote(f'{folder}/config.yaml')} --fast"
         yield Step("Make a faster encoder, for many more images.", f"{again} --out {quote(f'{folder}-fast')}")
 
