@@ -28,7 +28,7 @@ def measured(side: str, folder: Path, work: Path) -> Iterator[tuple[str, Any]]:
     if side in RUNS:
         yield from ours.adapted(folder, work / side, *RUNS[side]).items()
     elif side == "faster":
-        yield from faster.compared(folder, work / "run", work / "run-fast", work / "student")
+        yield from faster.compared(folder, work / "run-fast", work / "student")
     elif side == "heads":
         yield from heads.scored(cached(folder, work))
     elif side == "tasks":

@@ -1,4 +1,4 @@
-"""Ways to a faster encoder, timed beside the download. It needs the sides `run` and `run-fast`."""
+"""Ways to a faster encoder, timed beside the download. It needs the side `run-fast`."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -22,10 +22,10 @@ Network = Callable[[Tensor], Tensor]
 
 
 @torch.no_grad()
-def compared(folder: Path, full: Path, fast: Path, student: Path) -> Iterator[tuple[str, dict[str, Any]]]:
+def compared(folder: Path, fast: Path, student: Path) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield each way's speed as a multiple of the download's, and its accuracy if that is above 2."""
     if not student.exists():
-        taught = ("--method", "distil", "--model", "resnet-s", "--set", f"target.weights={full}")
+        taught = ("--method", "distil", "--model", "resnet-s", "--set", f"target.weights={fast}")
         command("pretrain", "--data", folder, *taught, "--time", "2m", "--out", student)
     quick, small = (sg.load_encoder(run).to(memory_format=torch.channels_last) for run in (fast, student))
     sg.export(fast, "onnx", fast / "onnx")
@@ -35,7 +35,7 @@ def compared(folder: Path, full: Path, fast: Path, student: Path) -> Iterator[tu
         "`--fast`, ONNX Runtime": (quick, _session(fast / "onnx/model.onnx")),
         "`--fast`, ONNX Runtime, dynamic int8": (quick, _session(fast / "int8.onnx")),
         "`--fast`, bfloat16": (quick, torch.autocast("cpu", torch.bfloat16)(quick.forward)),
-        "a student `resnet-s`, 2 more minutes": (small, small),
+        "its student `resnet-s`, 2 more minutes": (small, small),
     }
     download = Published.of(f"hf:{DINO}", None).frozen().on(torch.device("cpu"))
     (train, labels), (test, truth) = files_of(folder, "train"), files_of(folder, "test")

@@ -16,8 +16,18 @@ import torch
 
 from stopgrad import cli
 from stopgrad.config.auto import photographs
+from stopgrad.explorer import serve
+
+
+def label_a_few(*_):
+    """Stand in for the page of `stopgrad label`, which would wait for a person."""
+    rows = [f"{kind}/{i}.jpg,{kind}\n" for i, kind in enumerate(("cats", "dogs") * 6)]
+    Path("labels.csv").write_text("".join(["id,label\n", *rows]), encoding="utf-8")
+
 
 SHORT = {
+    "explorer.serve._run": label_a_few,
+    "explorer.serve._listening": lambda _, real=serve._listening: real(0),
     "config.auto.photographs": lambda *given, epochs=None, **more: photographs(*given, epochs=1, **more),
     "training.trainer.TRIED": 2,
     "evaluation.published.MOST": 8,

@@ -16,9 +16,9 @@ COMMANDS = "".join(re.findall(r"^```sh\n(.*?)^```$", README, re.DOTALL | re.MULT
 
 @pytest.fixture
 def place(tmp_path, draw):
-    for i in range(48):
-        (tmp_path / f"photos/{i % 2}").mkdir(parents=True, exist_ok=True)
-        Image.fromarray(draw(20, 24, i)).save(tmp_path / f"photos/{i % 2}/{i}.jpg")
+    for i, kind in enumerate(("cats", "dogs") * 24):
+        (tmp_path / f"photos/{kind}").mkdir(parents=True, exist_ok=True)
+        Image.fromarray(draw(20, 24, i)).save(tmp_path / f"photos/{kind}/{i}.jpg")
     return tmp_path
 
 

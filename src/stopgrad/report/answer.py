@@ -225,6 +225,8 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
     if not run.summary:
         yield Step("If the run was stopped, continue it.", f"stopgrad adapt --resume --out {quote(folder)}")
         return
+    if not finite(run.summary.get("knn")):
+        yield Step("Label a few images, to classify all.", f"stopgrad label {quote(folder)}")
     yield from _using(run, folder)
     share = _part(run.summary, "adapted").get("published_share") or 0
     if 0 < share < REPLACEABLE and not run.settings.get("fast"):
