@@ -6,6 +6,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+import onnx
 import onnxruntime
 import torch
 from onnxruntime.quantization import QuantType, quantize_dynamic
@@ -29,7 +30,9 @@ def compared(folder: Path, fast: Path, student: Path) -> Iterator[tuple[str, dic
         command("pretrain", "--data", folder, *taught, "--time", "2m", "--out", student)
     quick, small = (sg.load_encoder(run).to(memory_format=torch.channels_last) for run in (fast, student))
     sg.export(fast, "onnx", fast / "onnx")
-    quantize_dynamic(fast / "onnx/model.onnx", fast / "int8.onnx", weight_type=QuantType.QUInt8)
+    model = onnx.load(fast / "onnx/model.onnx")
+    model.graph.ClearField("value_info")  # the quantiser transposes weights, but not their recorded shapes
+    quantize_dynamic(model, fast / "int8.onnx", ["Conv"], weight_type=QuantType.QUInt8)
     ways = {
         "`--fast`": (quick, quick),
         "`--fast`, ONNX Runtime": (quick, _session(fast / "onnx/model.onnx")),
