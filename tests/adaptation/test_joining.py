@@ -33,6 +33,12 @@ def test_few_images_erase_no_direction_of_the_published_vector():
     assert strengths[-1] > 0.3 * strengths[0]
 
 
+def test_standardising_on_few_images_does_not_magnify_new_ones():
+    seen, new = torch.randn(2, 60, 220)
+    head = joined(seen[:, :20], seen[:, None, 20:], 0.7, 256)
+    assert (head(new).std(0) / head(seen).std(0)).max() < 3
+
+
 def test_what_the_views_change_is_taken_out_of_the_published_vector():
     published = torch.randn(1000, 1, 4).repeat(1, 2, 1)
     published[:, 1, 0] = torch.randn(1000)

@@ -11,6 +11,8 @@ from stopgrad.parts.predictors.fixed_point import PairMoments
 
 RIDGE, POWER = 0.7, 2.25
 """The solver's weighting for the published vectors. It changes them only mildly."""
+ORDERED = 16
+"""Number of leading features of the result that are principal components."""
 PRIOR = 50
 """All directions of the published vectors are kept, as if so many more images varied evenly in them."""
 
@@ -38,7 +40,7 @@ def joined(solved: Tensor, published: Tensor, share: float, width: int) -> Head:
     weight = weighted(_refining(published, nearest(plain, plain, torch.arange(len(plain)))))
     unseen = weight[modes:] * deviation(own) * (PRIOR / own.shape[1]) ** 0.5
     axes = _principal_axes(torch.cat([(both - centre) @ weight, unseen]), width)
-    return Head(centre, weight @ axes, torch.zeros(axes.shape[1]))
+    return Head(centre, weight @ _evened(axes), torch.zeros(axes.shape[1]))
 
 
 def deviation(vectors: Tensor) -> float:
@@ -57,6 +59,17 @@ def _refining(published: Tensor, neighbours: Tensor) -> Tensor:
     evenly = own.mean(0) + deviation(own) * torch.cat([torch.eye(width), -torch.eye(width)])
     moments.add(evenly, evenly, 2 * PRIOR / len(evenly))
     return moments.solve(RIDGE, POWER).weight.float()
+
+
+def _evened(axes: Tensor) -> Tensor:
+    """Rotate the later axes into each other, which changes no distance.
+
+    Few images hardly vary along the last ones, so standardising would magnify these in all other images.
+    """
+    if (count := axes.shape[1] - ORDERED) < 2:
+        return axes
+    rotation = torch.linalg.qr(torch.randn(count, count, generator=torch.Generator().manual_seed(0))).Q
+    return torch.cat([axes[:, :ORDERED], axes[:, ORDERED:] @ rotation], dim=1)
 
 
 def _principal_axes(rows: Tensor, most: int) -> Tensor:
