@@ -57,7 +57,7 @@ def test_only_a_long_pass_starts_processes(workers, many, by, monkeypatch):
 
 
 def test_ranks_share_the_processors_of_their_machine(monkeypatch):
-    monkeypatch.setattr(loaders, "processors", lambda: 32)
+    monkeypatch.setattr("stopgrad.data.sources.parallel.processors", lambda: 32)
     monkeypatch.setenv("LOCAL_WORLD_SIZE", "4")
     assert (workers_for(PART), workers_for(PART, 0)) == (8, 0)
 

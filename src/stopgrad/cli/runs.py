@@ -203,9 +203,9 @@ def embed(
     data: Data = None,
     data_dir: DataDir = None,
     part: Annotated[
-        Literal["train", "val", "test", "all"],
-        typer.Option(help="Part of a named data set, or of the run's own images."),
-    ] = "test",
+        Literal["train", "val", "test", "all"] | None,
+        typer.Option(help="Part of a named data set, or of the run's own images. Default: test."),
+    ] = None,
     layer: Annotated[
         Literal["h", "z"],
         typer.Option(
@@ -223,7 +223,7 @@ def embed(
         bool, typer.Option("--fast", help="Decode large JPEGs at a smaller size. Changes vectors a little.")
     ] = False,
     distributed: Annotated[
-        bool, typer.Option(help="Under torchrun, share the work among the processes.")
+        bool, typer.Option(help="Under torchrun or srun, share the work among the processes.")
     ] = True,
     thumbnails: Annotated[
         bool, typer.Option("--thumbnails", help="Add small pictures to a .parquet file, for embedding-atlas.")

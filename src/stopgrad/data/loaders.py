@@ -1,6 +1,5 @@
 """Read image files ahead of the network that needs them, in threads or in worker processes."""
 
-import os
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -12,7 +11,7 @@ import torch
 from torch.utils.data import DataLoader, Dataset
 
 from stopgrad.data.sources import FilePart, processes
-from stopgrad.data.sources.parallel import SHORT, processors
+from stopgrad.data.sources.parallel import SHORT, own_processors
 from stopgrad.errors import UsageError
 
 Task = TypeVar("Task")
@@ -27,11 +26,7 @@ MANY, WORTH_PROCESSES = 20_000, 20.0
 def workers_for(part: FilePart, workers: int | None = None) -> int:
     """Return ``workers``, or else the part's own number, or else this rank's share of the processors."""
     workers = part.workers if workers is None else workers
-    if workers is not None:
-        return workers
-    ranks = int(os.environ.get("LOCAL_WORLD_SIZE") or os.environ.get("SLURM_NTASKS_PER_NODE") or 1)
-    bound = "LOCAL_WORLD_SIZE" not in os.environ and "SLURM_CPUS_PER_TASK" in os.environ
-    return processors() if bound else max(1, processors() // ranks)
+    return own_processors() if workers is None else workers
 
 
 class Loader(Generic[Task, Result]):

@@ -12,8 +12,10 @@ import torch
 from torch import Tensor
 
 from stopgrad import progress
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.views import scaled
 from stopgrad.devices import send
+from stopgrad.embedding.pieces import RECORD, Records
 from stopgrad.embedding.squares import Seen, Squares
 from stopgrad.errors import ReadFailure
 from stopgrad.evaluation.measures import Embedder
@@ -32,17 +34,18 @@ class Round(NamedTuple):
     ``failure`` is the error that ended the round. What was computed before it is still worth saving.
     """
 
-    new: list[Seen]
+    new: Records
     vectors: Floats
-    recognised: list[Seen]
+    recognised: Records
     unreadable: dict[int, str]
     failure: ReadFailure | None
 
 
 class Rounds:
-    """Embeds the images of ``squares``."""
+    """Embeds the images of ``squares``. ``keys`` are those of all images of its part."""
 
-    def __init__(self, loaded: LoadedRun, layer: Layer, squares: Squares) -> None:
+    def __init__(self, loaded: LoadedRun, layer: Layer, squares: Squares, keys: Ints) -> None:
+        self._keys = keys
         self._network, self._embedder = loaded.network(layer), loaded.embedder
         self._recognised: list[Seen] = []
         self._unreadable: dict[int, str] = {}
@@ -64,13 +67,16 @@ class Rounds:
         except ReadFailure as error:
             failure = error
         joined = np.concatenate(vectors) if new else np.empty((0, 0), np.float32)
-        made = Round(new, joined, self._recognised, self._unreadable, failure)
+        made = Round(self._records(new), joined, self._records(self._recognised), self._unreadable, failure)
         self._recognised, self._unreadable = [], {}
         return made
 
     def close(self) -> None:
         """Stop the readers."""
         self._read.close()
+
+    def _records(self, images: list[Seen]) -> Records:
+        return np.array([(self._keys[row], content, cut, loss) for row, content, cut, loss in images], RECORD)
 
     def _batched(self, left: int) -> Iterator[tuple[list[Seen], Tensor]]:
         """Yield images and their pixels. While a batch fills, it yields none, so that a round can end."""

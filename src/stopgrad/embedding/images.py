@@ -1,6 +1,7 @@
 """The images to embed, and what the file says about each."""
 
 import hashlib
+import logging
 import os
 from dataclasses import dataclass
 from typing import Literal
@@ -28,6 +29,8 @@ from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Rows
 
+log = logging.getLogger(__name__)
+
 PartName = Literal["train", "val", "test", "all"]
 
 
@@ -46,8 +49,12 @@ class Images:
     partition: Partition | None = None
 
     @classmethod
-    def find(cls, settings: DataSettings, named: bool, part: PartName) -> "Images":
-        """Find all images of a folder that the user has ``named``, or else one part of the data."""
+    def find(cls, settings: DataSettings, named: bool, asked: PartName | None) -> "Images":
+        """Find all images of a folder that the user has ``named``, or else one part of the data.
+
+        If no part is ``asked`` for, it is the test part, with a warning for data that the user has named.
+        """
+        part = "test" if asked is None else asked
         if part not in (*PARTS, "all"):
             raise unknown("part", part, [*PARTS, "all"])
         if (named and not is_data_set(settings.name)) or (part == "all" and folder_of(settings)):
@@ -57,8 +64,11 @@ class Images:
             return cls._joined(dataset) if dataset.partition is None else cls._of_files(settings)
         images, notes = getattr(dataset, part), () if dataset.partition is None else dataset.partition.notes
         split = np.full(len(images), SPLIT_NAMES.index(part), np.int8)
-        which = f"these are only the images of the {part} part; choose another with --part, or --part all"
-        return cls(images, dataset.classes, split, dataset.skipped, (*notes, which), part)
+        counts = f"{len(images):,} of {sum(len(getattr(dataset, name)) for name in PARTS):,}"
+        which = f"only the images of the {part} part ({counts}); choose another with --part, or --part all"
+        if named and asked is None:
+            log.warning("%s: embedding %s", settings.name, which)
+        return cls(images, dataset.classes, split, dataset.skipped, (*notes, f"these are {which}"), part)
 
     @classmethod
     def _of_files(cls, settings: DataSettings) -> "Images":

@@ -1,13 +1,15 @@
 """The keys of a vector: numbers that change whenever its image, or the way to embed it, changes.
 
 The *key* of a file comes from its path, size and times, so it is known without reading the file. If no vector
-has that key, the file is read, and its *content key* may still find one.
+has that key, the file is read, and its *content key* may still find one. Images that share a file get
+these keys from the methods ``stamp`` and ``content`` of their store.
 """
 
 import hashlib
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 import numpy as np
 import torch
@@ -17,12 +19,12 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.failures import raise_if_machine
 from stopgrad.data.sources.parts import Files
-from stopgrad.progress import phase
+from stopgrad.data.sources.sharing import shared_map
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.version import VERSION
 
 NO_CONTENT = 0
-"""The content key of an image that is no file of its own: its key comes from its content already."""
+"""The content key of an image without a stamp: its key comes from its content already."""
 
 
 def fingerprint(
@@ -54,13 +56,10 @@ def keys_of(part: Part, how: bytes) -> Ints:
     Raises:
         ReadFailure: if a file is gone, or the machine cannot read it.
     """
-    keys = np.empty(len(part), np.int64)
-    with phase("Looking for changes", len(part), kept=False) as going:
-        for i in range(len(part)):
-            keys[i] = _number(how + _state(part, i))
-            if i % 1000 == 999:
-                going.advance(1000)
-    return keys
+    key, rows = partial(_key, part, how), range(len(part))
+    if isinstance(part, ArrayPart) or part.store.near is not None:
+        return np.fromiter(map(key, rows), np.int64)
+    return np.fromiter(shared_map(key, rows, "Looking for changes", part.workers), np.int64)
 
 
 def files_of(part: Part, i: int) -> list[str]:
@@ -70,12 +69,17 @@ def files_of(part: Part, i: int) -> list[str]:
     return []
 
 
-def content_key(files: list[str], how: bytes) -> int:
-    """Return the content key of the image in ``files``. Suffixes count, as they choose the decoder."""
-    described = how
+def content_key(part: Part, i: int, how: bytes) -> int:
+    """Return the content key of an image. Suffixes of files count, as they choose the decoder."""
+    if isinstance(part, FilePart) and (stamp := _stamp_in_store(part, i)):
+        return _number(how + (part.store.content(part.row(i)) if hasattr(part.store, "content") else stamp))
+    described, files = how, files_of(part, i)
     for path in files:
+        digest = hashlib.sha256()  # hashlib.file_digest clears a buffer that is larger than most tiles
         with _reading(path), open(path, "rb") as file:
-            described += hashlib.file_digest(file, "sha256").digest() + os.fsencode(os.path.splitext(path)[1])
+            while block := file.read(2**16):
+                digest.update(block)
+        described += digest.digest() + os.fsencode(os.path.splitext(path)[1])
     return _number(described) if files else NO_CONTENT
 
 
@@ -91,10 +95,20 @@ def stamps(files: list[str]) -> bytes:
     return b"\0".join(found)
 
 
+def _key(part: Part, how: bytes, i: int) -> int:
+    return _number(how + _state(part, i))
+
+
+def _stamp_in_store(part: FilePart, i: int) -> bytes | None:
+    return part.store.stamp(part.row(i)) if hasattr(part.store, "stamp") else None
+
+
 def _state(part: Part, i: int) -> bytes:
-    """Return the `stamps` of an image, or its content if it is no file of its own."""
+    """Return the stamp of an image, or its content if it has none."""
     if isinstance(part, ArrayPart):
         return part[i].numpy().tobytes()
+    if stamp := _stamp_in_store(part, i):
+        return stamp
     if files := files_of(part, i):
         return stamps(files)
     try:

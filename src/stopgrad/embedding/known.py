@@ -5,12 +5,15 @@ import os
 import shutil
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 
 import numpy as np
 import torch
 from torch import Tensor
 
 from stopgrad.data.sources import ArrayPart, Part
+from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.sharing import shared_map
 from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, fingerprint, keys_of
 from stopgrad.embedding.pieces import RECORD, Pieces, Records
 from stopgrad.embedding.squares import loss_of
@@ -65,15 +68,30 @@ def _records(part: Part, how: bytes, since: float) -> tuple[Tensor, Records]:
 
     Files get only a content key, so that `embed` still reads them and reports what is wrong with them.
     """
-    rows = [i for i in part.readable.tolist() if _is_unchanged(part, i, since)]
-    index = torch.tensor(rows, dtype=torch.int64)
+    rows = part.readable
+    content = partial(_content_since, part, how, since)
+    if isinstance(part, ArrayPart):
+        contents = list(map(content, rows.tolist()))
+    else:
+        contents = list(shared_map(content, rows.tolist(), "Keeping the vectors", part.workers))
+    rows = rows[torch.tensor([key is not None for key in contents], dtype=torch.bool)]
     records = np.zeros(len(rows), RECORD)
-    records["loss"] = np.reshape([loss_of(part, i) for i in rows], (-1, 2))
-    records["content"] = [content_key(files_of(part, i), how) for i in rows]
+    records["loss"] = np.reshape([loss_of(part, i) for i in rows.tolist()], (-1, 2))
+    records["content"] = [key for key in contents if key is not None]
     if (records["content"] == NO_CONTENT).any():
-        records["key"] = keys_of(part.take(index), how)
-    still = np.array([_is_unchanged(part, i, since) for i in rows], bool)
-    return index[still], records[still]
+        records["key"] = keys_of(part.take(rows), how)
+    return rows, records
+
+
+def _content_since(part: Part, how: bytes, since: float, i: int) -> int | None:
+    """Return the content key of an image; None if it has changed or was deleted."""
+    try:
+        key = content_key(part, i, how)
+    except (ReadFailure, UnreadableImage) as error:
+        if isinstance(error, ReadFailure) and _is_unchanged(part, i, since):
+            raise
+        return None
+    return key if _is_unchanged(part, i, since) else None
 
 
 def _is_unchanged(part: Part, i: int, since: float) -> bool:

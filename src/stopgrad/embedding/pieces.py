@@ -28,6 +28,7 @@ class Pieces:
 
     def __init__(self) -> None:
         self._files: dict[Path, Records] = {}
+        self._sorted: dict[By, tuple[Ints, Ints]] = {}
 
     def __len__(self) -> int:
         return sum(map(len, self._files.values()))
@@ -37,6 +38,13 @@ class Pieces:
         for file in sorted(folder.glob("*.piece")):
             if (records := load_records(file)) is not None:
                 self._files[file] = records
+        self._sorted.clear()
+
+    def copy(self) -> "Pieces":
+        """Return the pieces so far. Searching a copy that gets no new ones sorts the keys only once."""
+        other = Pieces()
+        other._files = dict(self._files)
+        return other
 
     def add(self, folder: Path, records: Records, vectors: Floats) -> None:
         """Save vectors (N, D) as a new piece, all or none."""
@@ -47,6 +55,7 @@ class Pieces:
             piece["vector"] = vectors
             save_array(file := folder / f"{uuid.uuid4().hex}.piece", piece)
             self._files[file] = records
+            self._sorted.clear()
 
     def records(self) -> Records:
         """Return all records."""
@@ -58,12 +67,15 @@ class Pieces:
 
     def find(self, keys: Ints, by: By = "key") -> Ints:
         """Return the position of each key in `records`, or -1."""
-        among = np.ascontiguousarray(self.records()[by])
+        if by not in self._sorted:
+            own = self.records()[by]
+            order = np.argsort(own)
+            self._sorted[by] = own[order], order
+        among, order = self._sorted[by]
         if not len(among):
             return np.full(len(keys), -1)
-        order = np.argsort(among)
-        places = order[np.searchsorted(among, keys, sorter=order).clip(max=len(among) - 1)]
-        return np.where(among[places] == keys, places, -1)
+        places = np.searchsorted(among, keys).clip(max=len(among) - 1)
+        return np.where(among[places] == keys, order[places], -1)
 
     def blocks(self, keys: Ints, by: By = "key") -> Iterator[Floats]:
         """Yield the vectors of ``keys`` in order, some megabytes at a time. All must have been saved."""
@@ -93,6 +105,8 @@ def load_records(file: Path) -> Records | None:
         records["key"] = array
     for name in {name for name, *_ in RECORD} & set(array.dtype.names or ()):
         records[name] = array[name]
+    if "content" not in (array.dtype.names or ()):  # its keys of images in shards came from their content
+        records["content"] = records["key"]
     return records
 
 

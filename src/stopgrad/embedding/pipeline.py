@@ -3,7 +3,6 @@
 Of several processes, each computes a share. Only the first one writes, so they need no common disk for that.
 """
 
-import signal
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from dataclasses import asdict
@@ -19,9 +18,8 @@ from stopgrad.data.sources.describe import crop_notes
 from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import fingerprint, keys_of
-from stopgrad.embedding.pieces import RECORD, Records
 from stopgrad.embedding.saved import AGAIN, Saved
-from stopgrad.embedding.squares import Seen, Squares
+from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
@@ -29,8 +27,8 @@ from stopgrad.progress import note, phase
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.runs.memory import freed_memory_kept
-from stopgrad.runs.processes import make_fabric, of_all, on_first, peers
-from stopgrad.runs.signals import noted_signals
+from stopgrad.runs.processes import found_once, make_fabric, of_all, on_first, peers, to_first
+from stopgrad.runs.signals import noted_signals, obey
 
 
 class NothingReadable(UsageError):
@@ -52,14 +50,14 @@ def run(
     if fabric is None or len(set(of_all(fabric, str(out)))) > 1:  # each process has a file of its own
         fabric = make_fabric("cpu", "fp32")
     with peers(fabric, AGAIN), ExitStack() as stack:
-        with phase("Finding the images", kept=False), fabric.rank_zero_first():
-            images = find()
+        with phase("Finding the images", kept=False):
+            images = found_once(fabric, find, find, lambda found: found.part)
         how = fingerprint(loaded, images.part, layer, precision, fast)
         if fabric.world_size > 1 and len(set(of_all(fabric, how + images.listing()))) > 1:
             raise UsageError("embed: the processes see different images or weights; give all the same files")
         saved = Saved(out)
         on_first(fabric, lambda: stack.enter_context(saved.locked()))
-        keys = keys_of(images.part, how) if fabric.is_global_zero else np.empty(0, np.int64)
+        keys = on_first(fabric, partial(keys_of, images.part, how))
         with phase("Looking for saved vectors", kept=False):
             missing = on_first(fabric, partial(saved.missing, keys, loaded.folder.known_vectors))
             contents = on_first(fabric, saved.pieces.contents)
@@ -69,7 +67,7 @@ def run(
         with (
             phase("Embedding", len(images.part), reused),
             freed_memory_kept(),
-            closing(Rounds(loaded, layer, squares)) as rounds,
+            closing(Rounds(loaded, layer, squares, keys)) as rounds,
         ):
             recognised, unreadable = _compute(rounds, len(missing), saved, keys, fabric)
         with phase("Writing the file", kept=False):
@@ -84,33 +82,30 @@ def _compute(
     """Save the vectors of ``left`` images. A signal or a failure to read waits for the saving.
 
     Returns:
-        How many images were recognised by their content, and why rows were unreadable.
+        In the first process, how many images were recognised by their content, and why rows were unreadable.
     """
     recognised, unreadable = 0, dict[int, str]()
 
-    def records(images: list[Seen]) -> Records:
-        return np.array([(keys[row], content, cut, loss) for row, content, cut, loss in images], RECORD)
-
-    def save(made: list[Round]) -> None:
+    def save(made: list[Round]) -> int:
+        nonlocal recognised
         for one in made:
-            saved.add(records(one.new), one.vectors)
-        saved.add_recognised(records([image for one in made for image in one.recognised]))
-
-    while left:
-        with noted_signals() as stops:
-            made = of_all(fabric, rounds.next(stops))
-            on_first(fabric, partial(save, made))
+            saved.add(one.new, one.vectors)
+            saved.add_recognised(one.recognised)
+            recognised += len(one.recognised)
+            unreadable.update(one.unreadable)
         for one in made:
             if one.failure is not None:
                 raise one.failure
-            recognised += len(one.recognised)
-            unreadable |= one.unreadable
-            left -= len(one.new) + len(one.recognised) + len(one.unreadable)
+        return sum(len(one.new) + len(one.recognised) + len(one.unreadable) for one in made)
+
+    while left:
+        with noted_signals() as stops:
+            made = to_first(fabric, rounds.next(stops))
+            left -= on_first(fabric, partial(save, made))
         if stops:
             if fabric.is_global_zero:
                 note(f"stopped after {len(keys) - left:,} of {len(keys):,} images; {AGAIN}")
-            signal.raise_signal(stops[0])
-            raise KeyboardInterrupt  # the signal had no effect, as SIGINT in a script's background job
+            obey(stops[0])
     return recognised, unreadable
 
 

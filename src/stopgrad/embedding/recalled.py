@@ -14,7 +14,7 @@ from torch import Tensor
 from stopgrad.data.sources import FilePart, Part, Skipped
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
-from stopgrad.embedding.keys import content_key, files_of, fingerprint
+from stopgrad.embedding.keys import content_key, fingerprint
 from stopgrad.embedding.pieces import Pieces
 from stopgrad.embedding.saved import Saved
 from stopgrad.evaluation.vector_files import rows_at_once
@@ -37,7 +37,7 @@ class Recalled:
         self._contents, how = np.empty(len(part), np.int64), fingerprint(loaded, part)
         with phase("Looking for saved vectors", len(part), kept=False) as going:
             for row in range(len(part)):
-                self._contents[row] = content_key(files_of(part, row), how)
+                self._contents[row] = content_key(part, row, how)
                 going.advance()
             self._pieces.collect(loaded.folder.known_vectors)
             for saved in Saved.below(loaded.folder.path):

@@ -40,7 +40,7 @@ class Saved:
 
     def __init__(self, out: Path) -> None:
         self.out, self.folder = out, out.with_name(f".{out.name}.stopgrad")
-        self.pieces = Pieces()
+        self.pieces, self._earlier = Pieces(), Pieces()
         self.backup: str | None = None
         self._stopped: Records = np.empty(0, RECORD)
 
@@ -80,6 +80,7 @@ class Saved:
             useful &= self.pieces.find(old["key"]) < 0
             for records, vectors in self._rows_of_output(old, useful):
                 self.add(records, vectors)
+        self._earlier = self.pieces.copy()
         return np.flatnonzero(self.pieces.find(keys) < 0)
 
     def add(self, records: Records, vectors: Floats) -> None:
@@ -88,8 +89,8 @@ class Saved:
             self.pieces.add(self.folder, records, vectors)
 
     def add_recognised(self, records: Records) -> None:
-        """Give new keys to the saved vectors that have the content keys of ``records``."""
-        for vectors in self.pieces.blocks(records["content"], "content") if len(records) else ():
+        """Give new keys to the vectors that `missing` has collected with the content keys of ``records``."""
+        for vectors in self._earlier.blocks(records["content"], "content") if len(records) else ():
             self.add(records[: len(vectors)], vectors)
             records = records[len(vectors) :]
 

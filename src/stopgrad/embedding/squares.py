@@ -99,7 +99,7 @@ class Squares:
     def _decode(self, part: FilePart, row: int) -> tuple[Pixels, Seen]:
         """Decode an image. One that has a vector is needed only to check its border and for damage."""
         before = stamps(files := files_of(part, row))
-        content, shrink = content_key(files, self.how), None
+        content, shrink = content_key(part, row, self.how), None
         if self.fast or self._has_vector(content):
             side = self.resize.before_trim(self.resize.before_crop(self.size))
             shrink = partial(shrink_to, -(-side // 2))  # it leaves twice the side that it is given

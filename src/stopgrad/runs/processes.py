@@ -2,11 +2,13 @@
 
 import logging
 import os
+import pickle
 import re
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import timedelta
+from functools import cache
 from typing import Any, TypeVar
 
 import torch
@@ -15,6 +17,8 @@ import torch.distributed as dist
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources.sharing import Team, helped_by
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.runs.fabric import DDPStrategy, Fabric, environments
 
@@ -27,8 +31,9 @@ RESUME = (
 )
 TIMEOUT = timedelta(minutes=30)
 """How long a process waits for the others before it gives up. This limit is for processes that hang: one that
-died is noticed at once, by its closed connection or by torchrun. The longest normal wait is for the first
-process, because it alone downloads or indexes the data."""
+died is noticed at once, by its closed connection or by torchrun."""
+PATIENCE = timedelta(hours=24)
+"""The same in `on_first`, where the first process may list, or write the vectors of, very many images."""
 
 
 def launch(settings: RunSettings | AdaptSettings) -> Fabric:
@@ -173,17 +178,62 @@ def _failed_message(error: RuntimeError) -> str | None:
 
 
 def on_first(fabric: Fabric, compute: Callable[[], Any]) -> Any:
-    """Return to all processes what the first one computes, or raise its `UsageError` in all."""
-    value, problem = None, None
-    if fabric.is_global_zero:
-        try:
+    """Return to all processes what the first one computes, or raise its `UsageError` in all.
+
+    While the others wait, they take their shares of any `shared_map`.
+    """
+    if fabric.world_size == 1:
+        return compute()
+    team = Team(_patient_group(dist.group.WORLD))
+    if not fabric.is_global_zero:
+        value, problem = team.help()
+        if problem is not None:
+            raise UsageError(problem)
+        return value
+    try:
+        with helped_by(team):
             value = compute()
-        except UsageError as error:
-            problem = str(error)
-    value, problem = fabric.broadcast((value, problem))
-    if problem is not None:
-        raise UsageError(problem)
+    except UsageError as error:
+        team.release((None, str(error)))
+        raise
+    team.release((value, None))
     return value
+
+
+@cache
+def _patient_group(world: dist.ProcessGroup) -> Any:
+    """Return a group of the same processes, with `PATIENCE` as its timeout."""
+    return dist.new_group(timeout=PATIENCE)
+
+
+def found_once(fabric: Fabric, asked: object, find: Callable[[], T], part_of: Callable[[T], Part]) -> T:
+    """Let the first process list the images, and send the result of ``find`` to the others.
+
+    They call it themselves afterwards if they were ``asked`` for other data, or if the images are in memory.
+    """
+    if fabric.world_size == 1:
+        return find()
+    same = len(set(of_all(fabric, (repr(asked), os.getcwd())))) == 1
+    found: list[T] = []
+
+    def packed() -> bytes | None:
+        with nullcontext() if same else helped_by(None):
+            found.append(find())
+        return pickle.dumps(found[0]) if same and isinstance(part_of(found[0]), FilePart) else None
+
+    sent = on_first(fabric, packed)
+    if sent is not None and not found:
+        with suppress(OSError):  # a data set of the hub may lie in a cache that only the first machine has
+            found.append(pickle.loads(sent))
+    return found[0] if found else find()
+
+
+def to_first(fabric: Fabric, own: T) -> list[T]:
+    """Return the value of each process to the first one, and an empty list to the others."""
+    values = [own] * fabric.world_size if fabric.is_global_zero else []
+    if fabric.world_size > 1:
+        dist.gather_object(own, values or None, dst=0)
+    return values
 
 
 def of_all(fabric: Fabric, own: T) -> list[T]:

@@ -4,6 +4,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
+from typing import NoReturn
 
 
 @contextmanager
@@ -26,3 +27,9 @@ def noted_signals() -> Iterator[list[int]]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+
+
+def obey(number: int) -> NoReturn:
+    """Give a noted signal its usual effect."""
+    signal.raise_signal(number)
+    raise KeyboardInterrupt  # the signal had no effect, as SIGINT in a script's background job

@@ -8,6 +8,7 @@ import hashlib
 import io
 import logging
 import os
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache, partial
@@ -26,15 +27,15 @@ from stopgrad.data.sources.decoding.failures import (
 )
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
-from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.sources.sharing import shared_map
 from stopgrad.errors import require
 from stopgrad.files import whole_file
 
 log = logging.getLogger(__name__)
 
 _VERSION = 7
-#: images checked between two writes of the cache: a killed process loses at most these results
-_AT_ONCE = 1 << 17
+#: the cache is written after so many seconds, but takes at most this share of the time
+_SECONDS, _SAVING = 30.0, 0.02
 _UNKNOWN = -1
 _GONE, _FORBIDDEN = "not accessible: no such file", "not accessible: permission denied"
 """Reasons that can end while the file stays the same. Such files are checked every time."""
@@ -43,7 +44,11 @@ Ints = NDArray[np.int64]
 
 
 class Store(Protocol):
-    """Encoded images by row. Any number of processes may read them."""
+    """Encoded images by row. Any number of processes may read them, and get the store by pickle.
+
+    Two optional methods return bytes by which `embed` knows an image: ``stamp(row)`` changes with the image
+    and does not read it; ``content(row)`` stays the same when it moves.
+    """
 
     @property
     def place(self) -> str:
@@ -113,23 +118,25 @@ class Checks:
         for row in [row for row, reason in self.reasons.items() if reason in (_GONE, _FORBIDDEN)]:
             self.height[row] = _UNKNOWN
             del self.reasons[row]
-        fresh = np.flatnonzero(self.height == _UNKNOWN)
-        for start in range(0, len(fresh), _AT_ONCE):
-            rows = fresh[start : start + _AT_ONCE].tolist()
-            several = (
-                f" ({start // _AT_ONCE + 1} of {-(-len(fresh) // _AT_ONCE)})" if len(fresh) > _AT_ONCE else ""
-            )
-            found = in_parallel(partial(_look, store), rows, title + several, workers)
-            for row, size in zip(rows, found, strict=True):
-                if isinstance(size, str):
-                    self.unreadable(row, size)
-                else:
-                    self.height[row], self.width[row], form, groups = size
-                    if groups:
-                        self.groups[row] = groups
-                    if form != COLOUR:
-                        self.forms[row] = form
+        rows, due = np.flatnonzero(self.height == _UNKNOWN).tolist(), time.monotonic() + _SECONDS
+        for row, found in zip(rows, shared_map(partial(_look, store), rows, title, workers), strict=True):
+            # the file may be missing only on the machine that has checked it
+            self._record(row, _look(store, row) if found in (_GONE, _FORBIDDEN) else found)
+            if (began := time.monotonic()) > due:
+                save()
+                due = began + max(_SECONDS, (time.monotonic() - began) / _SAVING)
+        if rows:
             save()
+
+    def _record(self, row: int, found: Header | str) -> None:
+        if isinstance(found, str):
+            self.unreadable(row, found)
+            return
+        self.height[row], self.width[row], form, groups = found
+        if groups:
+            self.groups[row] = groups
+        if form != COLOUR:
+            self.forms[row] = form
 
     def columns(self) -> Columns:
         """Return the results as arrays, for :meth:`of_columns`."""

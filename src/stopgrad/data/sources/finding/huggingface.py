@@ -12,6 +12,7 @@ With ``data.streaming``, the training images are read in the order of their file
 all of them first (:class:`Stream`).
 """
 
+import hashlib
 import io
 import logging
 import os
@@ -154,6 +155,7 @@ class Splits:
         self._data = only[0] if len(only) == 1 else library.concatenate_datasets(only)
         self._names = list(splits)
         self._starts = np.cumsum([0, *(len(data) for data in only)])
+        self._stamp = _stamp_of(list(splits.values()), column)
 
     def __len__(self) -> int:
         return int(self._starts[-1])
@@ -166,6 +168,33 @@ class Splits:
     def open(self, row: int) -> str | io.BytesIO:
         """The image's bytes, or its path; `UnreadableImage` if the row has none."""
         return _encoded(self._data[row][self._column])
+
+    def stamp(self, row: int) -> bytes | None:
+        """Return what changes with the image, without reading it; None if rows only name their files."""
+        return self._stamp and b"%d %s" % (row, self._stamp)
+
+    def content(self, row: int) -> bytes:
+        """Return the encoded image of a row that has a `stamp`."""
+        source = self.open(row)
+        if isinstance(source, str):
+            raise UnreadableImage("empty file")
+        return source.read()
+
+
+def _stamp_of(splits: list[Any], column: str) -> bytes | None:
+    """Return a hash of the state of the splits' files; None unless these hold the bytes of all images."""
+    types = require("pyarrow", "data").types
+    states: list[object] = [column]
+    for data in splits:
+        cells = data.data.column(column)
+        if types.is_struct(cells.type) and (place := cells.type.get_field_index("bytes")) >= 0:
+            cells = cells.flatten()[place]
+        if not data.cache_files or not types.is_binary(cells.type) or cells.null_count:
+            return None
+        for file in data.cache_files:
+            info = os.stat(path := os.path.abspath(file["filename"]))
+            states.append((data._fingerprint, path, info.st_size, info.st_mtime_ns, info.st_ctime_ns))
+    return hashlib.sha256(repr(states).encode()).digest()
 
 
 def _find_rows(place: str, splits: dict[str, tuple[str, Any]], settings: DataSettings) -> Found:

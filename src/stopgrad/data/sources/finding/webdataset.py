@@ -19,9 +19,12 @@ import os
 import re
 import tarfile
 from array import array
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from glob import glob, has_magic
+from itertools import accumulate
 from pathlib import Path
 
 import numpy as np
@@ -36,6 +39,7 @@ from stopgrad.data.sources.decoding.failures import (
 )
 from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.sharing import shared_map
 from stopgrad.errors import ReadFailure, UsageError, require
 
 log = logging.getLogger(__name__)
@@ -59,7 +63,7 @@ def find_webdataset(settings: DataSettings) -> Found:
         )
     pattern = str(settings.dir)
     paths = find_shards(pattern)
-    shards = [_shard(path, f"{i} of {len(paths)}", settings) for i, path in enumerate(paths, 1)]
+    shards = list(shared_map(partial(_shard, settings=settings), paths, "Listing the shards", workers=0))
     store = Shards(pattern, shards)
     checks, skipped = Checks.none(len(store)), []
     for shard, start in zip(shards, store.starts.tolist(), strict=True):
@@ -109,6 +113,7 @@ class _Shard:
     labels: Texts
     checks: Checks
     broken: str = ""  # why the rest of the shard is missing
+    stamp: bytes = b""  # size, times and path of the file before it was listed
 
 
 class Shards:
@@ -121,16 +126,16 @@ class Shards:
         self._paths = [shard.path for shard in shards]
         self._called = _below_all(self._paths)
         self._names = [shard.names for shard in shards]
-        counts = [len(names) for names in self._names]
+        self._stamps = [shard.stamp for shard in shards]
+        self._starts = [0, *accumulate(map(len, self._names))]
         # tensors are shared with worker processes, both forked and spawned ones
-        self._starts = torch.tensor([0, *counts]).cumsum(0)
         self._offset = torch.cat([torch.from_numpy(shard.offset) for shard in shards])
         self._size = torch.cat([torch.from_numpy(shard.size) for shard in shards])
 
     @property
     def starts(self) -> Ints:
         """The first row of each shard, int64 (shards,)."""
-        return self._starts[:-1].numpy()
+        return np.array(self._starts[:-1], np.int64)
 
     def __len__(self) -> int:
         return len(self._offset)
@@ -156,9 +161,17 @@ class Shards:
         """Return the shard of an image, and where it begins in there."""
         return self._paths[self._find(row)[0]], int(self._offset[row])
 
+    def stamp(self, row: int) -> bytes:
+        """Return what changes with the image, without reading it."""
+        return b"%d %s" % (self._offset.numpy()[row], self._stamps[self._find(row)[0]])
+
+    def content(self, row: int) -> bytes:
+        """Return the encoded image."""
+        return self.open(row).read()
+
     def _find(self, row: int) -> tuple[int, int]:
-        shard = int(torch.searchsorted(self._starts, row, right=True)) - 1
-        return shard, row - int(self._starts[shard])
+        shard = bisect_right(self._starts, row) - 1
+        return shard, row - self._starts[shard]
 
 
 def _below_all(paths: Sequence[str]) -> list[str]:
@@ -190,7 +203,7 @@ def _tell_of_unlabelled(store: Shards, rows: Ints, images: int, label: str | Non
 # ---- the index of a shard
 
 
-def _shard(path: str, number: str, settings: DataSettings) -> _Shard:
+def _shard(path: str, settings: DataSettings) -> _Shard:
     """Return the samples of a shard, from the cache if the shard has not changed."""
     info = os.stat(path)
     key = "\0".join([os.path.realpath(path), settings.image or "", settings.label or "", str(settings.rules)])
@@ -215,9 +228,9 @@ def _shard(path: str, number: str, settings: DataSettings) -> _Shard:
         }
         write_cache("shard", key, columns)
 
-    title = f"Checking images, shard {number}"
-    shard.checks.complete(Shards(path, [shard]), title, settings.workers, save)
-    return shard
+    shard.checks.complete(Shards(path, [shard]), "Checking images", settings.workers, save)
+    state = (info.st_size, info.st_mtime_ns, info.st_ctime_ns, os.fsencode(os.path.abspath(path)))
+    return replace(shard, stamp=b"%d %d %d %s" % state)
 
 
 @dataclass

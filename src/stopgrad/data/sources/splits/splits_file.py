@@ -20,8 +20,8 @@ from stopgrad.data.sources.decoding.failures import (
 )
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
-from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.parts import Files
+from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.splits.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, Partition, split_by_row
 from stopgrad.errors import ReadFailure, UsageError
@@ -187,7 +187,7 @@ def checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
     """Return the checksums of files. Those of other images are 0: they would have to be read whole."""
     if not isinstance(store, Files):
         return np.zeros(len(rows), np.int64)
-    sums = in_parallel(partial(_of_row, store), rows.tolist(), "Computing checksums", workers)
+    sums = shared_map(partial(_of_row, store), rows.tolist(), "Computing checksums", workers)
     return np.fromiter(sums, np.int64)
 
 

@@ -1,0 +1,109 @@
+"""The jobs that hand a run's encoder to other programs."""
+
+import os
+from pathlib import Path
+from typing import Any
+
+from stopgrad.data.sources import (
+    DataSettings,
+    load_all,
+)
+from stopgrad.data.sources.decoding.failures import FileForbidden
+from stopgrad.data.sources.finding.data_names import data_name, folder_of
+from stopgrad.errors import ReadFailure, UsageError, local_output, names_checked
+from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
+from stopgrad.jobs.arguments import data_settings
+from stopgrad.networks.adapted import ADAPTED
+from stopgrad.progress import display
+from stopgrad.report.answer import student_command
+from stopgrad.run import Run, RunFolder
+from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.stored.exports import export_files
+
+
+@names_checked()
+def export(
+    run: str | Path,
+    format: Format = "safetensors",
+    out: str | Path | None = None,
+    data: str | Path | None = None,
+) -> dict[str, Any]:
+    """Write a run's encoder in a format for other programs, and check the files by reading them back.
+
+    Args:
+        run: a run folder, for the encoder that the run chose at its end; or one of its checkpoints.
+        format: "safetensors" for `load_encoder`, and for timm and transformers if timm has the architecture;
+            "timm", the same files, or an error if timm lacks the architecture; "torch" (a torch.export
+            program) or "onnx".
+        out: folder to write to; by default ``exported`` in the run folder.
+        data: a folder of images for which the export's example is written and checked; by default the run's.
+
+    Raises:
+        UsageError: if the format cannot hold the architecture, or the check fails.
+    """
+    local_output(out)
+    loaded = load_run(Path(run), "cpu")
+    if format == "timm" and loaded.encoder.settings.name.startswith(ADAPTED):
+        command = student_command(Run(loaded.folder.path), str(loaded.folder.path))
+        raise UsageError(
+            "export format 'timm': timm cannot build an adapted encoder; choose safetensors, torch or onnx, "
+            f"or teach it to a network of timm: {command}"
+        )
+    info = {
+        "mean": loaded.facts.mean,
+        "std": loaded.facts.std,
+        "method": loaded.settings.method,
+        "reading": loaded.reading,
+    }
+    folder = Path(out) if out is not None else loaded.folder.exported
+    written = export_encoder(loaded.encoder, folder, format, info, _example_files(loaded, data))
+    return {
+        "run": str(run),
+        "format": format,
+        "model": str(written.model),
+        "description": str(written.description),
+        "max_difference": written.max_difference,
+        "notes": written.notes(),
+    }
+
+
+def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Path]:
+    """Return some files of a folder. The run's own may be gone or forbidden, which is no error."""
+    folder = folder_of(DataSettings(name=data_name(data)) if data else loaded.settings.data)
+    try:
+        if folder is None or not os.path.isdir(folder):
+            raise UsageError(f"--data {data}: not a folder of images")
+        with display(False), data_settings(loaded, data, None, None) as settings:
+            return sample_files(load_all(settings).images)
+    except UsageError as error:
+        of_machine = isinstance(error, ReadFailure) and not isinstance(error, FileForbidden)
+        if data is not None or of_machine:
+            raise
+        return []
+
+
+@names_checked()
+def load_encoder(path: str | Path) -> PretrainedEncoder:
+    """Load a trained encoder, ready to use: in eval mode, on the CPU, with its ``transform``.
+
+        encoder = sg.load_encoder("runs/mine")
+        vectors = encoder(encoder.transform("photo.jpg")[None])
+
+    Args:
+        path: a run folder, for the encoder that the run exported; or the folder or weights file that
+            `export` wrote as "safetensors" or "timm".
+
+    Raises:
+        UsageError: if ``path`` holds no encoder, or a damaged one.
+    """
+    path = Path(path)
+    if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
+        return read_encoder(path)
+    if not RunFolder(path).config.is_file():
+        raise UsageError(
+            f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
+        )
+    loaded = load_run(path, "cpu")
+    encoder, facts = loaded.encoder, loaded.facts
+    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
+    return PretrainedEncoder(encoder, transform)

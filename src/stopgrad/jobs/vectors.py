@@ -1,0 +1,147 @@
+"""The jobs that pass images through a run's encoder."""
+
+import logging
+from collections.abc import Mapping
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from stopgrad.config.auto import Precision
+from stopgrad.data.sources import (
+    DataSettings,
+    listed_once,
+    load_dataset,
+)
+from stopgrad.embedding import pipeline as embedding
+from stopgrad.embedding.images import Images, PartName
+from stopgrad.errors import UsageError, local_output, names_checked
+from stopgrad.evaluation.probes import probe_with_copies
+from stopgrad.evaluation.vectors import check_suffix
+from stopgrad.jobs.arguments import Data, data_settings
+from stopgrad.progress import display
+from stopgrad.run import Run
+from stopgrad.runs.images import what_was_read
+from stopgrad.runs.loading import Layer, LoadedRun, load_run
+from stopgrad.runs.processes import cluster, connect
+from stopgrad.runs.seen_labels import without_few_labels, without_seen
+
+log = logging.getLogger(__name__)
+
+
+@names_checked()
+def probe(
+    run: str | Path,
+    data: Data = None,
+    data_dir: str | Path | None = None,
+    device: str = "auto",
+    *,
+    labels: str | Path | None = None,
+) -> dict[str, Any]:
+    """Evaluate a run's encoder with kNN and linear probes, on the run's data or on another labelled set.
+
+    ``data`` and ``labels`` are as for `adapt`. The run's own images keep their splits. Test images whose
+    labels the encoder has seen are left out, and counted in ``seen``. It then gets no probes with few labels.
+
+    Raises:
+        UsageError: if the run, the data or the labels are missing.
+    """
+    loaded = load_run(Path(run), device)
+    with listed_once(), data_settings(loaded, data, data_dir, labels) as settings:
+        dataset = load_dataset(settings).with_labelled(loaded.settings.evaluation.labelled)
+    read, skipped = what_was_read(dataset), [asdict(file) for file in dataset.skipped]
+    if dataset.probe.labels is None or dataset.test.labels is None:
+        why = f" ({'; '.join(read['notes'])})" if read and read["notes"] else ""
+        raise UsageError(
+            f"probe: {settings.name} has no labels{why}; sort its images into one folder per class, or add "
+            "--labels FILE"
+        )
+    unseen = without_seen(loaded, settings, dataset)
+    figures = probe_with_copies(loaded.encoder, loaded.embedder, unseen, loaded.settings.evaluation)
+    if Run(loaded.folder.path).labelled_ids:
+        figures = without_few_labels(figures)
+        figures |= {"seen": len(dataset.test) - len(unseen.test), "test_images": len(unseen.test)}
+    about = {"run": str(run), "data": settings.name, "step": loaded.step}
+    return {
+        **about,
+        **figures,
+        "read": what_was_read(dataset, loaded.embedder.resize.fit),
+        "skipped": skipped,
+    }
+
+
+@names_checked()
+def embed(
+    run: str | Path,
+    out: str | Path,
+    data: Data = None,
+    data_dir: str | Path | None = None,
+    *,
+    labels: str | Path | None = None,
+    part: PartName | None = None,
+    layer: Layer = "h",
+    device: str = "auto",
+    precision: Precision = "fp32",
+    quiet: bool = False,
+    fast: bool = False,
+    distributed: bool = False,
+    thumbnails: bool = False,
+) -> dict[str, Any]:
+    """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths, labels and splits.
+
+    A second call embeds only the images that are new or have changed, or that a stopped call did not reach.
+
+    Args:
+        run: a run folder, for the encoder that the run exported; or one of its checkpoints.
+        out: file to write. After an error there is no partial file.
+        data: a folder, whose images are all embedded, or the name of a data set; by default the run's data.
+        data_dir: folder with the archive of a named data set.
+        labels: a table of labels, as for `adapt`. Images without one get the label -1.
+        part: which part of a named data set or of the run's data, or "all"; by default "test".
+        layer: "h" for the encoder's features, "z" for the projections.
+        device: "auto", "cpu", "cuda" or "mps".
+        precision: "fp32", or "bf16", which is faster on some machines but keeps only about three digits.
+        quiet: whether to hide the progress.
+        fast: whether to decode large JPEGs at a smaller size, which changes their vectors a little.
+        distributed: whether the processes of torchrun or srun share the work. All must then make this call.
+        thumbnails: whether a .parquet file gets a small JPEG of each image, in the column ``image``.
+
+    Returns:
+        The number of ``images``, how many vectors were ``reused``, their ``width``, and the ``skipped``
+        files. ``backup`` names the earlier output if it was kept, because it had more or other images.
+        Of processes that share the work, all but the first return an empty dictionary.
+
+    Raises:
+        UsageError: for a wrong suffix, a missing run, or a folder without readable images.
+    """
+    local_output(out)
+    path = Path(out)
+    check_suffix(path)
+    if thumbnails and path.suffix.lower() != ".parquet":
+        raise UsageError("--thumbnails: needs an --out that ends in .parquet")
+    if path.is_dir():
+        raise UsageError(f"--out {path}: is a directory; choose the name of a file")
+    fabric = connect(device, precision) if distributed and _has_peers() else None
+    loaded = load_run(Path(run), device, precision, fabric)
+    named = "name" in data if isinstance(data, Mapping) else data is not None
+    with display(not quiet), listed_once(), data_settings(loaded, data, data_dir, labels) as settings:
+        find = partial(Images.find, settings, named, part)
+        counts = embedding.run(
+            loaded, find, path, fabric, layer=layer, precision=precision, fast=fast, thumbnails=thumbnails
+        )
+    return counts and {"run": str(run), "out": str(path), "layer": layer, **counts}
+
+
+def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:
+    """Find all images of ``data``, read as the run's were. Also return the settings that were used."""
+    with listed_once(), data_settings(loaded, data, None, None) as settings:
+        return settings, Images.find(settings, named=True, asked="all")
+
+
+def _has_peers() -> bool:
+    """Whether torchrun or srun has started several processes that can share the work."""
+    try:
+        return bool(cluster().world_size() > 1)
+    except UsageError as error:  # tasks that each have their own images and output need no connection
+        log.warning("%s to share the work", error)
+        return False
