@@ -9,9 +9,18 @@ from difflib import get_close_matches
 from importlib.metadata import PackageNotFoundError, requires
 from types import ModuleType
 
+# A `Path` keeps only one of the two slashes. Then only usual schemes count, because hf:/folder is no URL.
+_SCHEME = r"(?:[a-z0-9]{2}://|\b(?:s3a?|gc?s|az|abfss?|https?|s?ftp):[/\\](?!/))"
+# A password may have slashes. Azure's CONTAINER@ACCOUNT is no secret.
+_USER = re.compile(rf"({_SCHEME})(?:[^\s/\\:]*:\S*@|[^\s/\\]+@(?!\w+\.(?:dfs|blob)\.core\.))", re.IGNORECASE)
+_QUERY = re.compile(rf"({_SCHEME}[^\s?]*\?)[\w.-]+=\S*[^\s:]", re.IGNORECASE)
+
 
 class UsageError(ValueError):
     """Bad input. The command line prints the message as one line and exits with status 2."""
+
+    def __init__(self, *args: object) -> None:
+        super().__init__(*(without_credentials(arg) if isinstance(arg, str) else arg for arg in args))
 
 
 class PeerLost(RuntimeError):
@@ -20,6 +29,14 @@ class PeerLost(RuntimeError):
 
 class ReadFailure(UsageError):
     """The machine could not read an image: its disk failed, its folder is gone, or memory ran out."""
+
+
+class FileGone(ReadFailure):
+    """One file has been deleted. Its folder is still there, with other files."""
+
+
+class FileForbidden(ReadFailure):
+    """The user may not read a file."""
 
 
 class MissingExtra(UsageError):
@@ -67,10 +84,39 @@ def names_checked() -> Iterator[None]:
         ) from None
 
 
-def local_output(out: object) -> None:
+def is_url(place: object) -> bool:
+    """Whether a string is a URL, or a `Path` was made from one."""
+    return re.match(r"[A-Za-z][A-Za-z0-9+.-]+:[/\\]", str(place)) is not None
+
+
+def without_credentials(text: str) -> str:
+    """Hide the user, the password and the query of each URL in a text.
+
+    >>> without_credentials("s3://key:se/cret@bucket/a.png az://box/a.csv?sig=secret")
+    's3://***@bucket/a.png az://box/a.csv?***'
+    """
+    return _QUERY.sub(r"\1***", _USER.sub(r"\1***@", text))
+
+
+def refuse_credentials(place: object) -> None:
+    """Raise `UsageError` for a URL with credentials, which would be stored with the settings of a run."""
+    if without_credentials(str(place)) != str(place):
+        raise UsageError(
+            f"{place}: a URL must not hold credentials; set them as for the provider's own client, for "
+            "example with AWS_PROFILE"
+        )
+
+
+def local_output(out: object, flag: str = "--out") -> None:
     """Raise `UsageError` if an output is a URL, which would become a local folder such as ``s3:``."""
-    if re.match(r"[A-Za-z][A-Za-z0-9+.-]+:[/\\]", str(out)):  # a `Path` has only one of the two slashes
-        raise UsageError(f"--out {out}: cannot write to a URL; give a path on this machine")
+    if is_url(out):
+        raise UsageError(f"{flag} {out}: cannot write to a URL; give a path on this machine")
+
+
+def local_input(path: object) -> None:
+    """Raise `UsageError` if a file that must be on this machine is named by a URL."""
+    if is_url(path):
+        raise UsageError(f"{path}: cannot read this from a URL; copy it to this machine")
 
 
 def first_line(error: Exception) -> str:

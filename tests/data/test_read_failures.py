@@ -35,7 +35,7 @@ def fail_reading(patch, error, after=0):
                 raise error
             return super().readinto(buffer)
 
-    patch.setattr(failures, "open", lambda path, *_, **__: Failing(path), raising=False)
+    patch.setattr(failures, "open_raw", Failing)
     return reads
 
 

@@ -5,9 +5,11 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
+from contextlib import nullcontext
 from typing import Any, TypeVar
 
 from stopgrad.data.sources import processes
+from stopgrad.data.sources.ahead import Announced
 from stopgrad.progress import phase
 
 Item = TypeVar("Item")
@@ -44,7 +46,8 @@ def in_parallel(
     divided among forked processes. If processes cannot be forked, they are processed one after the other.
     ``workers`` is the number of threads or processes, 0 for this thread only, or None for one per processor.
     """
-    with phase(title, len(items), kept=False) as going:
+    ahead = work.read_ahead(items) if isinstance(work, Announced) else nullcontext()
+    with phase(title, len(items), kept=False) as going, ahead:
         yield from map(work, items[:_AT_ONCE])  # the first ones load the decoders
         began = time.perf_counter()
         yield from [work(item) for item in items[_AT_ONCE : 2 * _AT_ONCE]]
@@ -67,7 +70,7 @@ def _shared_out(
     at_once = _AT_ONCE
     pool: Executor | None = None
     task: Callable[[int], list[Result]] = do
-    if workers and each >= SHORT:
+    if workers and (each >= SHORT or isinstance(work, Announced)):  # only this process reads ahead
         pool = ThreadPoolExecutor(workers)
     elif workers > 1 and each * len(items) > _WORTH_FORKING and _may_fork():
         at_once, task = _AT_ONCE_FORKED, _do_inherited

@@ -8,17 +8,19 @@ import io
 import logging
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from pathlib import Path
 from typing import IO, Any
 
 import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.data.sources.ahead import Announced, Result, is_remote, read_ahead
 from stopgrad.data.sources.blobs import Blobs, Texts
+from stopgrad.data.sources.buckets.listing import Listing
 from stopgrad.data.sources.caches.file_checks import Store
 from stopgrad.data.sources.caches.resized_images import Shrunk
 from stopgrad.data.sources.decoding.decode import (
@@ -36,6 +38,7 @@ from stopgrad.data.sources.decoding.failures import (
 from stopgrad.data.sources.decoding.range_losses import RangeLosses
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.sources.places import Place, Url
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.errors import UsageError
 from stopgrad.resize import Fit, Resize, legacy_square, resize_square
@@ -173,12 +176,21 @@ class Held:
 
 
 class Files:
-    """Store of the image files below the folder ``root``. ``reading`` is given if an image has several."""
+    """Store of the image files below the folder ``root``. ``reading`` is given if an image has several.
+
+    ``listing`` is given for a folder in a bucket.
+    """
 
     near = None
 
-    def __init__(self, root: Path, paths: Iterable[str], reading: Reading | None = None) -> None:
-        self.root, self.place, self.reading = root, str(root), reading
+    def __init__(
+        self,
+        root: Place,
+        paths: Iterable[str],
+        reading: Reading | None = None,
+        listing: Listing | None = None,
+    ) -> None:
+        self.root, self.place, self.reading, self.listing = root, str(root), reading, listing
         self.paths = paths if isinstance(paths, Texts) else Texts(paths)
 
     def __len__(self) -> int:
@@ -189,12 +201,19 @@ class Files:
         return printable(self.paths[row])
 
     def open(self, row: int) -> str:
-        """The full path."""
+        """The full path or URL."""
+        if isinstance(self.root, Url):
+            return str(self.root / self.paths[row])
         return os.path.join(self.root, self.paths[row])
 
     def location(self, row: int) -> tuple[str, int]:
         """Return the file of an image, and where it begins in there."""
         return self.open(row), 0
+
+    def extents(self, row: int) -> list[tuple[str, int, int | None]]:
+        """Return each file of an image, where it begins in there, and its bytes; None for all."""
+        path = self.open(row)
+        return [(file, 0, None) for file in (self.reading.files_of(path) if self.reading else [path])]
 
 
 def loaded_side(height: int, width: int, size: int | None, fit: Fit) -> int | None:
@@ -327,7 +346,9 @@ class FilePart:
             except UnreadableImage as error:
                 return str(error)
 
-        for i, image in enumerate(in_parallel(load, range(len(self)), "Loading images", workers)):
+        for i, image in enumerate(
+            in_parallel(self.announced(load), range(len(self)), "Loading images", workers)
+        ):
             if isinstance(image, str):
                 reasons[i] = image
             elif image.shape[1:] == (height, width):
@@ -347,6 +368,15 @@ class FilePart:
     def row(self, i: int) -> int:
         """Return the row of image ``i`` in the store."""
         return int(self._rows.numpy()[i])
+
+    def read_ahead(self, images: Iterable[int]) -> AbstractContextManager[None]:
+        """Return a context in which these images are decoded, about in this order. It speeds up buckets."""
+        rows = (self.row(int(i)) for i in images)
+        return read_ahead(self.store, (row for row in rows if self.cache is None or not self.cache.has(row)))
+
+    def announced(self, work: Callable[[int], Result]) -> Callable[[int], Result]:
+        """Mark work that reads one of these images, see `Announced`."""
+        return Announced(work, self.read_ahead) if is_remote(self.store) else work
 
     def decode(self, i: int, shrink: Shrink | None = None) -> Pixels:
         """Do `read`, but raise `UnreadableImage` instead of replacing the image."""

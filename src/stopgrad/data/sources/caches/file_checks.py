@@ -19,7 +19,9 @@ from typing import IO, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad.data.sources.ahead import announced, ends
 from stopgrad.data.sources.blobs import Columns, Texts
+from stopgrad.data.sources.caches.space import cache_folder
 from stopgrad.data.sources.decoding.decode import Header, UnreadableImage, read_header
 from stopgrad.data.sources.decoding.failures import (
     FileForbidden,
@@ -28,7 +30,7 @@ from stopgrad.data.sources.decoding.failures import (
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
 from stopgrad.data.sources.sharing import shared_map
-from stopgrad.errors import require
+from stopgrad.errors import ReadFailure, require
 from stopgrad.files import whole_file
 
 log = logging.getLogger(__name__)
@@ -119,12 +121,17 @@ class Checks:
             self.height[row] = _UNKNOWN
             del self.reasons[row]
         rows, due = np.flatnonzero(self.height == _UNKNOWN).tolist(), time.monotonic() + _SECONDS
-        for row, found in zip(rows, shared_map(partial(_look, store), rows, title, workers), strict=True):
-            # the file may be missing only on the machine that has checked it
-            self._record(row, _look(store, row) if found in (_GONE, _FORBIDDEN) else found)
-            if (began := time.monotonic()) > due:
-                save()
-                due = began + max(_SECONDS, (time.monotonic() - began) / _SAVING)
+        results = shared_map(announced(partial(_look, store), store, ends), rows, title, workers)
+        try:
+            for row, found in zip(rows, results, strict=True):
+                # the file may be missing only on the machine that has checked it
+                self._record(row, _look(store, row) if found in (_GONE, _FORBIDDEN) else found)
+                if (began := time.monotonic()) > due:
+                    save()
+                    due = began + max(_SECONDS, (time.monotonic() - began) / _SAVING)
+        except ReadFailure:
+            save()
+            raise
         if rows:
             save()
 
@@ -166,11 +173,6 @@ def _look(store: Store, row: int) -> Header | str:
         return _GONE
     except FileForbidden:
         return _FORBIDDEN
-
-
-def cache_folder() -> Path:
-    """Return this package's folder in the user's cache."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "stopgrad"
 
 
 def cache_file(kind: str, key: str) -> Path:

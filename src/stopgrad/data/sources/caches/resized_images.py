@@ -23,11 +23,13 @@ import numpy as np
 import torch
 from filelock import FileLock, Timeout
 
-from stopgrad.data.sources.caches.file_checks import Ints, cache_folder, decoders
+from stopgrad.data.sources.ahead import read_ahead
+from stopgrad.data.sources.caches.file_checks import Ints, decoders
+from stopgrad.data.sources.caches.space import LIMIT, SPARE, cache_folder, limit
 from stopgrad.data.sources.decoding.formats.raster import Pixels
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import processors
-from stopgrad.errors import UsageError
+from stopgrad.data.sources.places import absolute, resolved, stamp_of
 from stopgrad.files import whole_file
 from stopgrad.progress import phase
 from stopgrad.resize import Fit
@@ -35,10 +37,6 @@ from stopgrad.resize import Fit
 log = logging.getLogger(__name__)
 
 VERSION = 1
-LIMIT, USUAL_LIMIT = "STOPGRAD_CACHE_GB", 32
-"""The environment variable with the size of the cache in gigabytes, and its default."""
-SPARE = 2 * 10**9
-"""Bytes that stay free on the disk, for checkpoints."""
 PACK_IMAGES, PACK_BYTES = 256, 1 << 26
 PATIENCE = 300
 """Seconds after which another process is taken to have stopped its work on a pack."""
@@ -47,7 +45,7 @@ _KEY, _SUM = 8, 4
 
 @runtime_checkable
 class OnDisk(Protocol):
-    """A store whose images are in local files."""
+    """A store whose images are in files."""
 
     @property
     def place(self) -> str:
@@ -61,24 +59,16 @@ class OnDisk(Protocol):
         ...
 
 
-def limit() -> float:
-    """Return the size of the cache in bytes; `UsageError` if the variable is no number."""
-    given = os.environ.get(LIMIT) or USUAL_LIMIT
-    with suppress(ValueError):
-        if float(given) >= 0:
-            return float(given) * 1e9
-    raise UsageError(f"{LIMIT}={given!r}: write a number of gigabytes, or 0 for no cache of images")
-
-
 class Shrunk:
     """The cached images of some ``rows`` of a store, read in one way and shrunk to ``size``."""
 
     def __init__(self, store: OnDisk, rows: Ints, reading: Reading, size: int, fit: Fit = "crop") -> None:
         how = reading.but(channels=reading.count).model_dump_json()
-        about = f"{VERSION} {decoders()} {torch.__version__} {os.path.realpath(store.place)} {how} {size}"
+        about = f"{VERSION} {decoders()} {torch.__version__} {resolved(store.place)} {how} {size}"
         about += "" if fit == "crop" else f" {fit}"
         self.folder = cache_folder() / "shrunk" / hashlib.sha256(os.fsencode(about)).hexdigest()[:32]
         self.shape = (reading.count, size, size)
+        self._store = store
         self._record = _SUM + math.prod(self.shape)
         self._packs: list[str] = []
         self._seen: set[str] = set()
@@ -93,6 +83,10 @@ class Shrunk:
         """Return the rows that are not cached, of these or of all."""
         rows = self._rows.numpy() if rows is None else rows
         return rows[self._table.numpy()[rows, 1] < 0]
+
+    def has(self, row: int) -> bool:
+        """Whether an image is cached."""
+        return bool(self._table.numpy()[row, 1] >= 0)
 
     def get(self, row: int) -> Pixels | None:
         """Return a cached image, uint8 (C, size, size), or None."""
@@ -142,8 +136,10 @@ class Shrunk:
         if not len(rows := self.missing(rows)):
             return
         self._make_room(len(rows) * (_KEY + self._record))
-        decoded = zip(self._table.numpy()[rows, 0].tolist(), decode(rows.tolist()), strict=True)
-        if images := {key: np.ascontiguousarray(image) for key, image in decoded if image is not None}:
+        with read_ahead(self._store, rows):
+            decoded = zip(self._table.numpy()[rows, 0].tolist(), decode(rows.tolist()), strict=True)
+            images = {key: np.ascontiguousarray(image) for key, image in decoded if image is not None}
+        if images:
             with whole_file(self.folder / f"{uuid.uuid4().hex}.pack") as path, path.open("wb") as file:
                 file.write(np.array(list(images), "<i8").tobytes())
                 for key, image in images.items():
@@ -194,11 +190,11 @@ class Shrunk:
 
 
 def _key(path: str, offset: int, reading: Reading) -> int:
-    about = f"{os.path.abspath(path)}\0{offset}"
+    about = f"{absolute(path)}\0{offset}"
     with suppress(OSError):
         # copying can keep the time of modification, but not that of change
-        for info in map(os.stat, reading.files_of(path)):
-            about += f" {info.st_size} {info.st_mtime_ns} {info.st_ctime_ns}"
+        for stamp in map(stamp_of, reading.files_of(path)):
+            about += f" {stamp.size} {stamp.modified} {stamp.changed}"
     return int.from_bytes(hashlib.blake2b(os.fsencode(about), digest_size=_KEY).digest(), signed=True)
 
 

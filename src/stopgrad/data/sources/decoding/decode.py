@@ -56,7 +56,8 @@ from stopgrad.data.sources.decoding.formats.raster import (
 )
 from stopgrad.data.sources.decoding.range_losses import OnLoss
 from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.errors import MissingExtra
+from stopgrad.data.sources.places import open_file, open_raw, stamp_of
+from stopgrad.errors import FileForbidden, FileGone, MissingExtra
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -96,9 +97,9 @@ def suffix_of(name: str) -> str:
 def is_dicom(path: str) -> bool:
     """Whether a file has DICOM's mark. Scanners write such files without a suffix."""
     try:
-        with open(path, "rb") as file:
+        with open_file(path) as file:
             return file.read(dicom.HEAD)[128:] == b"DICM"
-    except (PermissionError, FileNotFoundError):
+    except (PermissionError, FileNotFoundError, FileForbidden, FileGone):
         return False
     except OSError as error:
         raise_if_machine(error, path)
@@ -269,9 +270,9 @@ def _small_jpeg(source: str | IO[bytes]) -> tuple[bytes, tuple[int, int]] | None
     if not isinstance(source, str):
         return None
     try:
-        if os.path.getsize(source) > _SMALL:
+        if stamp_of(source).size > _SMALL:
             return None
-        with open(source, "rb", buffering=0) as file:
+        with open_raw(source) as file:
             encoded = file.readall()
     except (OSError, MemoryError):  # the second attempt reports it
         return None

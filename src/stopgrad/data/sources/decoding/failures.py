@@ -10,7 +10,9 @@ from typing import IO, Any
 
 import numpy as np
 
-from stopgrad.errors import ReadFailure
+from stopgrad.data.sources.buckets.reading import ObjectFile
+from stopgrad.data.sources.places import open_raw
+from stopgrad.errors import FileForbidden, FileGone, ReadFailure
 
 _NO_MEMORY = re.compile(
     "out.of.memory|(insufficient|not enough) memory|(unable to|failed to|can't|cannot) allocate|_MEM_ERROR"
@@ -22,14 +24,6 @@ _OF_CONTENT = (None, errno.EINVAL, errno.EOVERFLOW, errno.EISDIR, errno.ENAMETOO
 """Decoders raise `OSError` without a number, and a damaged header can lead to an impossible position."""
 _BYTES_A_VALUE = 8
 _CHECKED_READ = 1 << 24
-
-
-class FileGone(ReadFailure):
-    """One file has been deleted. Its folder is still there, with other files."""
-
-
-class FileForbidden(ReadFailure):
-    """The user may not read a file."""
 
 
 def raise_if_machine(error: BaseException | None, source: object) -> None:
@@ -77,12 +71,14 @@ def is_deleted(path: str) -> bool:
 @contextmanager
 def watched(path: str) -> Iterator[IO[bytes]]:
     """Open a file. An error of the disk is raised at the end, even if a decoder has caught it and gone on."""
-    with _WatchedFile(open(path, "rb", buffering=0)) as file:
+    with _WatchedFile(raw := open_raw(path)) as file:
         try:
             yield file
         finally:
             if file.failure is not None:
                 raise file.failure
+            if isinstance(raw, ObjectFile) and raw.failure is not None:
+                raise raw.failure
 
 
 class _WatchedFile(io.BufferedReader):
@@ -91,11 +87,14 @@ class _WatchedFile(io.BufferedReader):
     def read(self, size: int | None = -1, /) -> bytes:
         try:
             if size is not None and size > _CHECKED_READ:  # a damaged header may ask for terabytes
-                size = min(size, os.fstat(self.fileno()).st_size)
+                size = min(size, self._size())
             return super().read(size)
         except (OSError, MemoryError) as error:
             self.failure = error
             raise
+
+    def _size(self) -> int:
+        return self.raw.source.size if isinstance(self.raw, ObjectFile) else os.fstat(self.fileno()).st_size
 
     def readinto(self, buffer: Any, /) -> int:
         try:

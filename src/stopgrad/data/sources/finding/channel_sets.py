@@ -76,5 +76,5 @@ def with_joined_channels(index: Index, settings: DataSettings) -> Index:
             skipped.append(Skipped(store.name(any_row), str(error)))
     if rows:
         skipped.append(Skipped(f"like {some([min(rows)])}", "not in data.channel_files", len(rows)))
-    joined = Files(store.root, store.paths, settings.reading)
+    joined = Files(store.root, store.paths, settings.reading, store.listing)
     return replace(index, store=joined, checks=images, skipped=(*index.skipped, *skipped))

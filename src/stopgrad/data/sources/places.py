@@ -1,0 +1,138 @@
+"""Open, stamp and write files in the same way on a disk and in a bucket.
+
+Stores name their files by strings. For these, an object is what the store's listing has found. For a `Url`,
+the server is asked.
+"""
+
+import io
+import itertools
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import IO, NamedTuple
+
+from stopgrad.data.sources.buckets.clients import LIBRARIES, Object
+from stopgrad.data.sources.buckets.listing import listed
+from stopgrad.data.sources.buckets.reading import ObjectFile
+from stopgrad.data.sources.buckets.url import Url
+from stopgrad.errors import UsageError, is_url, refuse_credentials
+from stopgrad.files import whole_file
+
+Place = Path | Url
+_STARTS = tuple(f"{scheme}://" for scheme in LIBRARIES)
+
+
+class Stamp(NamedTuple):
+    """Size in bytes, and times of modification and change in nanoseconds; see also `Object.version`."""
+
+    size: int
+    modified: int
+    changed: int
+
+
+def place_of(given: str | Place) -> Place:
+    """Return what a user has named; `UsageError` for a URL that is not a bucket's, or has credentials.
+
+    >>> print(place_of(Path("s3://bucket/tiles/")))
+    s3://bucket/tiles
+    """
+    if isinstance(given, Url):
+        return given
+    if not is_url(given):
+        return Path(os.path.expanduser(given))
+    refuse_credentials(given)
+    scheme, _, rest = str(given).replace(os.sep, "/").partition(":")
+    rest = re.sub("/+", "/", rest).strip("/")
+    if scheme.lower() not in LIBRARIES or not rest:
+        raise UsageError(f"{scheme}://{rest}: give a path, or a bucket's URL with s3://, gs:// or az://")
+    return Url(f"{scheme.lower()}://{rest}")
+
+
+def in_bucket(path: str | Place) -> bool:
+    """Whether a place, or a file of a store, is in a bucket."""
+    return str(path).startswith(_STARTS)
+
+
+def absolute(path: str | Place) -> str:
+    """Return a name that does not depend on the working directory."""
+    return str(path) if in_bucket(path) else os.path.abspath(str(path))
+
+
+def resolved(place: str | Place) -> Place:
+    """Return a place without links."""
+    return Url(str(place)) if in_bucket(place) else Path(os.path.realpath(str(place)))
+
+
+def relative(place: Place, folder: Place) -> str | None:
+    """Return the path of a place below a folder, with ``/``; None if it lies elsewhere."""
+    inner, outer = Path(absolute(place)), Path(absolute(folder))
+    return "/".join(inner.relative_to(outer).parts) if inner.is_relative_to(outer) else None
+
+
+def is_folder(place: Place) -> bool:
+    """Whether a place is a folder. Unlike `Path.is_dir`, it accepts any name."""
+    return place.is_dir() if isinstance(place, Url) else os.path.isdir(place)
+
+
+def exists(place: Place) -> bool:
+    """Whether a place exists. Unlike `Path.exists`, it accepts any name."""
+    return place.exists() if isinstance(place, Url) else os.path.exists(place)
+
+
+def stamp_of(path: str | Place) -> Stamp:
+    """Return what changes with a file. A disk raises `OSError`, and a bucket `ReadFailure`."""
+    if in_bucket(path):
+        found = _object(path)
+        return Stamp(found.size, found.version, found.version)
+    info = os.stat(str(path))
+    return Stamp(info.st_size, info.st_mtime_ns, info.st_ctime_ns)
+
+
+def open_raw(path: str | Place) -> io.RawIOBase:
+    """Do `open_file` without a buffer. A read may return fewer bytes than were asked for."""
+    return ObjectFile(_object(path)) if in_bucket(path) else open(str(path), "rb", buffering=0)
+
+
+def open_file(path: str | Place) -> IO[bytes]:
+    """Open a file for reading at any position. The errors are those of `stamp_of`."""
+    return io.BufferedReader(open_raw(path)) if in_bucket(path) else open(str(path), "rb")
+
+
+def local_copy(place: Place) -> Path:
+    """Return a path with the content of a small file, for code that needs one."""
+    if isinstance(place, Path):
+        return place
+    with whole_file(copy := place.in_cache()) as temporary:
+        temporary.write_bytes(place.read_bytes())
+    return copy
+
+
+@contextmanager
+def whole_output(place: Place) -> Iterator[Path]:
+    """Yield a temporary path. On success, that file replaces the one at ``place``."""
+    if isinstance(place, Path):
+        with whole_file(place) as temporary:
+            yield temporary
+        return
+    with TemporaryDirectory() as folder:
+        yield (temporary := Path(folder, f"new{place.suffix}"))
+        place.upload(temporary)
+
+
+def back_up(place: Place) -> str:
+    """Copy a file to a free name beside it, and return that."""
+    names = (f"{place}.bak{number or ''}" for number in itertools.count())
+    if isinstance(place, Path):
+        shutil.copy2(place, kept := next(name for name in names if not os.path.lexists(name)))
+    else:
+        place.copy(Url(kept := next(name for name in names if not Url(name).is_file())))
+    return kept
+
+
+def _object(path: str | Place) -> Object:
+    known = listed(path) if isinstance(path, str) else None
+    return known or Url(str(path)).find()
