@@ -57,6 +57,7 @@ nav:
   - Guides:
       - guides/data.md
       - guides/bands.md
+      - guides/scenes.md
       - guides/labels.md
       - guides/adapt.md
       - guides/pretrain.md

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 import typer
 
 from stopgrad.cli.output import Json, at_work, show
-from stopgrad.cli.runs import Data, DataDir, Ignore, Labels, summary_lines, with_assignments
+from stopgrad.cli.runs import Data, DataDir, Ignore, Labels, Tile, summary_lines, with_assignments
 from stopgrad.config import flags
 
 app = typer.Typer()
@@ -58,10 +58,11 @@ def adapt(
     fast: Annotated[
         bool, typer.Option("--fast", help="Make a much cheaper encoder, which is somewhat less accurate.")
     ] = False,
+    tile: Tile = None,
 ) -> None:
     """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""
     changes = flags.settings_of(
-        {"data": data, "data_dir": data_dir, "labels": labels, "seed": seed, "device": device}
+        {"data": data, "data_dir": data_dir, "labels": labels, "tile": tile, "seed": seed, "device": device}
     )
     changes |= {name: value for name, value in (("fit", fit), ("fast", fast)) if value}
     with at_work(quiet) as jobs:

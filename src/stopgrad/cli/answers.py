@@ -7,7 +7,7 @@ import typer
 
 from stopgrad.cli.explore import PORT
 from stopgrad.cli.output import Json, at_work, show
-from stopgrad.cli.runs import DataSets, Device, Run, with_sets
+from stopgrad.cli.runs import DataSets, Device, Run, Tile, with_sets
 from stopgrad.errors import UsageError
 
 app = typer.Typer()
@@ -38,6 +38,7 @@ def label(
     device: Device = "auto",
     sets: DataSets = None,
     as_json: Json = False,
+    tile: Tile = None,
 ) -> None:
     """Label a few well-chosen images in the browser."""
     if suggest is None and out is None and not random:
@@ -45,7 +46,7 @@ def label(
 
         serve(
             run,
-            with_sets(data, sets),
+            with_sets(data, sets, tile),
             labels=labels,
             port=port,
             browser=browser,
@@ -59,7 +60,7 @@ def label(
         from stopgrad.collection import labelling
 
         result = labelling.suggest(
-            run, suggest, out, with_sets(data, sets), labels=labels, random=random, device=device
+            run, suggest, out, with_sets(data, sets, tile), labels=labels, random=random, device=device
         )
     lines = [
         f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
@@ -86,13 +87,20 @@ def classify(
     device: Device = "auto",
     sets: DataSets = None,
     as_json: Json = False,
+    tile: Tile = None,
 ) -> None:
     """Give every image a class, from a few labels or with the saved classifier."""
     with at_work():
         from stopgrad.collection.classify import classify as job
 
         result = job(
-            run, out, with_sets(data, sets), labels=labels, classifier=classifier, onnx=onnx, device=device
+            run,
+            out,
+            with_sets(data, sets, tile),
+            labels=labels,
+            classifier=classifier,
+            onnx=onnx,
+            device=device,
         )
     show(result, as_json, _classified(result) + _remarks(result))
 
@@ -106,12 +114,13 @@ def search(
     device: Device = "auto",
     sets: DataSets = None,
     as_json: Json = False,
+    tile: Tile = None,
 ) -> None:
     """List the images that are most similar to a picture."""
     with at_work():
         from stopgrad.collection import similar
 
-        result = similar.search(run, image, with_sets(data, sets), count=count, device=device)
+        result = similar.search(run, image, with_sets(data, sets, tile), count=count, device=device)
     lines = [f"{match['similarity']:6.3f}  {match['id']}" for match in result["matches"]]
     show(result, as_json, lines + _remarks(result))
 
@@ -124,12 +133,13 @@ def duplicates(
     device: Device = "auto",
     sets: DataSets = None,
     as_json: Json = False,
+    tile: Tile = None,
 ) -> None:
     """List groups of copies, those across splits first. No image is changed."""
     with at_work():
         from stopgrad.collection import similar
 
-        result = similar.duplicates(run, with_sets(data, sets), out=out, device=device)
+        result = similar.duplicates(run, with_sets(data, sets, tile), out=out, device=device)
     groups = result["groups"]
     across = sum(group["across_splits"] for group in groups)
     lines = [
@@ -163,7 +173,7 @@ def _classified(result: dict[str, Any]) -> list[str]:
             "these were picked at random"
         )
     facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
-    facts |= {key: result[key] for key in ("classifier", "onnx") if result[key]}
+    facts |= {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}
     return lines + [f"{name:<17}{text}" for name, text in facts.items()]
 
 

@@ -20,6 +20,12 @@ Labels = Annotated[
     str | None,
     typer.Option(metavar="FILE", help="CSV table of file names and labels, and perhaps splits and groups."),
 ]
+Tile = Annotated[
+    int | None,
+    typer.Option(
+        min=0, metavar="SIZE", help="Cut large scenes into tiles of SIZE pixels. A run keeps it; 0 cuts none."
+    ),
+]
 DataSets = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="PATH=VALUE", help="How the data are read, such as data.layout=any/class."),
@@ -126,6 +132,7 @@ def pretrain(
             help="How images become square. crop keeps the middle; pad and squeeze keep everything."
         ),
     ] = None,
+    tile: Tile = None,
 ) -> None:
     """Train an encoder on images. Then measure how good it is, and write a report."""
     changes = flags.settings_of({**locals(), "fit": None})
@@ -163,6 +170,7 @@ def probe(
     as_json: Json = False,
     labels: Labels = None,
     sets: DataSets = None,
+    tile: Tile = None,
 ) -> None:
     """Measure how good a run's encoder is on labelled images.
 
@@ -174,7 +182,7 @@ def probe(
         from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions
 
-        result = jobs.probe(run, with_sets(data, sets), data_dir, device, labels=labels)
+        result = jobs.probe(run, with_sets(data, sets, tile), data_dir, device, labels=labels)
     lines = [
         f"{percent(result[key])}  {name}" for key, name in ACCURACIES.items() if result.get(key) is not None
     ]
@@ -228,13 +236,14 @@ def embed(
     thumbnails: Annotated[
         bool, typer.Option("--thumbnails", help="Add small pictures to a .parquet file, for embedding-atlas.")
     ] = False,
+    tile: Tile = None,
 ) -> None:
     """Write the vectors of images to a file, with paths and labels. Run it again to continue or update."""
     with at_work() as jobs:
         result = jobs.embed(
             run,
             out,
-            with_sets(data, sets),
+            with_sets(data, sets, tile),
             data_dir,
             labels=labels,
             part=part,
@@ -250,7 +259,9 @@ def embed(
     lines = [f"{result['images']} vectors of width {result['width']} in {result['out']}"]
     if result["reused"]:
         lines.append(f"{result['reused']} were computed before, {result['images'] - result['reused']} now")
-    lines += [f"skipped {s['path']}: {s['reason']}" for s in result["skipped"]]
+    for file in result["skipped"]:
+        count = f" ({file['count']:,} in all)" if file["count"] else ""
+        lines.append(f"skipped {file['path']}: {file['reason']}{count}")
     lines += [f"note: {note}" for note in result["notes"]]
     show(result, as_json, lines)
 
@@ -276,9 +287,11 @@ def export(
     show(result, as_json, [*lines, f"how to use it: {result['description']}", *result["notes"]])
 
 
-def with_sets(data: str | None, sets: list[str] | None) -> Any:
+def with_sets(data: str | None, sets: list[str] | None, tile: int | None = None) -> Any:
     """Return the argument ``data`` of a job that takes no other settings."""
-    return with_assignments(flags.settings_of({"data": data}), sets, ["data"]).get("data") if sets else data
+    if not sets and tile is None:
+        return data
+    return with_assignments(flags.settings_of({"data": data, "tile": tile}), sets, ["data"]).get("data")
 
 
 def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: list[str]) -> dict[str, Any]:

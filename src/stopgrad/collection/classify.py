@@ -15,6 +15,7 @@ from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.labels import GIVEN, Labels
 from stopgrad.answers.model import Model
 from stopgrad.answers.regression import fit_values
+from stopgrad.collection.class_maps import draw_scenes
 from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.label_file import columns_of, record_of
 from stopgrad.collection.labelling import Labelling
@@ -44,7 +45,7 @@ class Answers(NamedTuple):
 def classify(
     run: str | Path, out: str | Path, data: Data = None, *, labels: str | Path | None = None,
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
-    quiet: bool = False,
+    quiet: bool = False, tile: int | None = None,
 ) -> dict[str, Any]:  # fmt: skip
     """Write a table with a class for every image, from however few labels. Measurements get a regression.
 
@@ -59,10 +60,12 @@ def classify(
         onnx: a file for the encoder and the classifier together.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
+        tile: cut the images into tiles of this size, or not at all with 0; by default as the run did.
 
     Returns:
         The ``classes`` with their shares, the ``accuracy`` on the random sample (None with too few labels),
-        a ``verdict`` in words, and the numbers of ``unfamiliar`` images and ``doubtful`` labels.
+        a ``verdict`` in words, and the numbers of ``unfamiliar`` images and ``doubtful`` labels. With
+        tiles, ``maps`` is the folder that has a picture of each scene's classes.
 
     Raises:
         UsageError: for bad input, such as labels of one class only, or the classifier of another encoder.
@@ -73,7 +76,7 @@ def classify(
     if table is not None and record_of(table).exists():  # the page names classes, even if it calls one 0.5
         changes = {}
     with display(not quiet):
-        source = Source.find(run, data, device, **changes)
+        source = Source.find(run, data, device, tile=tile, **changes)
         saved = Path(classifier or source.loaded.folder.path)
         saved, notes = saved / FILE if saved.is_dir() else saved, list[str]()
         if classifier is not None or not (labels not in (None, "none") or _has_labels(source)):
@@ -87,7 +90,7 @@ def classify(
                 answers = _values(collection, collection.measurements)
             else:
                 answers = _classes(collection, _labels(collection, table, labels is None, notes))
-        notes += write_result(path, {"id": collection.ids, **answers.columns})
+        notes += write_result(path, {"id": collection.ids, **collection.positions, **answers.columns})
         if answers.is_new:
             if labels is None and not source.own and saved.exists():  # its subfolders may be plates or days
                 notes.append(
@@ -96,6 +99,8 @@ def classify(
                 saved = saved.with_stem(saved.stem + source.suffix)
             notes += _set_aside(saved, answers.model, source.loaded)
             save_model(answers.model, saved, source.loaded)
+        classes = answers.model.classes
+        maps = draw_scenes(collection, answers.columns["class" if classes else "value"], classes, path)
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))
@@ -105,6 +110,7 @@ def classify(
         "out": str(path),
         "classifier": str(saved),
         "onnx": onnx and str(onnx),
+        "maps": maps,
         "fitted": answers.is_new,
         "labels": sum(label is not None for label in answers.columns["label"]),
         **dict.fromkeys(("classes", "accuracy", "cross_validated", "error")),

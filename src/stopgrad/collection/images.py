@@ -19,6 +19,7 @@ from stopgrad.answers.space import Space
 from stopgrad.data.sources import DataSettings, Part
 from stopgrad.data.sources.finding.data_names import folder_of, is_own
 from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.sources.tiles.store import positions_of
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
 from stopgrad.errors import UsageError
@@ -53,9 +54,8 @@ class Source:
             settings, images = jobs.all_images(loaded, {k: v for k, v in asked.items() if v is not None})
         if images.partition is not None:
             images = replace(images, notes=images.partition.reading_notes)
-        return cls(
-            Path(run), loaded, settings, images, is_own(before, Kept.read(loaded.folder.splits), settings)
-        )
+        own = settings.tile == before.tile and is_own(before, Kept.read(loaded.folder.splits), settings)
+        return cls(Path(run), loaded, settings, images, own)
 
     def with_run(self, run: Path) -> "Source":
         """Return the same images for a run that reads them in the same way."""
@@ -66,6 +66,7 @@ class Source:
         """What the run's files for these images have in their names, since folders often share file names."""
         data = self.settings
         place = str(folder_of(data) or (data.name, data.dir, data.subset, data.split))
+        place += f" in tiles of {data.tile}" if data.tile else ""
         return "" if self.own else f"-{hashlib.sha256(os.fsencode(place)).hexdigest()[:8]}"
 
     @property
@@ -118,6 +119,11 @@ class Collection:
     def part(self) -> Part:
         """The images."""
         return self.source.images.part.take(torch.from_numpy(self.rows))
+
+    @property
+    def positions(self) -> dict[str, list[Any]]:
+        """The columns that say where each tile lies; none for whole images."""
+        return {name: own.tolist() for name, own in positions_of(self.source.images.part, self.rows).items()}
 
     @cached_property
     def row_of(self) -> dict[str, int]:

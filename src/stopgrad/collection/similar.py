@@ -20,6 +20,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
+from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.errors import UsageError, names_checked
 from stopgrad.evaluation.copies import SIDE, small_greys
 from stopgrad.exports import Transform
@@ -37,7 +38,7 @@ def search(
 
     Args:
         run: a run folder.
-        image: any image file, or its path below the folder.
+        image: any image file, its path below the folder, or the id of a tile.
         data: the folder to search; by default the run's images.
         count: number of images to return.
         device: "auto", "cpu", "cuda" or "mps".
@@ -53,12 +54,21 @@ def search(
         raise UsageError("count: must be at least 1")
     with display(not quiet):
         source = Source.find(run, data, device)
-        below = (folder_of(source.settings) or Path()) / image
-        file = below if not os.path.exists(image) and below.exists() else image
-        query = vector_of(source.loaded, pixels_of(file, source.loaded.reading))
+        query = vector_of(source.loaded, _pixels(source, image))
         collection = source.embedded()
     found = matches(collection, Index(collection.vectors), query, count)
     return {**collection.described(), "query": str(image), "matches": found}
+
+
+def _pixels(source: Source, image: str | Path) -> Tensor:
+    """Read the picture to search by."""
+    below = (folder_of(source.settings) or Path()) / image
+    if source.settings.tile and parsed(name := Path(image).as_posix()):
+        if name not in (ids := source.images.part.ids):
+            raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
+        return source.images.part[ids.index(name)]
+    file = below if not os.path.exists(image) and below.exists() else image
+    return pixels_of(file, source.loaded.reading)
 
 
 @names_checked()

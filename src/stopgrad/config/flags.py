@@ -13,6 +13,7 @@ PATHS = {
     "data": "data.name",
     "data_dir": "data.dir",
     "labels": "data.labels",
+    "tile": "data.tile",
     "download": "data.download",
     "method": "method",
     "model": "encoder.name",

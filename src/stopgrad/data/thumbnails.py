@@ -2,6 +2,7 @@
 
 import io
 from functools import partial
+from typing import Any
 
 import numpy as np
 import torch
@@ -27,11 +28,16 @@ def pixels_at(part: Part, row: int, side: int) -> Tensor:
     return part[row]
 
 
-def thumbnail(pixels: Tensor, side: int, format: str = "PNG", stretch: bool = False) -> bytes:
-    """Encode a whole image (C, H, W), at most ``side`` pixels long. ``stretch`` raises its contrast."""
+def as_picture(pixels: Tensor) -> Any:
+    """Return an image (C, H, W) as a grey or colour image of Pillow."""
     shown = pixels if len(pixels) <= 3 else pixels.float()
     shown = in_colour(shown[None])[0].to(torch.uint8).permute(1, 2, 0).squeeze(2)
-    image = require("PIL.Image", "vision").fromarray(np.ascontiguousarray(shown.numpy()))
+    return require("PIL.Image", "vision").fromarray(np.ascontiguousarray(shown.numpy()))
+
+
+def thumbnail(pixels: Tensor, side: int, format: str = "PNG", stretch: bool = False) -> bytes:
+    """Encode a whole image (C, H, W), at most ``side`` pixels long. ``stretch`` raises its contrast."""
+    image = as_picture(pixels)
     image.thumbnail((side, side))
     if stretch:
         image = require("PIL.ImageOps", "vision").autocontrast(image, cutoff=0.1)

@@ -25,6 +25,7 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.range_losses import RangeLoss
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition
+from stopgrad.data.sources.tiles.store import positions_of
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Rows
@@ -136,4 +137,5 @@ class Images:
             self.classes,
             lambda i: SPLIT_NAMES[split[i]],
             pictures,
+            positions_of(self.part, kept),
         )

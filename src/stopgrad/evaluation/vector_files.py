@@ -6,7 +6,7 @@ Shapes: N vectors of width D.
 import itertools
 import json
 import zipfile
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -35,6 +35,8 @@ class Rows(NamedTuple):
     classes: Sequence[str] | None
     split: Text | None
     pictures: Callable[[range], list[bytes | None]] | None = None
+    positions: Mapping[str, NDArray[Any]] | None = None
+    """For tiles, the columns (N,) that say where they lie: the text ``file``, and integers."""
 
 
 def rows_at_once(width: int) -> int:
@@ -103,6 +105,11 @@ def _write_npz(path: Path, blocks: Iterable[Floats], width: int, rows: Rows) -> 
             texts("classes", rows.classes.__getitem__, range(len(rows.classes)))
         if rows.split is not None:
             texts("splits", rows.split, numbers)
+        for name, column in (rows.positions or {}).items():
+            if name == "file":
+                texts("files", column.__getitem__, numbers)
+            else:
+                array(name, "<i8", (rows.length,), [column])
     stamp_npz(path)
 
 
@@ -126,11 +133,13 @@ def _write_parquet(path: Path, blocks: Iterable[Floats], width: int, rows: Rows)
                     columns["class"] = arrow.array([names[i] for i in labels.tolist()], arrow.string())
             if rows.split is not None:
                 columns["split"] = arrow.array([*map(rows.split, own)], arrow.string())
+            for name, column in (rows.positions or {}).items():
+                columns[name] = arrow.array(column[own.start : own.stop])
             if rows.pictures is not None:
                 columns["image"] = arrow.array(rows.pictures(own), arrow.binary())
             table = arrow.table(columns, metadata=metadata)
             if writer is None:
-                repeated = ["label", "class", "split"]
+                repeated = ["label", "class", "split", "file"]
                 writer = stack.enter_context(
                     parquet.ParquetWriter(file, table.schema, use_dictionary=repeated)
                 )

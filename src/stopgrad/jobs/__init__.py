@@ -59,6 +59,7 @@ def adapt(
     out: str | Path | None = None,
     *,
     labels: str | Path | None = None,
+    tile: int | None = None,
     time: str | float | None = None,
     weights: Names = None,
     model: Names = None,
@@ -80,6 +81,7 @@ def adapt(
         data: a folder of images, the name of a data set, or a mapping with the fields of `DataSettings`.
         out: run folder; by default a new one in ``runs/``.
         labels: a table of file names and labels, and perhaps splits and groups. It may leave images out.
+        tile: cut large scenes into tiles of this many pixels, and use these as the images.
         time: time limit for everything but downloads: "90s", "5m" or a number of seconds. Image sizes and the
             numbers of images and views are chosen to fit. A resumed run keeps them.
         weights: one or several sources of features, the main one first: weights as for `pretrain`, or
@@ -127,6 +129,7 @@ def pretrain(
     out: str | Path | None = None,
     *,
     labels: str | Path | None = None,
+    tile: int | None = None,
     model: str | None = None,
     weights: str | Path | None = None,
     ignore: str | Sequence[str] | None = None,
@@ -162,6 +165,7 @@ def pretrain(
         method: a name from the catalogue (`stopgrad methods`); by default the best one for these images.
         out: run folder; by default a new one in ``runs/``, named after data, method and seed.
         labels: a table of labels, as for `adapt`. They are used for evaluation only.
+        tile: the size of tiles, as for `adapt`.
         model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
             "convnet-s", or "timm/NAME". The default, "auto", suits the images and the device.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a

@@ -28,10 +28,16 @@ def changes_of(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, 
 
 @contextmanager
 def data_settings(
-    loaded: LoadedRun, data: Data, data_dir: str | Path | None, labels: str | Path | None
+    loaded: LoadedRun,
+    data: Data,
+    data_dir: str | Path | None,
+    labels: str | Path | None,
+    tile: int | None = None,
 ) -> Iterator[DataSettings]:
     """Provide the settings of the run's data, or of other images, which are read as the run's were."""
-    changes = changes_of({"data": data, "data_dir": data_dir, "labels": labels}, {}).get("data", {})
+    changes = changes_of({"data": data, "data_dir": data_dir, "labels": labels, "tile": tile}, {}).get(
+        "data", {}
+    )
     asked = own = loaded.settings.data
     if place := {key: changes.pop(key) for key in ("name", "dir") if key in changes}:
         asked = with_changes(DataSettings(name=own.name, workers=own.workers), place).read_as(loaded.reading)

@@ -86,6 +86,7 @@ def embed(
     fast: bool = False,
     distributed: bool = False,
     thumbnails: bool = False,
+    tile: int | None = None,
 ) -> dict[str, Any]:
     """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths, labels and splits.
 
@@ -105,6 +106,7 @@ def embed(
         fast: whether to decode large JPEGs at a smaller size, which changes their vectors a little.
         distributed: whether the processes of torchrun or srun share the work. All must then make this call.
         thumbnails: whether a .parquet file gets a small JPEG of each image, in the column ``image``.
+        tile: cut the images into tiles of this size, or not at all with 0; by default as the run did.
 
     Returns:
         The number of ``images``, how many vectors were ``reused``, their ``width``, and the ``skipped``
@@ -124,7 +126,7 @@ def embed(
     fabric = connect(device, precision) if distributed and _has_peers() else None
     loaded = load_run(Path(run), device, precision, fabric)
     named = "name" in data if isinstance(data, Mapping) else data is not None
-    with display(not quiet), listed_once(), data_settings(loaded, data, data_dir, labels) as settings:
+    with display(not quiet), listed_once(), data_settings(loaded, data, data_dir, labels, tile) as settings:
         find = partial(Images.find, settings, named, part)
         counts = embedding.run(
             loaded, find, path, fabric, layer=layer, precision=precision, fast=fast, thumbnails=thumbnails

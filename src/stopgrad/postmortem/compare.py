@@ -190,7 +190,7 @@ def _of_runs(
     def images(reading: Reading, fit: Fit) -> tuple[ArrayPart, Partition | None]:
         """Return the images; if a run has learned from this source, those that it has held out."""
         if not any(learned) and folder_of(source) is not None:
-            whole = load_all(source.read_as(reading).fitted(fit))
+            whole = load_all(source.cut_as(settings[0].data).read_as(reading).fitted(fit))
             every = whole.images
             for line in every.losses.notes() if every.losses else ():
                 logging.getLogger(__name__).warning("%s", line)

@@ -340,6 +340,9 @@ def _images(run: Run) -> str:
     if not name or ":" in name:
         return ""
     flags = [("--data", name), ("--data-dir", place), ("--labels", data.get("labels"))]
+    flags.append(("--tile", data.get("tile")))
+    if data.get("empty_spread", 0) != 0:
+        flags.append(("--set", f"data.empty_spread={json.dumps(data['empty_spread'])}"))
     flags += [
         ("--set", f"data.{key}={json.dumps(data[key], ensure_ascii=False)}")
         for key in ("image", "label", "layout", "group", "exclude", "held_out")

@@ -82,11 +82,14 @@ def run_data(
 ) -> Iterator[DataSettings]:
     """Yield the settings to load ``asked`` with, for the encoder of a run that has the data ``own``.
 
-    The run's own images, also in a new place, keep its table of labels, its layout and its splits.
+    The run's own images, also in a new place, keep its table of labels, its layout and its splits. Any
+    folder is cut into the run's tiles.
     """
     kept = Kept.read(folder.splits)
     same = is_own(own, kept, asked)
     settings = moved(own, asked) if same else asked
+    if folder_of(settings) is not None:
+        settings = settings.cut_as(own)
     if same and folder.label_table.is_file():  # it moves with the run
         settings = settings.but(labels=str(folder.label_table))
     if same and asked is not own:  # images that the user names are read whole
@@ -96,5 +99,6 @@ def run_data(
     )  # added files may differ
     if settings.rules > 1 and (changes or {}).get("labels") not in (None, settings.labels):
         settings = settings.but(rules=RULES)  # a new table gets the present rules; 1 also decides pixels
-    with following(kept if same else None):
-        yield with_changes(settings, changes or {})
+    settings = with_changes(settings, changes or {})
+    with following(kept if same and settings.tile == own.tile else None):
+        yield settings

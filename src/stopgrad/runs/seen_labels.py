@@ -13,6 +13,7 @@ from stopgrad.data.sources.finding.data_names import is_own
 from stopgrad.data.sources.labels.usual_names import composed
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept, checksums
+from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import LINEAR
 from stopgrad.run import Run
@@ -31,6 +32,9 @@ def recognised(
         return torch.zeros(len(part), dtype=torch.bool)
     kept, wanted = Kept.read(loaded.folder.splits), set(map(composed, ids))
     own, names = is_own(loaded.settings.data, kept, settings), list(map(composed, part.ids))
+    if own and settings.tile != loaded.settings.data.tile:  # other tiles of the same pixels
+        scenes = set(map(file_of, wanted))
+        return torch.tensor([file_of(name) in scenes for name in names], dtype=torch.bool)
     found = np.array([own and name in wanted for name in names], bool)
     if kept is not None and partition is not None:
         before = dict(zip(map(composed, kept.ids), kept.checksums.tolist(), strict=True))

@@ -27,6 +27,7 @@ from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.holdout import divide, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, Partition
 from stopgrad.data.sources.splits.patients import with_patients
+from stopgrad.data.sources.splits.scenes import with_scenes
 from stopgrad.data.sources.splits.splits_file import followed
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.standard.digits import load_digits
@@ -308,7 +309,7 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         raise UsageError(f"data.{for_folders[0]}: needs --data FOLDER, not the data set {kind}")
     found = DATASETS[settings.name](settings)
     if isinstance(found, Found):
-        found = with_patients(found.settled(settings), settings)
+        found = with_scenes(with_patients(found.settled(settings), settings), settings)
         if settings.rules_in_use == 1:
             found = legacy_rules.without_damaged(found, settings)
     return settings.model_copy(update=_decided(found, settings)), found

@@ -19,6 +19,8 @@ from stopgrad.data.sources.parts import (
     summarise,
 )
 from stopgrad.data.sources.settings import DataSettings, fit_of
+from stopgrad.data.sources.tiles.recent import readers
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 #: name of a folder or split -> part
@@ -28,6 +30,8 @@ FEWEST = 8
 MEMORY = 2**32
 #: the same in version 0.1. Its runs depend on it, because images in memory get another mean and std.
 FIRST_MEMORY = 2**30
+#: the same for tiles, whose scenes need memory too
+TILES_MEMORY = 2**28
 #: files with so many pixels on average are cached on disk even if they fit into memory once shrunk
 LARGE = 10**6
 
@@ -126,11 +130,13 @@ def build_parts(
     """
     everything = np.concatenate(list(rows.values()))
     shape = _shape_in_memory(found, everything, settings) if in_memory else None
-    cache = _cache(found, everything, settings) if in_memory else None
+    needs_order = isinstance(found.store, Tiles) and found.store.needs_order
+    cache = _cache(found, everything, settings) if in_memory or needs_order else None
     files = {name: _files(found, own, label, settings, cache) for name, own in rows.items()}
+    if shape is not None or (needs_order and any((np.diff(own) < 0).any() for own in rows.values())):
+        next(iter(files.values())).fill_cache()
     if shape is None:
         return {**files}
-    next(iter(files.values())).fill_cache()
     return {name: part.in_memory(*shape, settings.workers) for name, part in files.items()}
 
 
@@ -153,10 +159,13 @@ def _files(
     found: Found, rows: Ints, label: Ints | None, settings: DataSettings, cache: Shrunk | None
 ) -> FilePart:
     groups = None if found.group is None else torch.from_numpy(found.units[rows])
+    workers = (
+        readers(found.store.held, settings.workers) if isinstance(found.store, Tiles) else settings.workers
+    )
     return FilePart(
         found.store, None if label is None else torch.from_numpy(label[rows]), settings.reading,
         settings.image_size, torch.from_numpy(rows), legacy_resize=settings.rules == 1,
-        workers=settings.workers, cache=cache, groups=groups, losses=found.contents.losses,
+        workers=workers, cache=cache, groups=groups, losses=found.contents.losses,
         fit=fit_of(settings),
     )  # fmt: skip
 
@@ -172,12 +181,21 @@ def _shape_in_memory(found: Found, rows: Ints, settings: DataSettings) -> tuple[
             height = width = side
     else:
         return None
-    memory = FIRST_MEMORY if settings.rules == 1 else MEMORY
+    memory = FIRST_MEMORY if settings.rules == 1 else TILES_MEMORY if settings.tile else MEMORY
     return (height, width) if len(rows) * settings.count * height * width <= memory else None
+
+
+def _cache_of_tiles(tiles: Tiles, rows: Ints, settings: DataSettings) -> Shrunk | None:
+    """Return the cache for tiles that are slow to read at random. It is filled scene by scene."""
+    side = loaded_side(tiles.size, tiles.size, settings.image_size, fit_of(settings)) or tiles.size
+    full = rows[tiles.sides[tiles.scene[rows]].min(1) >= tiles.size]
+    return Shrunk(tiles, full, settings.reading, side, fit_of(settings)) if len(full) else None
 
 
 def _cache(found: Found, rows: Ints, settings: DataSettings) -> Shrunk | None:
     """Return the cache for local images that are shrunk, if they are large or do not fit into memory."""
+    if isinstance(found.store, Tiles) and found.store.needs_order and limit():
+        return _cache_of_tiles(found.store, rows, settings)
     if not settings.image_size or settings.rules == 1 or not isinstance(found.store, OnDisk) or not limit():
         return None
     large = np.mean(found.checks.height[rows] * found.checks.width[rows]) >= LARGE

@@ -72,6 +72,17 @@ class DataSettings(Reading):
     workers: int | None = Field(default=None, ge=0)
     """Number of processes or threads that read images. 0 reads them in the main process, one after the
     other. null uses one per processor."""
+    tile: int | None = Field(default=None, ge=8, le=8192)
+    """Folders: cut each image into square tiles of this many pixels, and use these as the images. null or 0
+    takes images whole."""
+    empty_spread: float | None = Field(default=0.0, ge=0)
+    """A tile is skipped as empty if in each band its values differ by at most this much, no-data aside. null
+    keeps all tiles."""
+
+    @field_validator("tile", mode="before")
+    @classmethod
+    def _zero_is_none(cls, value: Any) -> Any:
+        return None if value == 0 else value
 
     @field_validator("labels", "image", "label", "group", mode="before")
     @classmethod
@@ -118,7 +129,8 @@ class DataSettings(Reading):
         """The settings that are set, of those that only folders have."""
         return list(
             self.model_dump(
-                include={"labels", "layout", "group", "exclude", "channel_files"}, exclude_defaults=True
+                include={"labels", "layout", "group", "exclude", "channel_files", "tile"},
+                exclude_defaults=True,
             )
         )
 
@@ -135,6 +147,10 @@ class DataSettings(Reading):
     def fitted(self, fit: Fit) -> "DataSettings":
         """Return these settings for an encoder that crops, pads or squeezes. They are not for storing."""
         return self if fit == "crop" else _Fitted.model_validate({**dict(self), "fit": fit})
+
+    def cut_as(self, other: "DataSettings") -> Self:
+        """Return these settings with the tiles of others."""
+        return self.but(tile=other.tile, empty_spread=other.empty_spread)
 
     def read_as(self, reading: Reading) -> Self:
         """Return these settings with the reading of a trained encoder. Nothing is left to be measured."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import cache, partial
 from importlib.metadata import distributions
 from pathlib import Path
-from typing import IO, Protocol
+from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from stopgrad.data.sources.ahead import announced, ends
 from stopgrad.data.sources.blobs import Columns, Texts
 from stopgrad.data.sources.caches.space import cache_folder
-from stopgrad.data.sources.decoding.decode import Header, UnreadableImage, read_header
+from stopgrad.data.sources.decoding.decode import Header, Source, UnreadableImage, read_header
 from stopgrad.data.sources.decoding.failures import (
     FileForbidden,
     FileGone,
@@ -68,8 +68,8 @@ class Store(Protocol):
         """Name by which users can find the image."""
         ...
 
-    def open(self, row: int) -> str | IO[bytes]:
-        """The path of the encoded image, or its bytes; `UnreadableImage` if the row has none."""
+    def open(self, row: int) -> Source:
+        """The path of the encoded image, its bytes, or a tile; `UnreadableImage` if the row has none."""
         ...
 
 

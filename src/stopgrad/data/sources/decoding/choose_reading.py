@@ -20,6 +20,7 @@ from stopgrad.data.sources.decoding.reading import MOST_BANDS, Range, Reading, S
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import UsageError
 
 SAMPLE, SMALLEST_SAMPLE, SAMPLED_VALUES = 512, 16, 1 << 28
@@ -84,6 +85,11 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
     return Contents(decided, unfit, files.describe(reading), tuple(warnings), files.losses(reading))
 
 
+def tables_among(store: Store, checks: Checks, rows: Ints) -> dict[int, str]:
+    """Return the ``rows`` that are arrays but no images, such as saved vectors, with the reason."""
+    return _Files(store, checks, rows, None).drop_tables()
+
+
 class _Files:
     """The rows of a store, grouped by their form; the most common form comes first."""
 
@@ -104,7 +110,7 @@ class _Files:
         if not is_open or not self.without_slices(reading):
             return reading
         form, rows = next(iter(self.groups.items()))
-        is_volume = form.bands > 4 and self.store.name(int(rows[0])).lower().endswith(".npy")
+        is_volume = form.bands > 4 and file_of(self.store.name(int(rows[0]))).lower().endswith(".npy")
         return reading.but(bands_are_slices=is_volume)
 
     def without_slices(self, reading: Reading) -> list[str]:

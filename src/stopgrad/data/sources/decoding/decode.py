@@ -73,6 +73,8 @@ SUFFIXES = frozenset(
 )  # fmt: skip
 #: (height, width) of an upright image -> the factor (1, 2, 4 or 8) by which its sides may be divided
 Shrink = Callable[[int, int], int]
+#: the path of an encoded image, its bytes, or a tile of a scene
+Source = str | IO[bytes] | Raster
 Header = tuple[int, int, Form, tuple[int, ...]]
 _UNKNOWN_SIZE = 1 << 26  # values that are assumed before the header is read: WebP takes its memory for that
 _SMALL = 1 << 16  # for files up to this many bytes, Pillow's header takes about as long as the decoding
@@ -117,7 +119,7 @@ def _default(channels: int) -> Reading:
 
 
 def read_image(
-    source: str | IO[bytes],
+    source: Source,
     channels: int | Reading,
     shrink: Shrink | None = None,
     on_loss: OnLoss | None = None,
@@ -125,7 +127,7 @@ def read_image(
     """Decode a file into uint8 (C, H, W), in any memory layout.
 
     Args:
-        source: a path, or a stream, which is then closed.
+        source: a path, a tile, or a stream, which is then closed.
         channels: how to read it, or only C. Without a range, an image that needs one gets its own.
         shrink: returns by how much the image may be shrunk, if its format can be decoded at a smaller size.
         on_loss: is called with what the range clips or flattens, if one is applied.
@@ -136,7 +138,7 @@ def read_image(
         ReadFailure: if the file is gone, its disk fails, or memory runs out.
     """
     reading = reading_of(channels)
-    if reading.channel_files:
+    if reading.channel_files or isinstance(source, Raster):
         with open_raster(source, reading) as raster:
             return raster.pixels(reading, on_loss)
     colour = reading.bands is None and reading.channels in (3, None)
@@ -173,7 +175,7 @@ def check_image(source: str | IO[bytes]) -> tuple[int, int]:
     return inspect_image(source)[:2]
 
 
-def inspect_image(source: str | IO[bytes], decoder: int = 2) -> tuple[int, int, Form]:
+def inspect_image(source: Source, decoder: int = 2) -> tuple[int, int, Form]:
     """Check that a file is a complete image, by its start and its end. Return height, width and form.
 
     It is decoded only if these are not enough. Damage in the middle of a file is found when it is read.
@@ -184,8 +186,10 @@ def inspect_image(source: str | IO[bytes], decoder: int = 2) -> tuple[int, int, 
     return read_header(source, decoder)[:3]
 
 
-def read_header(source: str | IO[bytes], decoder: int = 2) -> Header:
+def read_header(source: Source, decoder: int = 2) -> Header:
     """Do `inspect_image`, and also return `Raster.groups`."""
+    if isinstance(source, Raster):
+        return source.height, source.width, source.form, source.groups
     if (small := _small_jpeg(source)) is not None:
         return *small[1], COLOUR, ()
     with _opened(source, decoder) as (file, image):
@@ -199,8 +203,12 @@ def read_header(source: str | IO[bytes], decoder: int = 2) -> Header:
 
 
 @contextmanager
-def open_raster(source: str | IO[bytes], reading: Reading | None = None) -> Iterator[Raster]:
+def open_raster(source: Source, reading: Reading | None = None) -> Iterator[Raster]:
     """Open a file to read its values. Exceptions in this context become those of `read_image`."""
+    if isinstance(source, Raster):
+        with decoding(source):
+            yield source
+        return
     if reading is not None and reading.channel_files:
         if not isinstance(source, str) or len(paths := reading.files_of(source)) == 1:
             raise UnreadableImage(
@@ -213,6 +221,16 @@ def open_raster(source: str | IO[bytes], reading: Reading | None = None) -> Iter
         if not isinstance(image, Raster):
             mend_ppm(image)
         yield image if isinstance(image, Raster) else from_pillow(image)
+
+
+@contextmanager
+def decoding(source: Source) -> Iterator[None]:
+    """Context in which exceptions become those of `read_image`."""
+    try:
+        yield
+    except Exception as error:
+        raise_if_machine(error, source)
+        raise UnreadableImage(_reason(source, error)) from error
 
 
 @contextmanager

@@ -5,14 +5,15 @@ import os
 import re
 from array import array
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
-from itertools import compress
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain, compress
 from pathlib import Path
 
 import numpy as np
 
 from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.caches.file_checks import Store
 from stopgrad.data.sources.decoding.channel_names import without_channel
 from stopgrad.data.sources.decoding.decode import ADDED_SUFFIXES, printable, suffix_of
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
@@ -28,11 +29,15 @@ from stopgrad.data.sources.labels.folder_layout import (
     stated_layout,
 )
 from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
+from stopgrad.data.sources.labels.tile_labels import table_for_tiles
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
 from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import NONE, RULES, TABLE_RULES, DataSettings
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
+from stopgrad.data.sources.tiles.cutting import cut, suggested_tiles, with_large_scenes
+from stopgrad.data.sources.tiles.grid import file_of
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 Images = dict[Folder, dict[str, int]]
@@ -54,14 +59,25 @@ def find_folder(settings: DataSettings) -> Found:
         return legacy_rules.read_folder(
             index_folder(settings.dir, settings.workers, every=True), settings.rules
         )
-    index = with_joined_channels(index_folder(settings.dir, settings.workers), settings)
+    index = index_folder(settings.dir, settings.workers)
+    index = with_joined_channels(with_large_scenes(index) if settings.tile else index, settings)
     images, skipped, notes = _images(index, settings)
     layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
     if not settings.channel_files:
         notes += suggested_channels(images)
     rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
     members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
-    table = _table(index, rows.tolist(), settings)
+    store: Store
+    if settings.tile and len(rows):
+        tiles, checks, left_out = cut(index, rows, settings)
+        table = _table(index, rows.tolist(), settings, tiles)
+        members = {
+            one: array("q", chain.from_iterable(map(tiles.rows_of, own))) for one, own in members.items()
+        }
+        store, rows, skipped = tiles, np.arange(len(tiles)), [*skipped, *left_out]
+    else:
+        store, checks, table = index.store, index.checks, _table(index, rows.tolist(), settings)
+        notes += suggested_tiles(index, rows)
     notes += [*layout.notes, *table.notes]
     if "label" not in table.columns:
         notes += layout.class_notes
@@ -83,14 +99,14 @@ def find_folder(settings: DataSettings) -> Found:
         if moved:
             notes.append(
                 f"{counted(len(moved))} in the folders of val or test, but in train by the table, which "
-                f"decides: {some(map(index.store.name, moved))}"
+                f"decides: {some(map(store.name, moved))}"
             )
     unread = [path for path in index.tables if path.rpartition("/")[2].lower() not in FOUND_BY_ITSELF]
     if "label" not in table.columns and not layout.label and unread and settings.labels is None:
         notes.append(f"if {some(unread)} has labels, name it with --labels")
 
     def column(role: str, of_folder: dict[Folder, str]) -> Column:
-        values: Column = [None] * len(index.store)
+        values: Column = [None] * len(store)
         for folder, value in of_folder.items() if role == "split" or role not in table.columns else ():
             shown = composed(printable(value))
             for row in members[folder]:
@@ -101,7 +117,7 @@ def find_folder(settings: DataSettings) -> Found:
 
     if settings.group is not None:
         layout.group = {one: "/".join(one) for one in members if one and settings.group == "folder"}
-    groups = _by_pattern(index, rows.tolist(), settings, notes) or column("group", layout.group)
+    groups = _by_pattern(store, rows.tolist(), settings, notes) or column("group", layout.group)
     splits = column("split", layout.split)
     of_group = {group: split for group, split in zip(groups, splits, strict=True) if group and split}
     own = (splits[row] or of_group.get(groups[row] or "", "train") for row in rows.tolist())
@@ -110,10 +126,10 @@ def find_folder(settings: DataSettings) -> Found:
     group, group_names = grouped(groups)
     measurements = None
     if table.measurements:
-        measurements = np.full(len(index.store), np.nan)
+        measurements = np.full(len(store), np.nan)
         measurements[list(table.measurements)] = list(table.measurements.values())
     return Found(
-        index.store, index.checks, {name: rows[part == number] for number, name in enumerate(PARTS)}, label,
+        store, checks, {name: rows[part == number] for number, name in enumerate(PARTS)}, label,
         names, (*index.skipped, *skipped), group if group_names else None, group_names,
         table.rows_without_file, tuple(notes), measurements=measurements,
     )  # fmt: skip
@@ -166,7 +182,7 @@ def _matcher(pattern: str) -> re.Pattern[str]:
     return re.compile("|".join(map(fnmatch.translate, forms)), re.IGNORECASE)
 
 
-def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
+def _table(index: Index, rows: list[int], settings: DataSettings, tiles: Tiles | None = None) -> LabelTable:
     """Read the table that the settings name, or those that lie in the folder under a usual name."""
     root = index.store.root
     if settings.labels is None:
@@ -187,17 +203,21 @@ def _table(index: Index, rows: list[int], settings: DataSettings) -> LabelTable:
             name for path in paths for name in (*settings.files_of(path), without_channel(path, channels))
         )
         paths, rows = Texts(names), np.repeat(rows, len(channels) + 1).tolist()
-    return read_tables(files, root, paths, settings, rows)
+
+    def read(names: Texts, owners: Sequence[int]) -> LabelTable:
+        return read_tables(files, root, names, settings, owners)
+
+    return read(paths, rows) if tiles is None else table_for_tiles(read, tiles, paths, rows)
 
 
-def _by_pattern(index: Index, rows: Iterable[int], settings: DataSettings, notes: list[str]) -> Column | None:
+def _by_pattern(store: Store, rows: Iterable[int], settings: DataSettings, notes: list[str]) -> Column | None:
     """Return the groups that ``data.group`` finds in the paths, if it is a regular expression."""
     if (pattern := settings.group_pattern) is None:
         return None
-    groups: Column = [None] * len(index.store)
+    groups: Column = [None] * len(store)
     without = []
     for row in rows:
-        if match := pattern.search(name := composed(index.store.name(row))):
+        if match := pattern.search(name := composed(file_of(store.name(row)))):
             groups[row] = "/".join(match.groups(""))
         else:
             without.append(name)

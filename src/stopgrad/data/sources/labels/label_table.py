@@ -194,6 +194,7 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
             if "\n" in cell or "\r" in cell:
                 raise UsageError(f"line {line}: the {role} has a line break; is a quotation mark missing?")
             values[role].append(cell if role == "image" else sys.intern(cell))
+    values = {role: cells for role, cells in values.items() if role not in ("x", "y")}  # now in the names
     names, folders = values.pop("image"), values.pop("folder", [])
     if folders and (
         (columns.names_folders and settings.rules >= RULES) or any(map(files.is_ambiguous, names))

@@ -10,6 +10,7 @@ from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.spreadsheet import Row
 from stopgrad.data.sources.labels.usual_names import GROUPS, SPLITS, UNLABELLED, some, splits_among
 from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.tiles.grid import parsed, tile_name
 from stopgrad.errors import UsageError
 
 _SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$|\.(jp2|j2[kc]|nii\.gz)$")
@@ -48,17 +49,21 @@ class Columns:
         places: the column of each role: "image", and perhaps "label", "split", "group" and "folder".
         marks: for a role that has a column of yes or no for each of its values, the value of each column.
         notes: what was guessed.
+        tile: the size of tiles. With it, the roles "x" and "y" name a pixel, and so a tile, of a scene.
     """
 
     titles: list[str]
     places: dict[str, int] = field(default_factory=dict)
     marks: dict[str, dict[int, str]] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    tile: int | None = None
 
     def read(self, line: int, cells: list[str], files: FileNames) -> dict[str, str]:
         """Return the cell of each role in a row; `UsageError` if its marks are unclear."""
         cells = cells + [""] * (len(self.titles) - len(cells))
         own = {role: cells[at] for role, at in self.places.items()}
+        if self.tile and "x" in own:
+            own["image"] = _tile_at(own["image"], own.pop("x"), own.pop("y"), self.tile, files, line)
         for role, values in self.marks.items():
             odd = [cells[at] for at in values if not _is_mark(cells[at])]
             if odd and files.knows(own["image"]):
@@ -73,6 +78,18 @@ class Columns:
     def names_folders(self) -> bool:
         """Whether the column with the role "folder" is also called so."""
         return "folder" in self.places and heading(self.titles[self.places["folder"]]) in _FOLDERS
+
+
+def _tile_at(scene: str, x: str, y: str, size: int, files: FileNames, line: int) -> str:
+    """Return the name of the tile that has a pixel as its corner, or else of the one that holds it."""
+    if parsed(scene) or not (x or y):
+        return scene
+    if not (_mark(x).isdecimal() and _mark(y).isdecimal()):
+        raise UsageError(f"line {line}: x and y must be whole pixels of the scene; rename other such columns")
+    left, top = int(_mark(x)), int(_mark(y))
+    if files.knows(exact := tile_name(scene, left, top, size)):
+        return exact
+    return tile_name(scene, left - left % size, top - top % size, size)
 
 
 @lru_cache(maxsize=256)
@@ -126,6 +143,7 @@ def find_columns(
     """Give the columns their roles, by the headings and the first ``rows``; `UsageError` if that fails."""
     search = _Search(header, rows, files, settings)
     search.take_named()
+    search.find_positions()
     search.find_images()
     search.find_by_heading("label")
     search.find_splits()
@@ -134,7 +152,7 @@ def find_columns(
     search.find_folders()
     search.guess_labels()
     search.check()
-    return Columns(search.titles, search.places, search.marks, search.notes)
+    return Columns(search.titles, search.places, search.marks, search.notes, settings.tile)
 
 
 class _Search(Columns):
@@ -179,6 +197,18 @@ class _Search(Columns):
                 self.places[role] = self.keys.index(heading(name))
             elif role != "group" or name not in GROUP_TAGS:
                 raise UsageError(f"has no column '{name}' (data.{role}); {self.listed}")
+
+    def find_positions(self) -> None:
+        """With tiles, find a column of their ids, which wins over one of their scenes, and x and y."""
+        if not self.settings.tile:
+            return
+        for at in self.free():
+            if any(map(parsed, self.cells[at])):
+                self.places.setdefault("image", at)
+        found = {self.keys[at]: at for at in self.free() if self.keys[at] in ("x", "y")}
+        if len(found) == 2:
+            self.places |= found
+            self.notes.append("x and y are read as pixels from the top left of each scene")
 
     def find_images(self) -> None:
         if "image" in self.places:

@@ -23,6 +23,7 @@ from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parts import HELD, Files, fixed_permutation, held_out_count
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition, split_by_row
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 TRAIN, VAL, TEST, UNUSED = range(4)
@@ -107,7 +108,7 @@ def _divide(found: Found, settings: DataSettings, kept: Split | None, labelled: 
     if labelled:
         notes += _drop_unknown(found, split)
     pool = split == TRAIN
-    by_position = not isinstance(found.store, Files) and found.group is None
+    by_position = not isinstance(found.store, Files | Tiles) and found.group is None
     if by_position and usable[pool].all() and kept is None and not settings.held_out:
         return partition_of(
             found, by_permutation(_rows(split), held_out_count(int(pool.sum()))), labelled, notes

@@ -24,6 +24,9 @@ from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.splits.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, Partition, split_by_row
+from stopgrad.data.sources.tiles.grid import parsed
+from stopgrad.data.sources.tiles.scan import digest_at
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.files import write_text
 from stopgrad.stored.formats import SPLITS
@@ -74,9 +77,10 @@ class Kept:
 
         def is_there(i: int) -> bool:
             names = {self.ids[i], composed(self.ids[i]), unicodedata.normalize("NFD", self.ids[i])}
-            return any(_of_image(str(root / name), reading) == self.checksums[i] for name in names)
+            return any(_of_id(root, name, reading) == self.checksums[i] for name in names)
 
-        return 2 * sum(map(is_there, sample)) > len(sample)
+        in_order = sorted(sample, key=self.ids.__getitem__)  # the tiles of a scene come together
+        return 2 * sum(map(is_there, in_order)) > len(sample)
 
     def rows_in(self, found: Found) -> Ints:
         """Return the row of each image among those that were found now, or -1."""
@@ -184,11 +188,20 @@ def following(kept: Kept | None, exactly: bool = False) -> Iterator[None]:
 
 
 def checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
-    """Return the checksums of files. Those of other images are 0: they would have to be read whole."""
+    """Return the checksums of files or tiles. Those of other images are 0: they would have to be read."""
+    if isinstance(store, Tiles):
+        return store.digests[rows]
     if not isinstance(store, Files):
         return np.zeros(len(rows), np.int64)
     sums = shared_map(partial(_of_row, store), rows.tolist(), "Computing checksums", workers)
     return np.fromiter(sums, np.int64)
+
+
+def _of_id(root: Path, name: str, reading: Reading | None) -> int:
+    if (tile := parsed(name)) is None:
+        return _of_image(str(root / name), reading)
+    path = str(root / tile[0])
+    return digest_at(reading.files_of(path) if reading else [path], *tile[1:])
 
 
 def _of_row(store: Files, row: int) -> int:

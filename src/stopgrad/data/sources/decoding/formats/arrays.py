@@ -8,7 +8,7 @@ import io
 import math
 from collections.abc import Callable, Sequence
 from functools import cache
-from typing import IO
+from typing import IO, Any
 
 import numpy as np
 
@@ -50,14 +50,25 @@ def sizes(shape: Sequence[int], axes: str) -> tuple[int, int, int, int]:
 
 def from_array(values: Values, axes: str | None = None) -> Raster:
     """Return an array as an image."""
-    return _raster(values.shape, axes or guess_axes(values.shape), type_of(values.dtype), lambda: values)
+    return _raster(values.shape, axes or guess_axes(values.shape), values.dtype, lambda: values)
+
+
+def form_of_array(shape: Sequence[int], axes: str, dtype: np.dtype[Any]) -> Form:
+    """Return what an array holds; `ValueError` if images cannot have its number type."""
+    frames, bands, _, _ = sizes(shape, axes)
+    return Form(bands, type_of(dtype), frames, pages=bands == 1 < frames)
+
+
+def npy_header(file: IO[bytes]) -> tuple[tuple[int, ...], bool, np.dtype[Any]]:
+    """Read the shape of a ``.npy`` file, whether it is in Fortran's order, and its number type."""
+    npy = np.lib.format
+    header = npy.read_array_header_1_0 if npy.read_magic(file) == (1, 0) else npy.read_array_header_2_0
+    return header(file)
 
 
 def open_npy(file: IO[bytes]) -> Raster:
     """Read the header of a ``.npy`` file. Pickled objects are refused."""
-    npy = np.lib.format
-    header = npy.read_array_header_1_0 if npy.read_magic(file) == (1, 0) else npy.read_array_header_2_0
-    shape, fortran, dtype = header(file)
+    shape, fortran, dtype = npy_header(file)
     start = file.tell()
 
     def load() -> Values:
@@ -65,14 +76,15 @@ def open_npy(file: IO[bytes]) -> Raster:
         values = np.frombuffer(file.read(math.prod(shape) * dtype.itemsize), dtype)
         return values.reshape(shape, order="F" if fortran else "C")
 
-    raster = _raster(shape, guess_axes(shape), type_of(dtype), load)
+    raster = _raster(shape, guess_axes(shape), dtype, load)
     if start + math.prod(shape) * dtype.itemsize > file.seek(0, io.SEEK_END):
         raise ValueError("the file is truncated")
     return raster
 
 
-def _raster(shape: Sequence[int], axes: str, kind: int, load: Callable[[], Values]) -> Raster:
+def _raster(shape: Sequence[int], axes: str, dtype: np.dtype[Any], load: Callable[[], Values]) -> Raster:
     frames, bands, height, width = sizes(shape, axes)
+    form = form_of_array(shape, axes, dtype)
     check_size(height, width, frames * bands)
     whole = cache(lambda: arranged(load(), axes))
-    return Raster(height, width, Form(bands, kind, frames, pages=bands == 1 < frames), lambda i: whole()[i])
+    return Raster(height, width, form, lambda i: whole()[i])

@@ -116,7 +116,7 @@ def check_size(height: int, width: int, planes: int = 1) -> None:
         limit = f"{MOST_ASPECT} to 1 for the aspect ratio"
     else:
         return
-    raise ValueError(f"{width}x{height} exceeds limit of {limit}; cut it into tiles")
+    raise ValueError(f"{width}x{height} exceeds limit of {limit}; cut it into tiles with --tile")
 
 
 def upright(values: Values, orientation: object) -> Values:

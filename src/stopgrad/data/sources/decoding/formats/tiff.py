@@ -34,7 +34,8 @@ MAGIC = (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")
 _WHITE_IS_ZERO, _GREY, _RGB, _PALETTE, _CMYK, _YCBCR = 0, 1, 2, 3, 5, 6
 _LAB = (8, 9, 10)
 _PREMULTIPLIED, _ALPHA = 1, 2
-_JPEG = (6, 7)
+_NEW_JPEG = 7
+_JPEG = (6, _NEW_JPEG)
 _PHOTOMETRIC, _GDAL_NODATA = 262, 42113
 _BUFFER = 1 << 24  # bytes of compressed tiles that are held at once
 _ONE_FILE = {"_multifile": False, "is_mmstack": False, "is_ndtiff": False}
@@ -43,6 +44,14 @@ _ONE_FILE = {"_multifile": False, "is_mmstack": False, "is_ndtiff": False}
 @contextmanager
 def open_tiff(file: IO[bytes]) -> Iterator[Raster]:
     """Read the header of a TIFF file."""
+    with image_series(file) as (series, others):
+        raster = _together([Series(file, _level_within_limits(one)).raster() for one in series])
+        yield replace(raster, form=raster.form._replace(others=others))
+
+
+@contextmanager
+def image_series(file: IO[bytes]) -> Iterator[tuple[list[Any], int]]:
+    """Yield tifffile's series that form the image of a file, and the number of its other images."""
     library("imagecodecs")
     for flags in ({}, {"is_ome": False}, {"is_ome": False, "is_imagej": False}):
         with library("tifffile").TiffFile(file, offset=0, **_ONE_FILE, **flags) as tiff:
@@ -52,9 +61,19 @@ def open_tiff(file: IO[bytes]) -> Iterator[Raster]:
             if main.kind == "imagej" and len(main) * main.keyframe.size > main.size:
                 continue  # they describe only some of the pages
             alike = [one for one in rest if _alike(one, main)]
-            raster = _together([_Series(file, one).raster() for one in (main, *alike)])
-            yield replace(raster, form=raster.form._replace(others=len(rest) - len(alike)))
+            yield [main, *alike], len(rest) - len(alike)
             return
+
+
+def stacked(form: Form, count: int) -> Form:
+    """Return the form of ``count`` series that are joined as frames."""
+    grey = form.bands == form.frames == 1 and not form.alpha
+    return form._replace(frames=form.frames * count, pages=grey)
+
+
+def _level_within_limits(series: Any) -> Any:
+    small = (one for one in series.levels if math.prod(sizes(one.shape, one.axes)[2:]) <= MOST_PIXELS)
+    return next(small, series)
 
 
 def _without_previews(series: list[Any]) -> list[Any]:
@@ -76,23 +95,20 @@ def _together(series: list[Raster]) -> Raster:
     series, each = [one for one in series if one.form == first.form], first.form.frames
     if len(series) == 1:
         return first
-    grey = first.form.bands == each == 1 and not first.form.alpha
-    form = first.form._replace(frames=each * len(series), pages=grey)
 
     def frame(number: int) -> Values:
         own = series[number // each]
         values = own.frame(number % each)
         return values if own.nodata is None else with_gaps(values, own.nodata)
 
-    return Raster(first.height, first.width, form, frame)
+    return Raster(first.height, first.width, stacked(first.form, len(series)), frame)
 
 
-class _Series:
+class Series:
     """Pages of one size and number type that form an array."""
 
     def __init__(self, file: IO[bytes], series: Any) -> None:
-        small = (one for one in series.levels if math.prod(sizes(one.shape, one.axes)[2:]) <= MOST_PIXELS)
-        self.file, self.series = file, next(small, series)
+        self.file, self.series = file, series
         self.page = page = self.series.keyframe
         self.shape, self.axes = self.series.shape, self.series.axes
         if self.series.kind == "shaped" and set(self.axes) <= set("QYX"):
@@ -102,34 +118,54 @@ class _Series:
         if self.colours == _PALETTE and (self.bands > page.samplesperpixel or page.colormap is None):
             self.colours = _GREY  # a microscope's table for display
         self.orientation = page.tags.valueof(ORIENTATION)
+        self.on_its_side = self.orientation in (5, 6, 7, 8)
+        self.sides = (self.width, self.height) if self.on_its_side else (self.height, self.width)
         self.bits = int(np.max(page.bitspersample))
         self.plain = 1 if self.colours in (_WHITE_IS_ZERO, _GREY) else 3
         self.extra = page.extrasamples[0] if page.extrasamples else _ALPHA if self.colours == _RGB else None
+        self._nodata = _declared_nodata(page)
 
     def raster(self) -> Raster:
-        page, kind = self.page, type_of(self.series.dtype)
-        check_size(self.height, self.width, self.bands * (self.frames if self._pages is None else 1))
+        """Return the whole image; `ValueError` if it is over the limits."""
+        page, form = self.page, self.form
+        check_size(self.height, self.width, self.bands * (self.frames if self.pages is None else 1))
         # some writers overstate the length of the last piece, so decoding decides
         ends = map(sum, zip(page.dataoffsets, page.databytecounts, strict=False))
         if max(ends, default=math.inf) > page.parent.filehandle.size:
             self.frame(0)
+        return Raster(*self.sides, form, self.frame, nodata=self.nodata)
+
+    @property
+    def form(self) -> Form:
+        """What the frames hold."""
+        kind = type_of(self.series.dtype)
         if self.colours in (_PALETTE, _CMYK) or self._for_pillow:
-            form = Form(frames=self.frames)
-        elif self.extra in (_PREMULTIPLIED, _ALPHA) and self.bands == self.plain + 1:
-            form = Form(self.plain, kind, self.frames, DOUBTFUL)
-        else:
-            unnamed = self.bands == 1 < self.frames and set(self.axes) <= set("QIYXS")
-            form = Form(self.bands, kind, self.frames, OPAQUE, unnamed and self.bits > 1)
-        sides = (self.width, self.height) if self.orientation in (5, 6, 7, 8) else (self.height, self.width)
-        return Raster(*sides, form, self.frame, nodata=self._nodata if self._as_stored else None)
+            return Form(frames=self.frames)
+        if self.extra in (_PREMULTIPLIED, _ALPHA) and self.bands == self.plain + 1:
+            return Form(self.plain, kind, self.frames, DOUBTFUL)
+        unnamed = self.bands == 1 < self.frames and set(self.axes) <= set("QIYXS")
+        return Form(self.bands, kind, self.frames, OPAQUE, unnamed and self.bits > 1)
+
+    @property
+    def nodata(self) -> float | None:
+        """The value that marks missing pixels in the frames."""
+        return self._nodata if self._as_stored else None
+
+    @property
+    def needs_pillow(self) -> bool:
+        """Whether `interpreted` cannot give the colours that Pillow gives."""
+        is_jpeg = self.page.compression == _NEW_JPEG and self.page.axes == "YXS" and self.bands == 3
+        plain = (is_jpeg and self.colours in (_RGB, _YCBCR)) or (self.colours == _PALETTE and self.bands == 1)
+        return self._for_pillow and not plain
 
     def frame(self, number: int) -> Values:
+        """Decode a frame to upright values (C, H, W)."""
         if self._for_pillow:
             with suppress(OSError, EOFError):  # tifffile knows more compressions
                 return self._by_pillow(number)
-        pages = self._pages
+        pages = self.pages
         values = self._whole[number] if pages is None else self._bands_of(pages[number].tolist())
-        return upright(self._interpreted(values), self.orientation)
+        return upright(self.interpreted(values), self.orientation)
 
     def _bands_of(self, pages: list[int]) -> Values:
         def read(number: int) -> Values:
@@ -150,7 +186,7 @@ class _Series:
         return bool(type_of(self.series.dtype)) and self.colours in (_GREY, _RGB) and not has_alpha
 
     @cached_property
-    def _pages(self) -> Values | None:
+    def pages(self) -> Values | None:
         """The pages of each frame, (frames, pages); None if only the whole series can be read."""
         outer = len(self.axes) - len(self.page.axes)
         count = math.prod(self.shape[:outer])
@@ -168,7 +204,7 @@ class _Series:
     @property
     def _for_pillow(self) -> bool:
         """Whether this is an 8-bit picture whose colours need a conversion, which Pillow has."""
-        picture = self.bands == self.page.samplesperpixel and self.bits <= 8 and self._pages is not None
+        picture = self.bands == self.page.samplesperpixel and self.bits <= 8 and self.pages is not None
         coded = self.colours == _RGB and (
             (self.page.compression in _JPEG and self.bands == 3)
             or (self.extra == _PREMULTIPLIED and self.bands == 4)
@@ -182,7 +218,7 @@ class _Series:
             image.seek(self.series[number].index)
             return eight_bit(image, 3)
 
-    def _interpreted(self, values: Values) -> Values:
+    def interpreted(self, values: Values) -> Values:
         """Turn stored numbers into values that grow with the brightness."""
         if self._as_stored:
             return values
@@ -207,9 +243,9 @@ class _Series:
             values = np.concatenate([top - values[:grey], values[grey:]])
         return values
 
-    @property
-    def _nodata(self) -> float | None:
-        try:
-            return float(str(self.page.tags.valueof(_GDAL_NODATA)).replace(",", "."))
-        except ValueError:
-            return None
+
+def _declared_nodata(page: Any) -> float | None:
+    try:
+        return float(str(page.tags.valueof(_GDAL_NODATA)).replace(",", "."))
+    except ValueError:
+        return None

@@ -1,0 +1,1 @@
+"""Cut large images, called scenes, into tiles while they are read (``data.tile``)."""

@@ -1,0 +1,157 @@
+"""Read each scene once, to learn which tiles are empty and what they hold. The user's cache keeps this."""
+
+import hashlib
+import os
+from collections.abc import Iterator, Sequence
+from functools import partial
+from itertools import chain, islice
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad.data.sources.caches.file_checks import Ints, read_cache, write_cache
+from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.decoding.formats.raster import TRANSPARENT, Raster, Values, with_gaps
+from stopgrad.data.sources.parallel import own_processors
+from stopgrad.data.sources.sharing import shared_map
+from stopgrad.data.sources.tiles.grid import corners
+from stopgrad.data.sources.tiles.recent import RECENT, readers
+from stopgrad.data.sources.tiles.scene import Scene, stamp_of
+
+MOST_TILES = 1 << 24
+"""Limit for one scene."""
+_SCENES, _PIXELS = 512, 1 << 20
+"""Scenes whose headers are held at once, and pixels that a thread takes at a time."""
+
+
+class Scan(NamedTuple):
+    """A scene, as in `Scene`, and its N tiles in the order of `corners`.
+
+    Attributes:
+        digests: a hash of each tile's values, above 0.
+        spreads: the largest difference of two values in a band, without no-data; NaN for a damaged tile.
+    """
+
+    stamps: list[str]
+    height: int
+    width: int
+    form: list[int]
+    held: int
+    is_slow: bool
+    digests: Ints
+    spreads: NDArray[np.float64]
+
+
+def scan_scenes(
+    scenes: Sequence[Sequence[str]], size: int, nodata: float | None, workers: int | None = None
+) -> list[Scan | str]:
+    """Return the scan of each scene, which is given by its files, or why it cannot be read."""
+    found: dict[int, Scan | str] = {}
+    for start in range(0, len(scenes), _SCENES):
+        new: dict[int, Scene] = {}
+        for at, paths in enumerate(scenes[start : start + _SCENES], start):
+            try:
+                stamps = [stamp_of(path) for path in paths]
+                if (known := _cached(_key(paths, size, nodata))) and known.stamps == stamps:
+                    found[at] = known
+                else:
+                    new[at] = _within_limit(Scene(paths, stamps, size))
+            except UnreadableImage as error:
+                found[at] = str(error)
+        if not new:
+            continue
+        which = f" (scene {start + 1:,} of {len(scenes):,})" if len(scenes) > _SCENES else ""
+        scans = _scanned(list(new.values()), nodata, workers, f"Finding the tiles, once{which}")
+        for at, scan in zip(new, scans, strict=True):
+            columns = {name: np.asarray(value) for name, value in scan._asdict().items()}
+            write_cache("tiles", _key(scenes[at], size, nodata), columns)
+            found[at] = scan
+    return [found[at] for at in range(len(scenes))]
+
+
+def digest_at(paths: Sequence[str], x: int, y: int, size: int) -> int:
+    """Return the digest of one tile; 0 if there is no such scene or tile."""
+    if not all(map(os.path.isfile, paths)):
+        return 0
+    try:
+        return look_at(Scene(paths, [stamp_of(path) for path in paths], size), x, y)[0]
+    except UnreadableImage:
+        return 0
+
+
+def _within_limit(scene: Scene) -> Scene:
+    if scene.height * scene.width > MOST_TILES * scene.size**2:
+        raise UnreadableImage(
+            f"{scene.width}x{scene.height} exceeds limit of {MOST_TILES:,} tiles; choose a larger --tile"
+        )
+    return scene
+
+
+def _key(paths: Sequence[str], size: int, nodata: float | None) -> str:
+    return f"{' '.join(map(os.path.realpath, paths))} {size} {nodata}"
+
+
+def _cached(key: str) -> Scan | None:
+    columns = read_cache("tiles", key)
+    if set(columns) != set(Scan._fields):
+        return None
+    digests, spreads = columns.pop("digests"), columns.pop("spreads")
+    return Scan(**{name: own.tolist() for name, own in columns.items()}, digests=digests, spreads=spreads)
+
+
+class _Task(NamedTuple):
+    """The arguments of a `Scene`, and the corners of some of its tiles."""
+
+    paths: Sequence[str]
+    stamps: Sequence[str]
+    size: int
+    corners: Ints
+
+
+def _scanned(scenes: list[Scene], nodata: float | None, workers: int | None, title: str) -> Iterator[Scan]:
+    step = max(1, _PIXELS // scenes[0].size ** 2)
+    grids = [(scene, corners(scene.height, scene.width, scene.size)) for scene in scenes]
+    tasks = [
+        _Task(scene.paths, scene.stamps, scene.size, grid[at : at + step])
+        for scene, grid in grids
+        for at in range(0, len(grid), step)
+    ]
+    workers = readers(max(scene.held for scene in scenes), workers)
+    results = chain.from_iterable(shared_map(partial(_done, nodata, workers), tasks, title, workers))
+    for scene, grid in grids:
+        digests, spreads = map(np.array, zip(*islice(results, len(grid)), strict=True))
+        shape = scene.height, scene.width, list(scene.form)
+        yield Scan(list(scene.stamps), *shape, scene.held, scene.is_slow, digests, spreads)
+    next(results, None)  # ends the threads and the progress bar
+
+
+def _done(nodata: float | None, workers: int | None, task: _Task) -> list[tuple[int, float]]:
+    scene = Scene(task.paths, task.stamps, task.size)
+    RECENT.reserve(scene.held, own_processors() if workers is None else workers)
+    return [look_at(scene, x, y, nodata) for x, y in task.corners.tolist()]
+
+
+def look_at(scene: Scene, x: int, y: int, nodata: float | None = None) -> tuple[int, float]:
+    """Return the digest and the spread of a tile. All bands and frames count, whichever are used."""
+    try:
+        tile, spread = scene.tile(x, y), 0.0
+        described = tile.height, tile.width, [int(number) for number in tile.form], tile.nodata
+        digest = hashlib.sha256(repr(described).encode())
+        for number in range(tile.form.frames):
+            values = np.ascontiguousarray(tile.frame(number))
+            digest.update(values.data)
+            spread = max(spread, _spread(values, tile, nodata))
+    except UnreadableImage:
+        return 0, np.nan
+    return int.from_bytes(digest.digest()[:8]) >> 1 | 1, spread
+
+
+def _spread(values: Values, tile: Raster, nodata: float | None) -> float:
+    if tile.form.alpha == TRANSPARENT and not values[-1].any():
+        return 0.0
+    if tile.form.type:
+        values = with_gaps(values, nodata, tile.nodata)
+    bands = values.reshape(len(values), -1)
+    highest, lowest = np.fmax.reduce(bands, 1).astype(float), np.fmin.reduce(bands, 1)
+    return float(np.nan_to_num(highest - lowest).max())
