@@ -21,11 +21,12 @@ from stopgrad.answers.labels import Ints
 from stopgrad.collection.images import Collection
 from stopgrad.data.sources import FilePart
 from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.sources.places import Place, whole_output
 from stopgrad.data.sources.tiles.grid import own_start
 from stopgrad.data.sources.tiles.store import Tiles, tiles_of
 from stopgrad.data.thumbnails import as_picture
 from stopgrad.errors import require
-from stopgrad.files import whole_file, write_text
+from stopgrad.files import whole_file
 
 SIDE = 640
 """The longer side of a scene in the picture."""
@@ -45,7 +46,7 @@ Legend = list[tuple[str, str]]
 
 
 def draw_scenes(
-    collection: Collection, answers: Sequence[Any], classes: Sequence[str], table: Path
+    collection: Collection, answers: Sequence[Any], classes: Sequence[str], table: Place
 ) -> str | None:
     """Write a picture of each scene into a folder beside the ``table``; return it, or None without scenes.
 
@@ -64,7 +65,8 @@ def draw_scenes(
             continue
         overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], overviews)
         picture = "\n".join(_picture(tiles, rows[own], kinds[own].tolist(), legend, overview))
-        write_text(folder / f"{tiles.files.paths[scene]}.svg", picture)
+        with whole_output(folder / f"{tiles.files.paths[scene]}.svg") as temporary:
+            temporary.write_text(picture, encoding="utf-8")
         drawn = str(folder)
     return drawn
 

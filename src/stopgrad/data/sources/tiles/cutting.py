@@ -14,8 +14,8 @@ from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.tiles.scan import scan_scenes
-from stopgrad.data.sources.tiles.scene import stamp_of, windows_of
-from stopgrad.data.sources.tiles.store import Tiles, paths_of
+from stopgrad.data.sources.tiles.scene import version_of, windows_of
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 HUGE, HUGE_PHOTOGRAPH = 4096**2, 8192**2
@@ -48,7 +48,7 @@ def with_large_scenes(index: Index) -> Index:
     skipped = [file for file in index.skipped if file.path not in names]
     for row in large:
         try:
-            windows = windows_of(path := index.store.open(row), stamp_of(path))
+            windows = windows_of(path := index.store.open(row), version_of(path))
         except UnreadableImage as error:
             reason = str(error)
             if _TOO_LARGE in reason:
@@ -76,7 +76,7 @@ def cut(index: Index, rows: Ints, settings: DataSettings) -> tuple[Tiles, Checks
     tables = tables_among(files, index.checks, rows)
     skipped = [Skipped(files.name(row), reason) for row, reason in tables.items()]
     scenes = [row for row in rows.tolist() if row not in tables]
-    found = scan_scenes([paths_of(files, row) for row in scenes], size, settings.nodata, settings.workers)
+    found = scan_scenes(files, scenes, size, settings.nodata, settings.workers)
     least = -1.0 if settings.empty_spread is None else settings.empty_spread
     scans, kept, empty = {}, {}, 0
     for row, scan in zip(scenes, found, strict=True):

@@ -1,7 +1,6 @@
 """Read each scene once, to learn which tiles are empty and what they hold. The user's cache keeps this."""
 
 import hashlib
-import os
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import chain, islice
@@ -14,10 +13,12 @@ from stopgrad.data.sources.caches.file_checks import Ints, read_cache, write_cac
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.formats.raster import TRANSPARENT, Raster, Values, with_gaps
 from stopgrad.data.sources.parallel import own_processors
+from stopgrad.data.sources.parts import Files
+from stopgrad.data.sources.places import exists, resolved
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.tiles.grid import corners
 from stopgrad.data.sources.tiles.recent import RECENT, readers
-from stopgrad.data.sources.tiles.scene import Scene, stamp_of
+from stopgrad.data.sources.tiles.scene import Scene, version_of
 
 MOST_TILES = 1 << 24
 """Limit for one scene."""
@@ -43,16 +44,23 @@ class Scan(NamedTuple):
     spreads: NDArray[np.float64]
 
 
+def paths_of(files: Files, row: int) -> list[str]:
+    """Return the files of a scene."""
+    path = files.open(row)
+    return files.reading.files_of(path) if files.reading else [path]
+
+
 def scan_scenes(
-    scenes: Sequence[Sequence[str]], size: int, nodata: float | None, workers: int | None = None
+    files: Files, scenes: Sequence[int], size: int, nodata: float | None, workers: int | None = None
 ) -> list[Scan | str]:
-    """Return the scan of each scene, which is given by its files, or why it cannot be read."""
+    """Return the scan of each scene, which is given by its row in ``files``, or why it cannot be read."""
     found: dict[int, Scan | str] = {}
     for start in range(0, len(scenes), _SCENES):
         new: dict[int, Scene] = {}
-        for at, paths in enumerate(scenes[start : start + _SCENES], start):
+        for at in scenes[start : start + _SCENES]:
+            paths = paths_of(files, at)
             try:
-                stamps = [stamp_of(path) for path in paths]
+                stamps = [version_of(path) for path in paths]
                 if (known := _cached(_key(paths, size, nodata))) and known.stamps == stamps:
                     found[at] = known
                 else:
@@ -62,20 +70,20 @@ def scan_scenes(
         if not new:
             continue
         which = f" (scene {start + 1:,} of {len(scenes):,})" if len(scenes) > _SCENES else ""
-        scans = _scanned(list(new.values()), nodata, workers, f"Finding the tiles, once{which}")
+        scans = _scanned(files, new, nodata, workers, f"Finding the tiles, once{which}")
         for at, scan in zip(new, scans, strict=True):
             columns = {name: np.asarray(value) for name, value in scan._asdict().items()}
-            write_cache("tiles", _key(scenes[at], size, nodata), columns)
+            write_cache("tiles", _key(new[at].paths, size, nodata), columns)
             found[at] = scan
-    return [found[at] for at in range(len(scenes))]
+    return [found[at] for at in scenes]
 
 
 def digest_at(paths: Sequence[str], x: int, y: int, size: int) -> int:
     """Return the digest of one tile; 0 if there is no such scene or tile."""
-    if not all(map(os.path.isfile, paths)):
+    if not all(exists(resolved(path)) for path in paths):
         return 0
     try:
-        return look_at(Scene(paths, [stamp_of(path) for path in paths], size), x, y)[0]
+        return look_at(Scene(paths, [version_of(path) for path in paths], size), x, y)[0]
     except UnreadableImage:
         return 0
 
@@ -89,7 +97,7 @@ def _within_limit(scene: Scene) -> Scene:
 
 
 def _key(paths: Sequence[str], size: int, nodata: float | None) -> str:
-    return f"{' '.join(map(os.path.realpath, paths))} {size} {nodata}"
+    return f"{' '.join(str(resolved(path)) for path in paths)} {size} {nodata}"
 
 
 def _cached(key: str) -> Scan | None:
@@ -101,33 +109,35 @@ def _cached(key: str) -> Scan | None:
 
 
 class _Task(NamedTuple):
-    """The arguments of a `Scene`, and the corners of some of its tiles."""
+    """A scene's row among the files, its stamps, the size, and the corners of some of its tiles."""
 
-    paths: Sequence[str]
+    row: int
     stamps: Sequence[str]
     size: int
     corners: Ints
 
 
-def _scanned(scenes: list[Scene], nodata: float | None, workers: int | None, title: str) -> Iterator[Scan]:
-    step = max(1, _PIXELS // scenes[0].size ** 2)
-    grids = [(scene, corners(scene.height, scene.width, scene.size)) for scene in scenes]
-    tasks = [
-        _Task(scene.paths, scene.stamps, scene.size, grid[at : at + step])
-        for scene, grid in grids
-        for at in range(0, len(grid), step)
-    ]
-    workers = readers(max(scene.held for scene in scenes), workers)
-    results = chain.from_iterable(shared_map(partial(_done, nodata, workers), tasks, title, workers))
-    for scene, grid in grids:
-        digests, spreads = map(np.array, zip(*islice(results, len(grid)), strict=True))
+def _scanned(
+    files: Files, scenes: dict[int, Scene], nodata: float | None, workers: int | None, title: str
+) -> Iterator[Scan]:
+    tasks, counts = [], []
+    for row, scene in scenes.items():
+        grid, step = corners(scene.height, scene.width, scene.size), max(1, _PIXELS // scene.size**2)
+        tasks += [
+            _Task(row, scene.stamps, scene.size, grid[at : at + step]) for at in range(0, len(grid), step)
+        ]
+        counts.append(len(grid))
+    workers = readers(max(scene.held for scene in scenes.values()), workers)
+    results = chain.from_iterable(shared_map(partial(_done, files, nodata, workers), tasks, title, workers))
+    for scene, count in zip(scenes.values(), counts, strict=True):
+        digests, spreads = map(np.array, zip(*islice(results, count), strict=True))
         shape = scene.height, scene.width, list(scene.form)
         yield Scan(list(scene.stamps), *shape, scene.held, scene.is_slow, digests, spreads)
     next(results, None)  # ends the threads and the progress bar
 
 
-def _done(nodata: float | None, workers: int | None, task: _Task) -> list[tuple[int, float]]:
-    scene = Scene(task.paths, task.stamps, task.size)
+def _done(files: Files, nodata: float | None, workers: int | None, task: _Task) -> list[tuple[int, float]]:
+    scene = Scene(paths_of(files, task.row), task.stamps, task.size)
     RECENT.reserve(scene.held, own_processors() if workers is None else workers)
     return [look_at(scene, x, y, nodata) for x, y in task.corners.tolist()]
 

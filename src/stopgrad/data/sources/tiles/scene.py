@@ -1,7 +1,6 @@
 """A scene in any format, and the values of its tiles."""
 
 import math
-import os
 from collections.abc import Sequence
 from functools import partial
 from typing import IO
@@ -12,6 +11,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage, decoding, ope
 from stopgrad.data.sources.decoding.failures import watched
 from stopgrad.data.sources.decoding.formats import arrays, channel_files, dicom, tiff
 from stopgrad.data.sources.decoding.formats.raster import Raster, Values, check_size
+from stopgrad.data.sources.places import stamp_of
 from stopgrad.data.sources.tiles.recent import RECENT
 from stopgrad.data.sources.tiles.windows import Windows, npy_windows, tiff_windows
 from stopgrad.errors import ReadFailure
@@ -22,11 +22,10 @@ _FOR_SEGMENTS, _FOR_FRAMES = 1 << 27, 1 << 29
 """Most bytes that are kept for the segments of a tiled TIFF, and for the further frames of other files."""
 
 
-def stamp_of(path: str) -> str:
-    """Return a text that changes whenever a file does."""
+def version_of(path: str) -> str:
+    """Return the stamp of a file as text. Exceptions are those of `read_image`."""
     with decoding(path):
-        info = os.stat(path)
-    return f"{info.st_size} {info.st_mtime_ns} {info.st_ctime_ns}"
+        return " ".join(map(str, stamp_of(path)))
 
 
 class Scene:
@@ -74,7 +73,7 @@ class Scene:
             with decoding(path), watched(path) as file:
                 values = windows.read(file, number, down, across)
         finally:  # a file that is being rewritten also looks damaged
-            if stamp_of(path) != self.stamps[at]:
+            if version_of(path) != self.stamps[at]:
                 raise ReadFailure(f"{path}: changed while it was read; try again")
         if factor == 1:
             return values

@@ -11,8 +11,8 @@ from stopgrad.data.sources.decoding.formats.raster import Form, Raster
 from stopgrad.data.sources.parts import FilePart, Files, Part
 from stopgrad.data.sources.tiles import recent
 from stopgrad.data.sources.tiles.grid import corners, tile_name
-from stopgrad.data.sources.tiles.scan import Scan, digest_at
-from stopgrad.data.sources.tiles.scene import Scene, stamp_of
+from stopgrad.data.sources.tiles.scan import Scan, digest_at, paths_of
+from stopgrad.data.sources.tiles.scene import Scene, version_of
 from stopgrad.errors import ReadFailure
 
 
@@ -59,7 +59,7 @@ class Tiles:
         """The tile, which is decoded on access; `ReadFailure` if it has changed since the scan."""
         scene, x, y = int(self.scene[row]), int(self.x[row]), int(self.y[row])
         paths = paths_of(self.files, scene)
-        stamps = [stamp_of(path) for path in paths]  # those of a copy on another machine differ
+        stamps = [version_of(path) for path in paths]  # those of a copy on another machine differ
         if stamps != self._stamps[scene] and digest_at(paths, x, y, self.size) != self.digests[row]:
             raise ReadFailure(f"{paths[0]}: changed while it was read; try again")
         return Scene(paths, stamps, self.size).tile(x, y)
@@ -82,12 +82,6 @@ class Tiles:
         names = np.array([self.files.name(scene) for scene in scenes], object)
         height, width = np.minimum(self.sides[self.scene[rows]], self.size).T
         return {"file": names[which], "x": self.x[rows], "y": self.y[rows], "width": width, "height": height}
-
-
-def paths_of(files: Files, row: int) -> list[str]:
-    """Return the files of a scene."""
-    path = files.open(row)
-    return files.reading.files_of(path) if files.reading else [path]
 
 
 def tiles_of(part: Part) -> Tiles | None:
