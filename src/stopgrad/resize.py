@@ -101,6 +101,8 @@ def resize_square(images: Tensor, size: int, how: Resize = PLAIN) -> Tensor:
 
 def trimmed(images: Tensor, border: Border) -> Tensor:
     """Return images (..., H, W) without a border. Its widths in pixels are rounded down."""
+    if not any(border):
+        return images
     (height, width), (top, bottom, left, right) = images.shape[-2:], border
     rows = slice(height * top // 100, height - height * bottom // 100)
     columns = slice(width * left // 100, width - width * right // 100)
@@ -164,6 +166,8 @@ def _by_torch(images: Tensor, height: int, width: int) -> Tensor:
 
 
 def _by_pillow(images: Tensor, height: int, width: int, how: Resize) -> Tensor:
+    if images.shape[2:] == (height, width):
+        return images
     if images.shape[1] not in (1, 3):  # Pillow has no such images, or takes the last band for alpha
         return _by_pillow(images.flatten(0, 1)[:, None], height, width, how).unflatten(0, (len(images), -1))[
             :, :, 0

@@ -1,14 +1,18 @@
 """Blocks, stops and processes do not change the encoder."""
 
 import shutil
+import signal
+import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import torch
 
 import stopgrad as sg
-from stopgrad.adaptation import features, plan
-from stopgrad.errors import UsageError
+from stopgrad.adaptation import features, plan, stream
+from stopgrad.adaptation.pair_sums import PairSums
+from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.run import Run
 
 
@@ -45,10 +49,11 @@ def test_streamed_equals_whole(alone, stripes, tmp_path, monkeypatch):
     torch.testing.assert_close(vectors(tmp_path, stripes), vectors(alone, stripes), atol=1e-3, rtol=0)
 
 
-def test_two_processes_equal_one(alone, stripes, tmp_path, forks):
+@pytest.mark.parametrize("launcher", ["torchrun", pytest.param("srun", marks=pytest.mark.ci)])
+def test_two_processes_equal_one(launcher, alone, stripes, tmp_path, forks):
     program = Path(__file__).with_name("small_blocks.py")
     forks.run(
-        program, "adapt", "--config", alone / "config.yaml", "--out", tmp_path, launcher="torchrun", world=2
+        program, "adapt", "--config", alone / "config.yaml", "--out", tmp_path, launcher=launcher, world=2
     )
     torch.testing.assert_close(vectors(tmp_path, stripes), vectors(alone, stripes), atol=1e-3, rtol=0)
 
@@ -81,3 +86,64 @@ def test_embed_reuses_the_vectors_of_streamed_images(alone, stripes, tmp_path, e
     assert sg.embed(alone, tmp_path / "v.npz", stripes, quiet=True)["reused"] == 90
     reused = torch.from_numpy(embedding(tmp_path / "v.npz")["vectors"])
     torch.testing.assert_close(reused, vectors(alone, stripes), atol=1e-3, rtol=0)
+
+
+@pytest.mark.parametrize("count", [0, 3], ids=["no neighbours", "neighbours"])
+def test_the_sums_give_the_moments_of_the_single_pairs(count):
+    sample, images, views = torch.randn(9, 5), torch.randn(20, 5) + 1, torch.randn(20, 2, 5) - 2
+    neighbours, wanted = torch.randint(9, (20, count)), sg.PairMoments(5)
+    for view in views.unbind(1):
+        wanted.add(images, view)
+        for rows in neighbours.T:
+            wanted.add(sample[rows], view, 1 / count)
+    sums = PairSums(sample, torch.device("cpu"))
+    for rows in torch.arange(20).split(7):
+        sums.add(images[rows], views[rows], neighbours[rows])
+    torch.testing.assert_close(sums.moments().state_dict(), wanted.state_dict(), atol=1e-10, rtol=0)
+
+
+@pytest.fixture
+def before_the_stream(alone, tmp_path):
+    """The run, stopped with its sample. Six blocks are left: three of its views, and three of 22 images."""
+    later = shutil.ignore_patterns("summary.json", "moments.pt", "sums.pt", "kept-*")
+    return shutil.copytree(alone, tmp_path / "stopped", ignore=later)
+
+
+def test_a_failure_and_a_signal_lose_no_finished_block(before_the_stream, alone, stripes, monkeypatch):
+    compute, begun = stream.Stream._compute, []
+
+    def disturbed(self, number):
+        begun.append(number)
+        if len(begun) == 3:
+            raise ReadFailure("the disk is gone")
+        if len(begun) == 6:
+            signal.raise_signal(signal.SIGINT)
+        return compute(self, number)
+
+    monkeypatch.setattr(stream.Stream, "_compute", disturbed)
+    for error in (ReadFailure, KeyboardInterrupt):
+        with pytest.raises(error):
+            sg.adapt(out=before_the_stream, resume=True)
+    sg.adapt(out=before_the_stream, resume=True)
+    assert begun == [0, 1, 2, 2, 3, 4, 4, 5]
+    assert torch.equal(vectors(before_the_stream, stripes), vectors(alone, stripes))
+
+
+def test_the_stream_saves_by_time_and_stops_at_the_deadline(
+    before_the_stream, stripes, monkeypatch, embedding
+):
+    run, add, save, hours, saved = before_the_stream, PairSums.add, stream.Stream._save, [], []
+    # each block takes an hour
+    monkeypatch.setattr(PairSums, "add", lambda *given: hours.append(add(*given)))
+    monkeypatch.setattr(
+        stream, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 3600 * len(hours))
+    )
+    monkeypatch.setattr(stream, "SECONDS", 2.5 * 3600)
+    monkeypatch.setattr(stream.Stream, "_save", lambda *given: saved.append(len(hours)) or save(*given))
+    about = sg.adapt(out=run, resume=True, time="4h30m")["adapted"]
+    assert (saved, about["views_left_out"]) == ([3, 4], 14 * 2)
+    assert "after 120 of the 148 planned views" in about["notes"][-1]
+    assert torch.load(run / "cached-features/moments.pt")["value"]["moments"]["count"] == 2 * 120
+    assert sg.embed(run, run / "v.npz", stripes, quiet=True)["reused"] == 90 - 14
+    reused = torch.from_numpy(embedding(run / "v.npz")["vectors"])
+    torch.testing.assert_close(reused, vectors(run, stripes), atol=1e-3, rtol=0)

@@ -3,6 +3,7 @@
 Shapes: N images, V versions of each, D features.
 """
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
@@ -88,7 +89,8 @@ def pool_of(dataset: Dataset, settings: AdaptSettings) -> Part:
 class Features:
     """Computes the features of all layers of the ``sources``, followed by any ``published`` vector.
 
-    ``guessed`` says what a share of the strong views ignores in addition.
+    ``guessed`` says what a share of the strong views ignores in addition. At the ``deadline``, a value of
+    `time.monotonic`, no more images and views are added to the sample.
     """
 
     sources: list[Source]
@@ -98,6 +100,7 @@ class Features:
     guessed: Mapping[str, float]
     passes: Passes
     cache: Cache
+    deadline: float = math.inf
 
     @cached_property
     def pool(self) -> Part:
@@ -137,12 +140,12 @@ class Features:
             network, changed = Joined([self.published]), self._view(1, "mild", self.published.name.size)
             ways += [(changed, network.of_window) if view else (square, network) for view in published_views]
         decode = partial(framing.squares, part, size=settings.view_size)
-        made = self.passes.several(part, rows, decode, ways, len(views))
+        made = self.passes.several(part, rows, decode, ways, len(views), framing.side)
         features, layers = torch.zeros(len(rows), len(views), self.width), made[0].shape[1]
         features[..., :layers] = torch.stack(made[: len(views)], dim=1)
         for view, vectors in enumerate(made[len(views) :]):
             features[:, view, layers:] = vectors
-        if not features.isfinite().all():
+        if not features.sum().isfinite():
             raise UsageError("--weights: a network gives NaN or infinity for these images; use other weights")
         return features
 

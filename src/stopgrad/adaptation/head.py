@@ -185,20 +185,18 @@ class Pairing:
         self.moments = PairMoments(views.shape[1]).add(self.images[places], views)
         self._first = self.moments.solve(ridge=0.1, power=4, width=256)
         self._anchors = self._first(self.images)
-        self._add_neighbours(self.moments, self.images[places], views, places)
-
-    def add(self, moments: PairMoments, images: Tensor, views: Tensor, places: Tensor) -> None:
-        """Add reduced features (B, R) of images and a view of each. ``places`` below N are sampled."""
-        self._add_neighbours(moments.add(images, views), images, views, places)
-
-    def _add_neighbours(self, moments: PairMoments, images: Tensor, views: Tensor, places: Tensor) -> None:
-        neighbours = nearest(self._first(images), self._anchors, places)
+        neighbours = self.neighbours(self.images[places], places)
         for rows in neighbours.T:
-            moments.add(self.images[rows], views, 1 / neighbours.shape[1])
+            self.moments.add(self.images[rows], views, 1 / neighbours.shape[1])
+
+    def neighbours(self, images: Tensor, places: Tensor) -> Tensor:
+        """Return the neighbours' rows (B, *) for reduced features (B, R). ``places`` below N are sampled."""
+        return nearest(self._first(images), self._anchors, places)
 
 
 def nearest(queries: Tensor, sample: Tensor, places: Tensor) -> Tensor:
     """Return the rows (B, *) of each query's neighbours in the sample, other than its own place."""
     similar = queries @ normalize(sample).T
-    similar[places[:, None] == torch.arange(len(sample))] = -torch.inf
+    sampled = ((places >= 0) & (places < len(sample))).nonzero()[:, 0]
+    similar[sampled, places[sampled]] = -torch.inf
     return similar.topk(min(NEIGHBOURS, len(sample) // IMAGES_A_NEIGHBOUR)).indices

@@ -9,6 +9,7 @@ from torch import Tensor
 
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
+from stopgrad.adaptation.overhead import measure_overhead
 from stopgrad.adaptation.plan import HALF, Plan
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import (
@@ -31,7 +32,7 @@ from stopgrad.networks.hub import locate
 from stopgrad.progress import phase
 from stopgrad.resize import NO_BORDER
 from stopgrad.runs.fabric import Fabric
-from stopgrad.runs.processes import on_first
+from stopgrad.runs.processes import found_once, on_first
 
 TRIMMING = 0.1
 """Largest share of a time limit for checking that a border is empty."""
@@ -55,9 +56,9 @@ class Inputs:
     def open(cls, settings: AdaptSettings, fabric: Fabric) -> "Inputs":
         """Find the images and the networks, without loading either."""
         with phase("Finding the images and the networks", kept=False):
-            with fabric.rank_zero_first():
-                data = settings.data.fitted(settings.fit) if settings.data.image_size else settings.data
-                dataset = load_dataset(data, in_memory=False)
+            data = settings.data.fitted(settings.fit) if settings.data.image_size else settings.data
+            load = partial(load_dataset, data, in_memory=False)
+            dataset = found_once(fabric, load, lambda loaded: loaded.train)
             settings = settings.but(data=settings.data.but(**dataset.decided))
             found, notes = on_first(fabric, partial(find_sources, settings.sources))
         return cls(settings, fabric, dataset, found, notes, Passes(fabric.device, settings.data.workers))
@@ -82,13 +83,14 @@ class Inputs:
                 focus = find_focus(data.train, given.resize)
             paces = [self._pace(number) for number in range(len(self.found))]
             pool = pool_of(data, given)
+            overhead = measure_overhead(data, list(self._loaded.values()), self.fabric)
             planned = Plan(
                 given, self.found, [inside / world for inside, _ in paces],
                 max(outside for _, outside in paces) / world, len(pool),
                 len(data.val) if pool is data.train else 0, len(data.test),
                 data.probe.labels is not None and data.test.labels is not None, None,
                 time.monotonic() - started, seconds,
-                machine=describe_device(self.fabric.device, world), focus=focus,
+                machine=describe_device(self.fabric.device, world), focus=focus, overhead=overhead,
                 some_labelled=0 if data.probe is data.train else len(data.probe),
             ).fitted(slow=work_in(None, world * speed(self.fabric.device)) < AMPLE)  # fmt: skip
             if all(one.download is None or one.download.done for one in self.found):
@@ -158,8 +160,10 @@ class Inputs:
         source = self._at_half(number)
         size = source.name.size
         versions = whole(size, self.given.resize), viewed(make_views(size, self.given.ignore, {})[1], 0, 0)
-        # decoding at full size is measured once
-        return self.passes.pace(Joined([source]), self.dataset.train, size if number else None, *versions)
+        first = self.found[0]
+        side = max(size, first.settings.size or first.published.size)
+        shrunk = size if number else None  # decoding at full size is measured once
+        return self.passes.pace(Joined([source]), self.dataset.train, shrunk, *versions, side=side)
 
     def _at_half(self, number: int) -> Source:
         """Load a source to measure its speed. One that takes only its published size keeps it from now on."""

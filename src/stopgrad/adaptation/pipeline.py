@@ -3,15 +3,16 @@
 import logging
 import shutil
 import time
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit
 from stopgrad.adaptation.inputs import Inputs
-from stopgrad.adaptation.plan import Plan, risks
+from stopgrad.adaptation.plan import REST, Plan, risks
 from stopgrad.adaptation.results import finish
+from stopgrad.adaptation.stream import views_left_out
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources.describe import describe
 from stopgrad.files import write_text
@@ -63,9 +64,8 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
             settings, said = planned.settings, planned.lines()
             for line in said if shown.visible else ():
                 shown.note(line)
+            on_first(fabric, partial(store_splits, folder, inputs.dataset, settings.data))
         if fabric.is_global_zero:
-            if not resumed:
-                store_splits(folder, inputs.dataset, settings.data)
             write_text(folder.config, settings.to_yaml())
             run_logger(folder)
             log_read(inputs.dataset, show=True)
@@ -73,11 +73,15 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
                 log.info("%s", line)
         began = cache.once("began", time.time)
         features, traits = inputs.features(settings, cache)
+        finishing = cache.once("finishing", lambda: REST if resumed else planned.finishing)
+        if seconds is not None:
+            left = on_first(fabric, lambda: started + seconds - finishing - time.monotonic())
+            features = replace(features, deadline=time.monotonic() + left)
         try:
             fitted = fit(features, traits)
-            fitted.about.update(
-                traits=traits._asdict(), notes=[*inputs.notes, *risks(settings, inputs.found[0])]
-            )
+            left_out = views_left_out(features)
+            notes = [*inputs.notes, *risks(settings, inputs.found[0]), *_deadline_notes(settings, left_out)]
+            fitted.about.update(traits=traits._asdict(), notes=notes, views_left_out=left_out)
             first = inputs.found[0]
             published = None if first.is_patches else first.published
             summary = finish(features, fitted, published, folder, started, seconds, began)
@@ -89,3 +93,10 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
     if summary and not settings.keep_features:
         shutil.rmtree(folder.features)
     return summary
+
+
+def _deadline_notes(settings: AdaptSettings, left_out: int) -> list[str]:
+    if not left_out:
+        return []
+    planned = (settings.images or 0) * (settings.views or 1)
+    return [f"The time ran out after {planned - left_out:,} of the {planned:,} planned views."]

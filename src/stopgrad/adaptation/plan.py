@@ -32,6 +32,18 @@ VIEWED = 32
 REST, SOLVING, CHOOSING, REPORT = 10.0, 5e-3, 1.4e-2, 6e-3
 """Time to load and write the networks; for each sampled view, to solve, and to use labels; and for each test
 image in the report."""
+MOST_KEPT = 100_000
+"""Largest number of training images whose vectors a run keeps for `embed` and `refit`."""
+
+
+@dataclass(frozen=True)
+class Overhead:
+    """The times to store the splits, to add an image or a view to the sums, and to keep a vector."""
+
+    splits: float = 0.0
+    image: float = 0.0
+    view: float = 0.0
+    kept: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -72,6 +84,7 @@ class Plan:
     """The number of labelled training images, if these are not all. Those outside the sample cost a pass."""
     hurried: bool = False
     """Whether the time is too short to run the first network at its published size."""
+    overhead: Overhead = Overhead()
 
     @property
     def sizes(self) -> list[int]:
@@ -122,10 +135,12 @@ class Plan:
     @property
     def seconds(self) -> float:
         """Time of the whole command."""
-        val, test, viewed = held_out(self.images, self.val, self.test, self.labelled)
-        sampled = min(self.images, SAMPLE)
+        sampled, overhead = min(self.images, SAMPLE), self.overhead
         outside = min(self.some_labelled, sampled) * (1 - sampled / self.train)
-        embedding = (self.images + outside + val + test + 2 * viewed) * self.each
+        # only the images whose vectors are kept pass the published network
+        embedding = (self._kept + outside) * self.each
+        embedding += (self.images - self._kept) * (self.reading + self._layers)
+        summing = self.images * (overhead.image + self.views * overhead.view)
         viewing = self.images * self.views * (self.reading + self._layers)
         if self.given.ignore:
             viewing += min(self.images, SAMPLE) * self._pace(0, self.published_size)
@@ -134,7 +149,19 @@ class Plan:
             SOLVING * (1 + self.given.fast) + teaching * CHOOSING
         )
         looking = 0 if self.traits else min(self.train, LOOKED_AT) * 3 * self.paces[judge_of(self.sources)]
-        return self.spent + looking + embedding + viewing + solving + self.comparison + REST + test * REPORT
+        before = self.spent + looking + overhead.splits
+        return before + embedding + viewing + solving + summing + self.finishing
+
+    @property
+    def finishing(self) -> float:
+        """Time after the last view: to evaluate the encoder, and to write the run."""
+        val, test, viewed = held_out(self.images, self.val, self.test, self.labelled)
+        writing = self._kept * self.overhead.kept + REST + test * REPORT
+        return (val + test + 2 * viewed) * self.each + self.comparison + writing
+
+    @property
+    def _kept(self) -> int:
+        return min(self.images, max(SAMPLE, most_kept(self.given)))
 
     def fitted(self, slow: bool) -> "Plan":
         """Keep the published size if at all possible; then choose sizes, images and views, in this order.
@@ -217,6 +244,11 @@ class Plan:
             tried = replace(self, **{name: middle})
             best, most = (tried, most) if tried.seconds <= room else (best, middle - 1)
         return best
+
+
+def most_kept(settings: AdaptSettings) -> int:
+    """Return up to which place the images after the sample keep their vectors."""
+    return 0 if settings.rule == 1 or settings.fast else MOST_KEPT
 
 
 def risks(settings: AdaptSettings, first: Found) -> list[str]:

@@ -4,6 +4,7 @@ import math
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
 import torch
@@ -21,7 +22,7 @@ from stopgrad.diagnostics import quality
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.embedding.known import keep_vectors
 from stopgrad.evaluation.measures import measure
-from stopgrad.evaluation.passes import drawn, is_stream
+from stopgrad.evaluation.passes import drawn, is_stream, read
 from stopgrad.evaluation.probes import Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published
 from stopgrad.files import to_json, write_text
@@ -31,6 +32,7 @@ from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
+from stopgrad.runs.processes import on_first, to_first
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import without_few_labels
 from stopgrad.runs.time_limit import comparison_time
@@ -62,10 +64,28 @@ def finish(
     dictionary. The comparison with ``published`` gets the time that is left of ``limit`` since ``started``.
     ``began`` is `time.time` before the first features were computed.
     """
+    fabric, parts = features.cache.fabric, _embed_parts(features, fitted)
+    _note_damaged(features)
+    write = partial(_write, features, fitted, parts, published, folder, started, limit, began)
+    summary: dict[str, Any] = on_first(fabric, write)
+    return summary if fabric.is_global_zero else {}
+
+
+def _note_damaged(features: Features) -> None:
+    """Let the first process try the images that others could not decode, so that it reports them."""
+    for part in (features.pool, features.dataset.val, features.dataset.test):
+        damaged = torch.ones(len(part), dtype=torch.bool).index_fill_(0, part.readable, False)
+        for rows in to_first(features.cache.fabric, damaged.nonzero())[1:]:
+            for row in rows:
+                read(part, row, None)
+
+
+def _write(
+    features: Features, fitted: Fitted, parts: dict[str, Embedded], published: Published | None,
+    folder: RunFolder, started: float, limit: float | None, began: float,
+) -> dict[str, Any]:  # fmt: skip
+    """Do the first process's part of `finish`."""
     settings, dataset = features.settings, features.dataset
-    parts = _embed_parts(features, fitted)
-    if not features.cache.fabric.is_global_zero:
-        return {}
     h = parts["test"].adapted
     with phase("Saving the encoder"):
         result = _save(fitted, features.networks, settings, dataset, folder)

@@ -1,66 +1,183 @@
-"""Add the images and views that are not in the sample to the solver's moments, in constant memory."""
+"""Add the images and views that are not in the sample to the solver's moments, in constant memory.
+
+The work is divided into blocks. In a round, each process does as many of them as it can. Then the first one
+saves the sums and which blocks are done, so any number of processes can continue.
+"""
+
+import time
+from itertools import takewhile
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor
 
 from stopgrad.adaptation import features as cached
 from stopgrad.adaptation.features import Features, Strength
-from stopgrad.adaptation.head import Pairing, Reduced
+from stopgrad.adaptation.head import Head, Pairing, Reduced
+from stopgrad.adaptation.pair_sums import PairSums
+from stopgrad.adaptation.plan import most_kept
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import drawn
 from stopgrad.parts.predictors.fixed_point import PairMoments
 from stopgrad.progress import advance, phase
-from stopgrad.runs.processes import of_all
+from stopgrad.runs.processes import of_all, on_first, to_first
+from stopgrad.runs.signals import interruptible, noted_signals, obey
 
-MOST_KEPT = 100_000
-"""Largest number of training images whose vectors a run keeps for `embed` and `refit`."""
+SECONDS = 30.0
+"""Length of a round. A process that is killed loses this much work, and a block."""
+
+
+class Block(NamedTuple):
+    """Some views of the images at ``places`` in the drawn order. View 0 is the unchanged image."""
+
+    places: Tensor
+    views: range
+
+
+class Round(NamedTuple):
+    """The blocks that a process has ``done``, and what else than the round's length has ended it."""
+
+    done: list[int]
+    late: bool
+    failure: UsageError | None
+    stops: list[int]
 
 
 def streamed(
     features: Features, sample: Reduced, strength: Strength, published: slice
 ) -> tuple[PairMoments, list[str]]:
-    """Go through all images and views. Processes take blocks in turn; each round is saved.
+    """Go through all images and views, or as many as fit before the deadline of the ``features``.
 
     Returns:
         The moments, and names in the cache. These hold, in order, the reduced features and the columns
         ``published`` of the images after the sample.
     """
-    settings, cache, fabric = features.settings, features.cache, features.cache.fabric
-    rows, views = drawn(features.pool, settings.images or 0), range(1 + (settings.views or 1))
-    (sampled, seen, width), pairing = sample.features.shape, Pairing(sample, strength)
-    places, most = torch.arange(len(rows)), 0 if settings.rule == 1 or settings.fast else MOST_KEPT
-    # the other views of the sample, and all of the other images
-    work = [
-        (block, missing)
-        for some, missing in ((places[:sampled], views[seen:]), (places[sampled:], views))
+    cache, stream = features.cache, Stream(features, sample, strength, published)
+    result = cache.read("moments")
+    if result is None or "kept" not in result:
+        stream.resume(result)
+        stream.run()
+        cache.write("moments", result := on_first(cache.fabric, stream.result))
+    moments = PairMoments(sample.features.shape[2])
+    moments.load_state_dict(result["moments"])
+    return moments, result["kept"]
+
+
+def views_left_out(features: Features) -> int:
+    """Return how many random views the deadline has cost. All processes must call it together."""
+    return int((features.cache.read("moments") or {}).get("left_out", 0))
+
+
+class Stream:
+    """The blocks of a run, and the sums of those that are done."""
+
+    def __init__(self, features: Features, sample: Reduced, strength: Strength, published: slice) -> None:
+        self._features, self._strength, self._published = features, strength, published
+        self._cache, self._fabric, settings = features.cache, features.cache.fabric, features.settings
+        self._rows = drawn(features.pool, settings.images or 0)
+        self._blocks = _blocks(len(self._rows), settings.views or 1, *sample.features.shape[:2])
+        self._sizes = torch.tensor([len(places) * len(views) for places, views in self._blocks])
+        self._done = torch.zeros(len(self._blocks), dtype=torch.bool)
+        self._reduce = Head(*(part.to(self._fabric.device) for part in sample.head))
+        self._pairing = Pairing(sample, strength)
+        self._sums = PairSums(self._pairing.images, self._fabric.device)
+        self._unsaved: dict[str, tuple[Tensor, Tensor]] = {}
+        self._block_seconds = 0.0
+
+    def resume(self, earlier: dict[str, Any] | None) -> None:
+        """Take over what is saved. Release 0.3 saved the ``earlier`` moments of the first blocks."""
+        if earlier is not None:
+            self._pairing.moments.load_state_dict(earlier["moments"])
+            self._done[: earlier["done"]] = True
+        if (saved := self._cache.read("sums")) is not None:
+            self._done = saved["done"].clone()
+            if self._fabric.is_global_zero:
+                self._sums.state.copy_(saved["sums"])
+
+    def run(self) -> None:
+        """Work in rounds. A signal or a failure to read waits for the saving."""
+        total, done = int(self._sizes.sum()), int(self._sizes[self._done].sum())
+        with phase("Adding more images and views", total, done, kept=bool(total)):
+            while not self._done.all():
+                with noted_signals() as stops:
+                    rounds = of_all(self._fabric, self._work(stops))
+                    self._save(rounds)
+                if stops := stops or [number for one in rounds for number in one.stops]:
+                    obey(stops[0])
+                if failures := [one.failure for one in rounds if one.failure]:
+                    raise failures[0]
+                if any(one.late for one in rounds):
+                    break
+
+    def result(self) -> dict[str, Any]:
+        """Return the moments, the names of the kept blocks, and the number of views that are left out."""
+        done = self._done.tolist()
+        kept = takewhile(done.__getitem__, filter(self._keeps, range(len(done))))
+        missing = (block for block, is_done in zip(self._blocks, done, strict=True) if not is_done)
+        return {
+            "moments": self._pairing.moments.merge(self._sums.moments()).state_dict(),
+            "kept": [f"kept-{number}" for number in kept],
+            "left_out": sum(len(places) * (len(views) - (0 in views)) for places, views in missing),
+        }
+
+    def _work(self, stops: list[int]) -> Round:
+        """Do this process's part of a round."""
+        fabric, end = self._fabric, time.monotonic() + SECONDS
+        done, late, failure = [], False, None
+        for number in (~self._done).nonzero()[fabric.global_rank :: fabric.world_size, 0].tolist():
+            began = time.monotonic()
+            if late := began + self._block_seconds > self._features.deadline:
+                break
+            try:
+                with interruptible(stops):
+                    computed = self._compute(number)
+            except UsageError as error:
+                failure = error
+            if stops or failure:
+                break
+            self._add(number, computed)
+            done.append(number)
+            self._block_seconds = time.monotonic() - began
+            if stops or time.monotonic() >= end:
+                break
+        return Round(done, late, failure, stops)
+
+    def _compute(self, number: int) -> Tensor:
+        (places, views), features = self._blocks[number], self._features
+        published_views = (0,) if self._keeps(number) else ()
+        return features.of(features.pool, self._rows[places], views, self._strength, published_views)
+
+    def _add(self, number: int, computed: Tensor) -> None:
+        places, views = self._blocks[number]
+        made = self._reduce(computed.to(self._fabric.device)).cpu()
+        images, changed = (made[:, 0], made[:, 1:]) if 0 in views else (self._pairing.images[places], made)
+        self._sums.add(images, changed, self._pairing.neighbours(images, places))
+        if self._keeps(number):
+            self._unsaved[f"kept-{number}"] = images.clone(), computed[:, 0, self._published].clone()
+
+    def _keeps(self, number: int) -> bool:
+        places, views = self._blocks[number]
+        return 0 in views and int(places[-1]) < most_kept(self._features.settings)
+
+    def _save(self, rounds: list[Round]) -> None:
+        for rank, one in enumerate(rounds):
+            self._done[one.done] = True
+            if rank != self._fabric.global_rank:
+                advance(int(self._sizes[one.done].sum()))
+        for unsaved in to_first(self._fabric, self._unsaved):
+            for name, value in unsaved.items():
+                self._cache.write(name, value)
+        self._unsaved = {}
+        self._sums.move_to_first(self._fabric)
+        self._cache.write("sums", {"sums": self._sums.state.cpu(), "done": self._done})
+
+
+def _blocks(images: int, views: int, sampled: int, seen: int) -> list[Block]:
+    """Divide the work: first the views of the sample after those ``seen``, then all of the other images."""
+    places, versions = torch.arange(images), range(1 + views)
+    return [
+        Block(block, missing)
+        for some, missing in ((places[:sampled], versions[seen:]), (places[sampled:], versions))
         if len(some) and missing
         for block in some.split(max(1, cached.BLOCK // len(missing)))
     ]
-    kept = {
-        turn: f"kept-{turn}"
-        for turn, (block, missing) in enumerate(work)
-        if 0 in missing and block[-1] < most
-    }
-
-    def add(moments: PairMoments, turn: int) -> tuple[Tensor, Tensor] | None:
-        block, missing = work[turn]
-        computed = features.of(features.pool, rows[block], missing, strength, (0,) if turn in kept else ())
-        made = list(sample.head(computed).unbind(1))
-        images = pairing.images[block] if missing[0] else made.pop(0)
-        pairing.add(moments, images.repeat(len(made), 1), torch.cat(made), block.repeat(len(made)))
-        return (images.clone(), computed[:, 0, published].clone()) if turn in kept else None
-
-    moments, done = pairing.moments, 0
-    if (saved := cache.read("moments")) is not None:
-        moments.load_state_dict(saved["moments"])
-        done = saved["done"]
-    sizes = [len(block) * len(missing) for block, missing in work]
-    with phase("Adding more images and views", sum(sizes), sum(sizes[:done]), kept=bool(work)):
-        for start in range(done, len(work), fabric.world_size):
-            own, turn, end = PairMoments(width), start + fabric.global_rank, start + fabric.world_size
-            for number, one in enumerate(of_all(fabric, add(own, turn) if turn < len(work) else None), start):
-                if one is not None:
-                    cache.write(kept[number], one)
-            moments.merge(own.of_all_ranks())
-            cache.write("moments", {"moments": moments.state_dict(), "done": end})
-            advance(sum(sizes[start + 1 : end]))
-    return moments, list(kept.values())

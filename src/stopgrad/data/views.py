@@ -94,6 +94,15 @@ class Views(Frozen):
         """
         return Crops([self._ops(view) for view in range(count)], self.size, index, seed, epoch)
 
+    def first_crops(self, images: Sequence[Tensor], index: Tensor, *, seed: int, epoch: int) -> Tensor:
+        """Cut the first of the :meth:`crops` out of B decoded images: uint8 (B, 1, C, S, S)."""
+        crop, sizes = _crop_of(self.first), {image.shape[1:] for image in images}
+        if crop is None or len(sizes) > 1:
+            pairs = zip(index.tolist(), images, strict=True)
+            return torch.stack([self.crops(i, seed=seed, epoch=epoch, count=1).cut(one) for i, one in pairs])
+        draws = Draws(seed, epoch, index, 0).within(_names(self.first)[0])
+        return crop.crop_each(images, crop.sample(draws, *sizes.pop())).contiguous()[:, None]
+
     def finish(self, crops: Tensor, index: Tensor, *, seed: int, epoch: int) -> tuple[Tensor, ...]:
         """Turn ``crops``, uint8 (B, V, C, S, S), into V views, float32 (B, C, S, S), by the other operations.
 

@@ -51,7 +51,7 @@ def run(
         fabric = make_fabric("cpu", "fp32")
     with peers(fabric, AGAIN), ExitStack() as stack:
         with phase("Finding the images", kept=False):
-            images = found_once(fabric, find, find, lambda found: found.part)
+            images = found_once(fabric, find, lambda found: found.part)
         how = fingerprint(loaded, images.part, layer, precision, fast)
         if fabric.world_size > 1 and len(set(of_all(fabric, how + images.listing()))) > 1:
             raise UsageError("embed: the processes see different images or weights; give all the same files")

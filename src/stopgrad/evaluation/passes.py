@@ -11,17 +11,20 @@ from functools import partial
 from threading import Lock
 
 import torch
+import torch.distributed as dist
 from torch import Tensor
 
 from stopgrad import progress
 from stopgrad.data.sources import FilePart, Part
 from stopgrad.data.sources.decoding.decode import shrink_to
+from stopgrad.data.sources.parallel import own_processors
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.evaluation.forward import Forward
-from stopgrad.resize import Resize
+from stopgrad.resize import Resize, resize_square
 
-MOST_THREADS = 8
+MOST_THREADS = 16
+SMALLEST_BATCH, LARGEST_BATCH, USUAL_SIDE = 8, 128, 224
 Version = Callable[[Sequence[Tensor], Tensor], Tensor]
 """Turns N images, uint8 (C, H, W) each, and their numbers (N,) into float32 (N, C, S, S) in [0, 1]."""
 Way = tuple[Version, Callable[[Tensor], Tensor]]
@@ -30,16 +33,21 @@ Way = tuple[Version, Callable[[Tensor], Tensor]]
 
 def whole(size: int, resize: Resize) -> Version:
     """Return the version that shows an image unchanged, as `stopgrad embed` does."""
-    return lambda images, _: torch.cat([evaluation_view(image[None], size, resize) for image in images])
+
+    def version(images: Sequence[Tensor], index: Tensor) -> Tensor:
+        if all(image.shape[1:] == (size, size) for image in images):
+            return evaluation_view(torch.stack(list(images)), size, resize)
+        return torch.cat([evaluation_view(image[None], size, resize) for image in images])
+
+    return version
 
 
 def viewed(views: Views, seed: int, number: int) -> Version:
     """Return the version that shows a random view. The arguments and the image's number fix it."""
 
     def version(images: Sequence[Tensor], index: Tensor) -> Tensor:
-        pairs = zip(index.tolist(), images, strict=True)
-        crops = [views.crops(i, seed=seed, epoch=number, count=1).cut(image) for i, image in pairs]
-        return views.finish(torch.stack(crops), index, seed=seed, epoch=number)[0]
+        crops = views.first_crops(images, index, seed=seed, epoch=number)
+        return views.finish(crops, index, seed=seed, epoch=number)[0]
 
     return version
 
@@ -62,15 +70,24 @@ class Passes:
 
     Attributes:
         batch: images per batch.
-        threads: batches that are worked on at once. They share torch's threads.
+        threads: batches that are worked on at once. They share this process's processors.
         seconds: time spent in the networks so far.
     """
 
     def __init__(self, device: torch.device, workers: int | None = None) -> None:
         self.device, self.seconds, self._cpu = device, 0.0, device.type == "cpu"
         self._forward = Forward(device)
-        self.batch = 8 if self._cpu else 32
-        self.threads = min(MOST_THREADS, torch.get_num_threads()) if workers is None else max(1, workers)
+        self.batch = SMALLEST_BATCH if self._cpu else 32
+        self._processors = own_processors()
+        # On a CPU the threads run the networks too, so torch's limit holds. But torchrun sets it to 1.
+        if self._cpu and not dist.is_torchelastic_launched():
+            self._processors = min(self._processors, torch.get_num_threads())
+        self.threads = min(MOST_THREADS, self._processors) if workers is None else max(1, workers)
+
+    def batch_at(self, side: int | None) -> int:
+        """Return the images per batch for squares of a ``side``; None stands for images of any size."""
+        fitting = self.batch * USUAL_SIDE**2 // (side or USUAL_SIDE) ** 2
+        return max(self.batch, min(LARGEST_BATCH, fitting))
 
     def __call__(
         self,
@@ -91,13 +108,16 @@ class Passes:
         decode: Callable[[Tensor], list[Tensor]],
         ways: Sequence[Way],
         steps: int | None = None,
+        side: int | None = None,
     ) -> list[Tensor]:
         """Decode each image once, and return its features (N, *) in each of the ways.
 
-        An image counts as ``steps`` in the progress; by default as one for each way.
+        An image counts as ``steps`` in the progress; by default as one for each way. ``side`` is that of
+        the decoded images, if all are squares of one size.
         """
         one_at_a_time = nullcontext() if self._cpu else Lock()  # a GPU needs the memory of one batch only
-        batches = rows.split(self.batch)
+        for_each_thread = max(SMALLEST_BATCH, -(-len(rows) // self.threads))
+        batches = rows.split(min(self.batch_at(side), for_each_thread))
         threads = 1 if is_stream(part) else min(self.threads, len(batches))
         spent: list[float] = []
 
@@ -112,7 +132,9 @@ class Passes:
             return features
 
         own, found = torch.get_num_threads(), []
-        pool = ThreadPoolExecutor(threads, "passes", torch.set_num_threads, (max(1, own // threads),))
+        pool = ThreadPoolExecutor(
+            threads, "passes", torch.set_num_threads, (max(1, self._processors // threads),)
+        )
         try:
             for features in (map if threads == 1 else pool.map)(embed, batches):
                 found.append(features)
@@ -124,19 +146,36 @@ class Passes:
         return [torch.cat(batches) for batches in zip(*found, strict=True)]
 
     def pace(
-        self, network: Callable[[Tensor], Tensor], part: Part, size: int | None, *versions: Version
+        self,
+        network: Callable[[Tensor], Tensor],
+        part: Part,
+        size: int | None,
+        *versions: Version,
+        side: int | None = None,
     ) -> tuple[float, float]:
-        """Measure the seconds that a version of an image takes: in the network, and before it."""
+        """Measure the seconds that a version of an image takes: in the network, and before it.
+
+        With a ``side``, each image first becomes such a square, as in the passes of `adapt`.
+        """
+
+        def decode(rows: Tensor) -> list[Tensor]:
+            if side is None:
+                return read(part, rows, size)
+            return [resize_square(read(part, row, size)[0][None], side, squeeze)[0] for row in rows.split(1)]
+
+        squeeze, ways = Resize(interpolation="bicubic", fit="squeeze"), [(one, network) for one in versions]
         rows = drawn(part, self.batch * self.threads)
         rounds: list[tuple[float, float]] = []
         end = time.perf_counter() + 1
         while len(rounds) < 3 and (time.perf_counter() < end or not self._cpu):  # the first round is slower
             began, before = time.perf_counter(), self.seconds
-            self(network, part, rows, size, *versions)
-            inside = self.seconds - before
-            rounds.append((inside, max(0.0, time.perf_counter() - began - inside)))
-        inside, outside = (seconds / len(rows) / len(versions) for seconds in min(rounds))
-        return inside, outside
+            self.several(part, rows, decode, ways, side=side)
+            inside, seconds = self.seconds - before, time.perf_counter() - began
+            count = len(rows) * len(versions)
+            rounds.append((inside / count, max(0.0, seconds - inside) / count))
+            if seconds * self.batch_at(side) / self.batch < 1:  # full batches, if they are quick
+                rows = drawn(part, self.batch_at(side) * self.threads)
+        return min(rounds)
 
 
 def is_stream(part: Part) -> bool:

@@ -1,6 +1,5 @@
 """The jobs that pass images through a run's encoder."""
 
-import logging
 from collections.abc import Mapping
 from dataclasses import asdict
 from functools import partial
@@ -23,10 +22,8 @@ from stopgrad.progress import display
 from stopgrad.run import Run
 from stopgrad.runs.images import what_was_read
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
-from stopgrad.runs.processes import cluster, connect
+from stopgrad.runs.processes import connect, has_peers
 from stopgrad.runs.seen_labels import without_few_labels, without_seen
-
-log = logging.getLogger(__name__)
 
 
 @names_checked()
@@ -123,7 +120,7 @@ def embed(
         raise UsageError("--thumbnails: needs an --out that ends in .parquet")
     if path.is_dir():
         raise UsageError(f"--out {path}: is a directory; choose the name of a file")
-    fabric = connect(device, precision) if distributed and _has_peers() else None
+    fabric = connect(device, precision) if distributed and has_peers(device) else None
     loaded = load_run(Path(run), device, precision, fabric)
     named = "name" in data if isinstance(data, Mapping) else data is not None
     with display(not quiet), listed_once(), data_settings(loaded, data, data_dir, labels, tile) as settings:
@@ -138,12 +135,3 @@ def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:
     """Find all images of ``data``, read as the run's were. Also return the settings that were used."""
     with listed_once(), data_settings(loaded, data, None, None) as settings:
         return settings, Images.find(settings, named=True, asked="all")
-
-
-def _has_peers() -> bool:
-    """Whether torchrun or srun has started several processes that can share the work."""
-    try:
-        return bool(cluster().world_size() > 1)
-    except UsageError as error:  # tasks that each have their own images and output need no connection
-        log.warning("%s to share the work", error)
-        return False

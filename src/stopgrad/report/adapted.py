@@ -57,6 +57,11 @@ def choice(run: Run) -> str:
         ("networks", text(", ".join(f"{one['weights']} at {one['size']} pixels" for one in sources))),
         ("images", text(run.settings.get("images"))),
         ("views of each", text(run.settings.get("views"))),
+        *(
+            [("views left out for time", text(about["views_left_out"]))]
+            if about.get("views_left_out")
+            else []
+        ),
         ("ignored", text(", ".join(about["ignored"]) or None)),
         ("chosen by", "cross-validation" if about["chosen_by"] == "labels" else "a rule, without labels"),
         *zip(head, cells(about["chosen"] or {"source": 0}), strict=True),

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from datetime import timedelta
-from functools import cache
+from functools import cache, partial
 from typing import Any, TypeVar
 
 import torch
@@ -21,6 +21,8 @@ from stopgrad.data.sources import FilePart, Part
 from stopgrad.data.sources.sharing import Team, helped_by
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.runs.fabric import DDPStrategy, Fabric, environments
+
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
@@ -110,7 +112,7 @@ def cluster() -> environments.ClusterEnvironment:
     processes started by srun belong to a SLURM step. A shell opened by srun trains alone too.
 
     Raises:
-        UsageError: if srun was called without ``--ntasks-per-node``.
+        UsageError: if the nodes of srun have different or unknown numbers of tasks.
     """
     if started_by_torchrun():
         return environments.TorchElasticEnvironment()
@@ -118,8 +120,30 @@ def cluster() -> environments.ClusterEnvironment:
     if tasks == 1 or "SLURM_STEP_ID" not in os.environ or not environments.SLURMEnvironment.detect():
         return environments.LightningEnvironment()
     if "SLURM_NTASKS_PER_NODE" not in os.environ:
-        raise UsageError(f"SLURM: {tasks} tasks, but their number per node is unknown; add --ntasks-per-node")
+        # srun writes "4(x2)" for four tasks on each of two nodes, and "4,3" if the numbers differ
+        even = re.fullmatch(r"(\d+)(\(x\d+\))?", os.environ.get("SLURM_STEP_TASKS_PER_NODE", ""))
+        if even is None:
+            raise UsageError(
+                f"SLURM: {tasks} tasks, but their number per node is unknown; add --ntasks-per-node"
+            )
+        os.environ["SLURM_NTASKS_PER_NODE"] = even[1]  # Fabric reads it too
     return environments.SLURMEnvironment(auto_requeue=False)
+
+
+def has_peers(device: str) -> bool:
+    """Whether torchrun or srun has started several processes that can `connect`. A warning says why not."""
+    try:
+        if cluster().world_size() == 1:
+            return False
+    except UsageError as error:
+        log.warning("%s to share the work", error)
+        return False
+    if started_by_torchrun() or resolve_device(device) != "cuda":
+        return True
+    if torch.cuda.device_count() < int(os.environ["SLURM_NTASKS_PER_NODE"]):
+        log.warning("SLURM: this task sees fewer GPUs than tasks; use --gpus-per-node to share the work")
+        return False
+    return True
 
 
 def started_by_torchrun() -> bool:
@@ -206,13 +230,15 @@ def _patient_group(world: dist.ProcessGroup) -> Any:
     return dist.new_group(timeout=PATIENCE)
 
 
-def found_once(fabric: Fabric, asked: object, find: Callable[[], T], part_of: Callable[[T], Part]) -> T:
+def found_once(fabric: Fabric, find: Callable[[], T], part_of: Callable[[T], Part]) -> T:
     """Let the first process list the images, and send the result of ``find`` to the others.
 
-    They call it themselves afterwards if they were ``asked`` for other data, or if the images are in memory.
+    The others call it themselves afterwards if the images are in memory, or unless ``find`` is a
+    `functools.partial` with the same arguments in all.
     """
     if fabric.world_size == 1:
         return find()
+    asked = find.args if isinstance(find, partial) else fabric.global_rank
     same = len(set(of_all(fabric, (repr(asked), os.getcwd())))) == 1
     found: list[T] = []
 

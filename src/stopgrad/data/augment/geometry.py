@@ -3,6 +3,7 @@
 Legend: B images, C channels, H W image, S target size.
 """
 
+from collections.abc import Sequence
 from math import log
 from typing import Literal
 
@@ -75,13 +76,17 @@ class RandomResizedCrop(Op):
 
     def crop(self, image: Tensor, params: Params) -> Tensor:
         """Crop one uint8 image (C, H, W) to (C, S, S) by the first of ``params``; rounds as torchvision."""
-        top, left, height, width = params["box"][0].tolist()
-        piece = image[:, top : top + height, left : left + width].unsqueeze(0)
-        size = (self.size, self.size)
-        piece = interpolate(
-            piece, size, mode="bilinear", align_corners=False, antialias=self.antialias
-        ).squeeze(0)
-        return piece.flip(-1) if bool(params["flip"][0]) else piece
+        return self.crop_each([image], {name: values[:1] for name, values in params.items()})[0]
+
+    def crop_each(self, images: Sequence[Tensor], params: Params) -> Tensor:
+        """Do `crop` for B images with their parameters: (B, C, S, S)."""
+        size, pieces = (self.size, self.size), []
+        for image, box, flip in zip(images, params["box"].tolist(), params["flip"].tolist(), strict=True):
+            top, left, height, width = box
+            piece = image[None, :, top : top + height, left : left + width]
+            piece = interpolate(piece, size, mode="bilinear", align_corners=False, antialias=self.antialias)
+            pieces.append(piece.flip(-1) if flip else piece)
+        return torch.cat(pieces)
 
     def _fallback(self, height: int, width: int) -> tuple[int, int]:
         if width / height < self.ratio[0]:
