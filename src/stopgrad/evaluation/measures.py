@@ -87,7 +87,8 @@ class Embedder:
 
     def for_batches_of(self, encoder: Encoder) -> "Embedder":
         """Return an embedder with smaller batches for an adapted encoder, which holds many feature maps."""
-        return replace(self, batch_size=32) if isinstance(encoder.body, Adapted) else self
+        fitting = min(256, max(32, 32 * 64**2 // self.size**2))
+        return replace(self, batch_size=fitting) if isinstance(encoder.body, Adapted) else self
 
     @torch.no_grad()
     def embed(self, learner: Learner, part: Part) -> Embedding:

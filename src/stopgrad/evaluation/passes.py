@@ -24,7 +24,8 @@ from stopgrad.evaluation.forward import Forward
 from stopgrad.resize import Resize, resize_square
 
 MOST_THREADS = 16
-SMALLEST_BATCH, LARGEST_BATCH, USUAL_SIDE = 8, 128, 224
+SMALLEST_BATCH, LARGEST_BATCH, SMALL_SIDE = 8, 128, 64
+"""Batches grow only for images below this side in pixels, so that their feature maps do not."""
 Version = Callable[[Sequence[Tensor], Tensor], Tensor]
 """Turns N images, uint8 (C, H, W) each, and their numbers (N,) into float32 (N, C, S, S) in [0, 1]."""
 Way = tuple[Version, Callable[[Tensor], Tensor]]
@@ -86,7 +87,7 @@ class Passes:
 
     def batch_at(self, side: int | None) -> int:
         """Return the images per batch for squares of a ``side``; None stands for images of any size."""
-        fitting = self.batch * USUAL_SIDE**2 // (side or USUAL_SIDE) ** 2
+        fitting = self.batch * SMALL_SIDE**2 // (side or SMALL_SIDE) ** 2
         return max(self.batch, min(LARGEST_BATCH, fitting))
 
     def __call__(

@@ -99,6 +99,11 @@ def helped_by(team: Team | None) -> Iterator[None]:
         _team.reset(token)
 
 
+def is_helped() -> bool:
+    """Whether `shared_map` would use other processes."""
+    return _team.get() is not None
+
+
 def shared_map(
     work: Callable[[Item], Result], items: Sequence[Item], title: str, workers: int | None = None
 ) -> Iterator[Result]:

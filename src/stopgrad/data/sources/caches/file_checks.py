@@ -29,7 +29,7 @@ from stopgrad.data.sources.decoding.failures import (
 )
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
-from stopgrad.data.sources.sharing import shared_map
+from stopgrad.data.sources.sharing import is_helped, shared_map
 from stopgrad.errors import ReadFailure, require
 from stopgrad.files import whole_file
 
@@ -125,7 +125,9 @@ class Checks:
         try:
             for row, found in zip(rows, results, strict=True):
                 # the file may be missing only on the machine that has checked it
-                self._record(row, _look(store, row) if found in (_GONE, _FORBIDDEN) else found)
+                self._record(
+                    row, _look(store, row) if found in (_GONE, _FORBIDDEN) and is_helped() else found
+                )
                 if (began := time.monotonic()) > due:
                     save()
                     due = began + max(_SECONDS, (time.monotonic() - began) / _SAVING)
