@@ -7,7 +7,7 @@ patch features, so that reading shows.
 
 Memory: the scene is a colour TIFF with JPEG tiles of 240 pixels, as slide scanners write, made of these
 images. It is cut into tiles of 256. The figure is the peak resident size of the command, which reads in its
-own process (data.workers=0). Each command starts with an empty cache.
+own process (data.workers=0). The first command also finds the empty tiles.
 
 Mosaic: 100 images of each class are saved as files, and as one scene without loss. Each folder gets its own
 run of `adapt`, without labels. `classify` gets the same fifth of the labels, and is scored on the others.
@@ -53,7 +53,7 @@ def write_labels(path: Path, rows: Iterable[tuple[str, str]]) -> Path:
 def measured(work: Path, *arguments: object) -> list[str]:
     """Run a command, and return its name, its peak memory and its CPU time."""
     command = [sys.executable, "-m", "stopgrad", *map(str, arguments), "--set", "data.workers=0", "--json"]
-    environment = os.environ | {"XDG_CACHE_HOME": tempfile.mkdtemp(dir=work)}
+    environment = os.environ | {"XDG_CACHE_HOME": str(work / "cache")}
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment) as job:
         assert job.stdout is not None
         result = json.load(job.stdout)
@@ -135,7 +135,7 @@ def main() -> None:
     """Measure and print the tables."""
     parser = options(__doc__)
     parser.add_argument("--images", type=Path, required=True)
-    parser.add_argument("--side", type=int, default=40_000)
+    parser.add_argument("--side", type=int, default=40_000, help="of the huge scene, in pixels")
     parser.add_argument("--work", type=Path, help="a new folder in which to keep scenes, runs and pictures")
     given = parser.parse_args()
     images, classes = sample(given.images)

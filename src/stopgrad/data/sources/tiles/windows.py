@@ -121,7 +121,8 @@ def _of_series(series: tiff.Series) -> Windows | None:
 
 
 def _of_pages(frames: list[list[Read]], file: IO[bytes], number: int, rows: range, columns: range) -> Values:
-    return np.concatenate([page(file, 0, rows, columns) for page in frames[number]])
+    bands = [page(file, 0, rows, columns) for page in frames[number]]
+    return bands[0] if len(bands) == 1 else np.concatenate(bands)
 
 
 class _Uncompressed:
