@@ -92,7 +92,7 @@ ledger-photographs: $(READY)
 # how long that takes on this machine, from measured training steps
 ledger-time: $(READY)
 	$(if $(DATA),,$(error name the folder of photographs: make ledger-time DATA=FOLDER))
-	$(BIN)/python -m benchmarks.lab.ledger_time $(CLAIMS) --data "$(DATA)" --store "$(STORE)" --write
+	$(BIN)/stopgrad reproduce $(CLAIMS) --scale photographs --data-dir "$(DATA)" --store "$(STORE)" --jobs $(JOBS) --plan
 
 # side by side with lightly, torchvision and kornia, installed here for the purpose
 bench: $(READY)

@@ -93,9 +93,9 @@ def test_sides_take_turns_in_both_orders():
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [n for n in SCRIPTS if ".findings." in n and not n.endswith("untrained")])
 def test_a_finding_is_printed_from_stored_trials_alone(name, monkeypatch, capsys):
-    from stopgrad.lab.ledger import runner
+    from stopgrad.lab.ledger import executors
 
-    monkeypatch.setitem(runner.EXECUTORS, "processes", lambda _: pytest.fail("a trial is missing"))
+    monkeypatch.setitem(executors.EXECUTORS, "processes", lambda _: pytest.fail("a trial is missing"))
     monkeypatch.setattr(sys, "argv", [name])
     import_module(name).main()
     assert re.search(r"^\| .* \d+\.\d+", capsys.readouterr().out, re.MULTILINE)

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from stopgrad.lab.ledger import runner
+from stopgrad.lab.ledger import executors
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Trial
 from stopgrad.lab.ledger.store import TrialStore
@@ -25,7 +25,7 @@ class InThisProcess(nullcontext):
     def submit(self, trial):
         self.ran.append(trial)
         future = Future()
-        future.set_result(runner.attempt(trial))
+        future.set_result(executors.attempt(trial))
         return future
 
 
@@ -34,7 +34,7 @@ def ran(monkeypatch: pytest.MonkeyPatch) -> list[Trial]:
     """The trials that were run, with an executor that needs no processes."""
     found: list[Trial] = []
     monkeypatch.setattr(InThisProcess, "ran", found, raising=False)
-    monkeypatch.setitem(runner.EXECUTORS, "processes", InThisProcess)
+    monkeypatch.setitem(executors.EXECUTORS, "processes", InThisProcess)
     return found
 
 
@@ -66,3 +66,27 @@ def reproduce(stopgrad, monkeypatch, tmp_path) -> Callable[..., tuple[int, str, 
     """`stopgrad reproduce` in an empty folder: exit status, output, errors."""
     monkeypatch.chdir(tmp_path)
     return partial(stopgrad, "reproduce")
+
+
+@pytest.fixture
+def ray_cluster(monkeypatch, tmp_path):
+    """A real Ray cluster at ``RAY_ADDRESS``: two nodes of one CPU, which use only the loopback address."""
+    # Without this file Ray asks the clouds' metadata servers where it runs, even with its statistics off.
+    (tmp_path / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("RAY_USAGE_STATS_ENABLED", "0")
+    monkeypatch.setenv("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")  # loopback, on Linux too
+    from ray.cluster_utils import Cluster
+
+    monkeypatch.setattr("ray._private.ray_constants.ENABLE_RAY_CLUSTER", False)  # if Ray was imported before
+    monkeypatch.setattr("ray._private.node.Node.start_api_server", lambda *_, **__: None)  # the dashboard
+    cluster = Cluster()
+    try:
+        for _ in range(2):
+            cluster.add_node(
+                num_cpus=1, node_ip_address="127.0.0.1", include_dashboard=False, no_monitor=True
+            )
+        monkeypatch.setenv("RAY_ADDRESS", cluster.address)
+        yield cluster
+    finally:
+        cluster.shutdown()

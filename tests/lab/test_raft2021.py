@@ -275,13 +275,13 @@ def test_the_settings_of_what_is_trained_inside_exist(name):
 def test_the_trace_begins_at_the_untrained_weights(monkeypatch):
     ran = []
 
-    def trained(trial):
-        ran.append(trial.spec["settings"])
+    def trained(changes, kept=None):
+        ran.append(Trial("training", changes).spec["settings"])
         # the row of epoch 0 comes before batch normalisation has seen anything
         trace = [-0.001, -0.5] if ran[-1]["epochs"] == 1 else [-0.001, -0.3, -0.2, -1.7]
         return Result({"linear_probe": 0.5}, {"h.uniformity": trace, "loss": [None, *trace[1:]]})
 
-    monkeypatch.setattr(lpi, "run_trial", trained)
+    monkeypatch.setattr(lpi, "train", trained)
     changes = {**TINY, **METHODS["BYOL"], "epochs": 3, "predictor": PREDICTORS["identity start"]}
     result = lpi.identity_start(changes, STILL, seed=3)
     assert result.series == {"h.uniformity": [-0.5, -0.3, -0.2, -1.7], "loss": [None, -0.3, -0.2, -1.7]}
@@ -297,7 +297,7 @@ def test_the_trace_begins_at_the_untrained_weights(monkeypatch):
 
 def test_a_diverged_run_has_no_trace(monkeypatch):
     result = Result({"linear_probe": 0.5}, {"h.uniformity": [-0.001, -0.5, None], "loss": [None] * 3})
-    monkeypatch.setattr(lpi, "run_trial", lambda trial: result)
+    monkeypatch.setattr(lpi, "train", lambda *_: result)
     with pytest.raises(ValueError, match="diverged"):
         lpi.identity_start(TINY, STILL, seed=1)
 

@@ -10,7 +10,7 @@ from threadpoolctl import threadpool_limits
 
 from stopgrad.errors import UsageError
 from stopgrad.evaluation import probes
-from stopgrad.lab.ledger import runner
+from stopgrad.lab.ledger import executors, runner
 from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.rules import FAILS, HOLDS, Always, Greater
@@ -184,7 +184,7 @@ def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_
     jobs = runner.plan([trained, experiment(arms=arms)])
     stores = [TrialStore(tmp_path / name) for name in ("here", "there")]
     with threadpool_limits(1):
-        attempts = {identity: runner.attempt(job.trial) for identity, job in jobs.items()}
+        attempts = {identity: executors.attempt(job.trial) for identity, job in jobs.items()}
     for identity, outcome in attempts.items():
         if outcome.error is None:
             stores[0].put(
@@ -211,14 +211,14 @@ def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_
 KILLED = """
 import multiprocessing, os, sys, time
 from pathlib import Path
-from stopgrad.lab.ledger import runner
+from stopgrad.lab.ledger import executors
 
 if __name__ == "__main__":
     context = multiprocessing.get_context(sys.argv[2])
-    runner.multiprocessing.get_context = lambda _: context
-    workers = runner.Processes(1)
-    Path(sys.argv[1]).write_text(f"{workers._pool.submit(os.getpid).result()}\\n")
-    workers._pool.submit(time.sleep, 600)
+    executors.multiprocessing.get_context = lambda _: context
+    worker = executors.Worker()
+    Path(sys.argv[1]).write_text(f"{worker.pool.submit(os.getpid).result()}\\n")
+    worker.pool.submit(time.sleep, 600)
     time.sleep(600)
 """
 
@@ -253,14 +253,15 @@ def test_a_worker_that_dies_is_a_failure_and_a_new_one_goes_on(tmp_path, experim
     """By a stub that dies at its first trial: the pool of the library is what is tested."""
     from concurrent.futures import ProcessPoolExecutor
 
-    with runner.Processes(1) as workers:
-        workers._pool.shutdown()
-        workers._pool = ProcessPoolExecutor(1)
-        dead = workers._pool.submit(os._exit, 1)
-        assert "died" in runner.wait_for(dead).error
-        monkeypatch.setattr(workers, "_new", lambda: ProcessPoolExecutor(1))
+    with executors.Processes(1) as workers:
+        (worker,) = workers.workers
+        worker.pool.shutdown()
+        worker.pool = ProcessPoolExecutor(1)
+        dead = worker.pool.submit(os._exit, 1)
+        assert "died" in executors.wait_for(dead).error
+        monkeypatch.setattr(worker, "_new", lambda: ProcessPoolExecutor(1))
         trial = Trial("exact", {"c": "zero"}, integral)
-        assert runner.wait_for(workers.submit(trial)).result.numbers["drift"] < 1e-8
+        assert executors.wait_for(workers.submit(trial)).result.numbers["drift"] < 1e-8
 
 
 def test_a_row_reports_numbers_beside_the_papers(ran, store, experiment):
@@ -292,12 +293,12 @@ def test_a_trial_from_before_a_measure_counts_as_missing(ran, store, experiment)
 
 
 @pytest.mark.slow
-def test_two_ray_workers_give_the_same_bits_as_two_processes(tmp_path, experiment):
+def test_two_ray_workers_give_the_same_bits_as_two_processes(tmp_path, experiment, ray_cluster):
     jobs = runner.plan(
         [experiment(), experiment(id="tian2021-bad", arms=(Arm("free", {"c": "free", "t_end": -1}),))]
     )
-    stores = [TrialStore(tmp_path / name) for name in runner.EXECUTORS]
-    for name, store in zip(runner.EXECUTORS, stores, strict=True):
+    stores = [TrialStore(tmp_path / name) for name in executors.EXECUTORS]
+    for name, store in zip(executors.EXECUTORS, stores, strict=True):
         assert list(runner.run(jobs, store, at_once=2, executor=name).failed) == ["tian2021-bad free"]
     one, two = map(contents, stores)
     assert len(one) == 2

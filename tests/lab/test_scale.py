@@ -1,13 +1,8 @@
 """The trainings at a scale: settings, missing data, and small runs of the real thing."""
 
-import io
 import json
-import pickle
-import tarfile
-import zipfile
 from dataclasses import replace
 
-import numpy as np
 import pytest
 import torch
 from PIL import Image
@@ -23,6 +18,9 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import EPOCHS, FULL_SCALES, Arm, Experiment
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.zhang2022.tbl6 import bias_to_center
+from stopgrad.networks.encoders import build_encoder
+
+from .layouts import cifar10, cifar100, imagenet, packed, tiny_imagenet
 
 TRAINING = [e for e in EXPERIMENTS.values() if e.kind == "training"]
 BY_ITSELF = [e for e in EXPERIMENTS.values() if e.quick is not None]
@@ -40,7 +38,7 @@ def settings_of(experiment, where):
 @pytest.mark.parametrize("where", WHOLE)
 def test_every_training_experiment_resolves_and_nothing_of_digits_is_left(where):
     for experiment in TRAINING:
-        recipe = resolve(SCALES[where].base(experiment.paper) | {"method": "byol"})
+        recipe = resolve(SCALES[where].base(experiment.paper, experiment.id) | {"method": "byol"})
         for arm, settings in settings_of(experiment, where).items():
             assert settings.data.name == SCALES[where].data
             assert settings.encoder.name == ("resnet50" if where == "imagenet" else "resnet18")
@@ -48,7 +46,7 @@ def test_every_training_experiment_resolves_and_nothing_of_digits_is_left(where)
             assert settings.make_views().size == settings.view_size
             assert (settings.device, settings.precision, settings.threads) == ("auto",) * 3
             assert settings.optimizer.name == recipe.optimizer.name
-            named = {"epochs": {100, 300} if experiment.id == "tian2021-tbl8" else {recipe.epochs}}
+            named = {"epochs": {100, 300, 500} if experiment.id == "tian2021-tbl8" else {recipe.epochs}}
             still = settings.optimizer.lr == 1e-12
             assert settings.epochs in ({1} if still else named["epochs"])
             assert settings.optimizer.lr == recipe.optimizer.lr or still
@@ -62,7 +60,10 @@ def test_arms_at_a_scale_differ_where_they_do_on_digits():
     for experiment in TRAINING:
         here = experiment.trials(1)
         there = experiment.at(SCALES["cifar10"]).trials(1)
-        assert len({of[1].identity for of in here.values()}) == len({of[1].identity for of in there.values()})
+        more = len(experiment.arms_at.get("cifar10", ()))
+        assert len({of[1].identity for of in here.values()}) + more == len(
+            {of[1].identity for of in there.values()}
+        )
 
 
 def test_the_claims_know_which_scales_are_full():
@@ -88,6 +89,26 @@ def test_the_papers_recipes():
     large = settings_of(EXPERIMENTS["tian2021-tbl9"], "imagenet")["two layers"]
     assert (large.optimizer.name, large.batch_size, large.epochs) == ("lars", 4096, 300)
     assert (large.projector.hidden, large.predictor.hidden, large.projector.out) == ((4096,), 4096, 256)
+
+
+def test_imagenet_in_60_epochs_has_one_view_as_the_target():
+    arms = settings_of(EXPERIMENTS["tian2021-tbl9-60"], "imagenet").values()
+    found = [(s.optimizer.name, s.epochs, s.batch_size, s.accumulate, len(s.pairing)) for s in arms]
+    assert found == [("sgd", 60, 256, 1, 1)] * 3
+
+
+def test_equation_2_of_zhang_is_twice_the_loss():
+    arms = settings_of(EXPERIMENTS["zhang2022-tbl5"], "cifar100")
+    assert arms["MLP, loss of Eq. 2"].pairing == tuple(
+        p.but(weight=2 * p.weight) for p in arms["MLP"].pairing
+    )
+
+
+def test_tiny_imagenet_has_a_3x3_stem_with_pooling():
+    settings = settings_of(EXPERIMENTS["halvagal2023-isoloss"], "tiny-imagenet")["IsoLoss"]
+    body = build_encoder(settings.encoder, 3, 64).body
+    assert (body.conv1.kernel_size, body.conv1.stride) == ((3, 3), (1, 1))
+    assert body.maxpool(body.conv1(torch.zeros(1, 3, 64, 64))).shape[2:] == (32, 32)
 
 
 def test_colours_of_stl10_are_at_full_strength_and_blur_is_for_96_pixels():
@@ -195,39 +216,8 @@ def test_exact_trials_are_the_same_and_the_untrained_encoder_is_that_of_the_scal
     assert sum(job.trial.function is untrained for job in runner.plan(several, 3).values()) == 3
 
 
-def packed(path, folder, files):
-    """A tar of files in a folder."""
-    with tarfile.open(path, "w:gz") as archive:
-        for name, content in files.items():
-            info = tarfile.TarInfo(f"{folder}/{name}")
-            info.size = len(content)
-            archive.addfile(info, io.BytesIO(content))
-
-
-def cifar10(place):
-    random = np.random.default_rng(0)
-
-    def part(count):
-        data = random.integers(0, 256, (count, 3072), dtype=np.uint8)
-        return pickle.dumps({b"data": data, b"labels": [i % 10 for i in range(count)]}, protocol=2)
-
-    names = pickle.dumps({b"label_names": [f"class {i}".encode() for i in range(10)]}, protocol=2)
-    batches = {f"data_batch_{i}": part(20) for i in range(1, 6)}
-    files = {**batches, "test_batch": part(20), "batches.meta": names}
-    packed(place / "cifar-10-python.tar.gz", "cifar-10-batches-py", files)
-
-
-def cifar100(place):
-    packed(place / "cifar-100-python.tar.gz", "cifar-100-python", {"train": b""})
-
-
 def stl10(place):
     packed(place / "stl10_binary.tar.gz", "stl10_binary", {"train_X.bin": b""})
-
-
-def tiny_imagenet(place):
-    with zipfile.ZipFile(place / "tiny-imagenet-200.zip", "w") as archive:
-        archive.writestr("tiny-imagenet-200/wnids.txt", "n1")
 
 
 def folders(place, classes=2, images=8):
@@ -240,7 +230,7 @@ def folders(place, classes=2, images=8):
 
 WRITERS = {
     "cifar10": cifar10, "cifar100": cifar100, "stl10": stl10, "tiny-imagenet": tiny_imagenet,
-    "imagenet": folders, "photographs": folders, "features": folders,
+    "imagenet": imagenet, "photographs": folders, "features": folders,
 }  # fmt: skip
 
 

@@ -20,7 +20,7 @@ PROBE = "linear_probe"
 EXACT = {
     e.id: e for e in of_paper("tian2021") if e.kind == "exact" and e is not FIGURE_2 and "-phase-" not in e.id
 }
-TRAINED = {e.id: e for e in of_paper("tian2021") if e.kind == "training"}
+TRAINED = {e.id: e for e in of_paper("tian2021") if e.kind == "training" and e.arms}
 
 OUTCOMES = {
     "tian2021-lemma1": HOLDS,
@@ -82,6 +82,8 @@ def papers(experiment, sign=1):
         arm: {m: 0.6 + sign * (v - 0.6) for m, v in row.items()}
         for arm, row in experiment.paper_numbers.items()
     }
+    if experiment.id == "tian2021-tbl6":  # the paper only says that it is worse
+        rows["centred"] = rows["learned"]
     return seeded(rows, experiment.seeds)
 
 
@@ -130,6 +132,15 @@ def test_directpred_without_an_order_of_eps_refutes_the_claim():
 def test_the_settings_of_every_arm_exist_and_no_two_are_the_same(name):
     trials = [of_seed[1] for of_seed in TRAINED[name].trials().values()]
     assert len({trial.identity for trial in trials}) == len(trials)
+
+
+@pytest.mark.parametrize("claim", [e for e in of_paper("tian2021") if not e.arms], ids=lambda e: e.id)
+def test_claims_about_imagenet_are_decided_only_there(claim):
+    assert claim.rule.judge({}).outcome == UNREACHABLE
+    assert [claim.rule_at["imagenet"].judge(papers(claim, sign)).outcome for sign in (1, -1)] == [
+        HOLDS,
+        FAILS,
+    ]
 
 
 def test_shared_arms_are_one_trial():

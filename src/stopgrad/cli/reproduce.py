@@ -1,5 +1,7 @@
 """The reproduce command, which tests the papers' claims."""
 
+from dataclasses import replace
+from functools import reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -23,8 +25,9 @@ def reproduce(
     names: Annotated[
         list[str],
         typer.Argument(
-            metavar="list | all | headlines | ID... | merge STORE...",
+            metavar="list | all | headlines | PAPER | ID... | merge STORE...",
             help="Experiments to run. 'list' only shows their names. 'headlines' are the main ones. "
+            "tian2021, halvagal2023, raft2021 or zhang2022 is that paper's main table at full scale. "
             "'merge' copies the trials of other stores into --store.",
         ),
     ],
@@ -36,8 +39,12 @@ def reproduce(
         ),
     ] = None,
     jobs: Annotated[
-        int, typer.Option(min=1, help="Number of trials to run at the same time, each on one core.")
-    ] = 1,
+        int | None,
+        typer.Option(
+            min=1,
+            help="Number of trials to run at the same time. Default: one for each GPU of this machine, or 1.",
+        ),
+    ] = None,
     executor: Annotated[str, typer.Option(help="What runs the trials: processes or ray.")] = "processes",
     quick: Annotated[
         bool,
@@ -73,7 +80,22 @@ def reproduce(
             help="Also run the stored trials that another version of the code, Python or PyTorch made.",
         ),
     ] = False,
-    plan: Annotated[bool, typer.Option("--plan", help="Only show which trials would be run.")] = False,
+    changes: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set",
+            metavar="PATH=VALUE",
+            help="Change a setting of the scale, such as epochs=2, or linear.epochs=2 for the paper's linear "
+            "evaluation. Arms keep their own changes.",
+        ),
+    ] = None,
+    plan: Annotated[
+        bool,
+        typer.Option(
+            "--plan",
+            help="Only show which trials would be run. On photographs and at full scale, measure their time.",
+        ),
+    ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     as_json: Json = False,
 ) -> None:
@@ -88,9 +110,14 @@ def reproduce(
         _merge([Path(name) for name in names[1:]], store, as_json)
         return
 
-    from stopgrad.lab.papers import EXPERIMENTS, HEADLINES
+    from stopgrad.lab.papers import EXPERIMENTS, HEADLINES, MAIN_TABLES
 
-    there = _scale(scale, data_dir, download, quick)
+    if MAIN_TABLES.keys() & set(names):
+        if len(names) > 1:
+            raise UsageError("reproduce: the name of a paper must stand alone, since each has its own data")
+        claim, own_scale = MAIN_TABLES[names[0]]
+        names, scale = [claim], scale or own_scale
+    there = _scale(scale, data_dir, download, quick, changes or [])
     if names == ["list"]:
         _list([e if there is None else e.at(there) for e in EXPERIMENTS.values()], as_json)
         return
@@ -99,7 +126,9 @@ def reproduce(
     if names == ["headlines"]:
         names = list(HEADLINES)
     if strangers := [name for name in names if name not in EXPERIMENTS]:
-        raise unknown("reproduce", strangers[0], ["list", "all", "headlines", "merge", *EXPERIMENTS])
+        raise unknown(
+            "reproduce", strangers[0], ["list", "all", "headlines", "merge", *MAIN_TABLES, *EXPERIMENTS]
+        )
     chosen = [EXPERIMENTS[name] for name in dict.fromkeys(names)]
 
     from stopgrad.lab.ledger import runner
@@ -107,28 +136,46 @@ def reproduce(
     from stopgrad.lab.ledger.store import DEFAULT, TrialStore
     from stopgrad.progress import display
 
-    if there is not None and any(experiment.trains for experiment in chosen):
-        found = there.found(download)
-        chosen = [experiment.at(found) for experiment in chosen]
     results = TrialStore(store or DEFAULT)
-    trials = runner.plan(chosen, seeds, quick)
-    if plan:
-        _plan(runner.stored(trials, results, repeat_older), as_json)
-        return
     with display(not quiet):
-        done = runner.run(trials, results, at_once=jobs, executor=executor, repeat_older=repeat_older)
+        if there is not None and any(experiment.trains for experiment in chosen):
+            found = there.found(download)
+            chosen = [_at(experiment, found, results) for experiment in chosen]
+        trials = runner.plan(chosen, seeds, quick)
+        at_once = jobs or runner.usual_at_once(trials.values())
+        if plan:
+            _plan(runner.stored(trials, results, repeat_older), results, at_once, executor, as_json)
+            return
+        done = runner.run(trials, results, at_once=at_once, executor=executor, repeat_older=repeat_older)
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
     counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
     runs = _runs(done, results)
     if as_json:
         experiments = [row.to_dict() for row in rows]
-        show({**counts, "failed": done.failed, "runs": runs, "experiments": experiments}, True, [])
+        said = {**counts, "failed": done.failed, "runs": runs, "set": changes or []}
+        show({**said, "experiments": experiments}, True, [])
     else:
         for name, folder in runs.items():
             console().print(f"{folder}  {name}", markup=False, highlight=False, soft_wrap=True)
+        for row in rows:
+            if row.experiment.linear is not None and row.finished:
+                _print_accuracies(row)
         _print(rows, counts, done.failed)
+        if changes:
+            console().print(f"These verdicts are for changed settings: {', '.join(changes)}", markup=False)
     if done.failed:
         raise typer.Exit(1)
+
+
+def _at(experiment: "Experiment", scale: "Scale", store: "TrialStore") -> "Experiment":
+    """Return an experiment at a scale. If the store began it with our own linear probe, it keeps that."""
+    from stopgrad.progress import warn
+
+    own, earlier = experiment.at(scale), experiment.at(replace(scale, protocols={}))
+    if not scale.protocols or own == earlier or store.has_any(own) or not store.has_any(earlier):
+        return own
+    warn(f"{experiment.id}: continuing with our linear probe; for the paper's, use another --store")
+    return earlier
 
 
 def _merge(folders: list[Path], store: Path | None, as_json: bool) -> None:
@@ -151,17 +198,22 @@ def _runs(done: "Finished", store: "TrialStore") -> dict[str, str]:
     return found
 
 
-def _scale(name: str | None, data_dir: Path | None, download: bool, quick: bool) -> "Scale | None":
+def _scale(
+    name: str | None, data_dir: Path | None, download: bool, quick: bool, changes: list[str]
+) -> "Scale | None":
     """Return the scale that the flags select, or None for digits."""
     if name is None:
         if data_dir is not None or download:
             raise UsageError(f"{'--download' if download else '--data-dir'}: needs --scale")
+        if changes:
+            raise UsageError("--set: needs --scale")
         return None
     if quick:
         raise UsageError("--quick: does not work with --scale; remove one of them")
+    from stopgrad.config.parse import assignment, merge
     from stopgrad.lab.ledger.scale import named
 
-    return named(name, data_dir)
+    return named(name, data_dir).changed(reduce(merge, map(assignment, changes), {}))
 
 
 def _list(experiments: "list[Experiment]", as_json: bool) -> None:
@@ -181,14 +233,43 @@ def _counts(done: "Finished") -> dict[str, int]:
     return {"trials": len(done.jobs), "reused": len(done.reused), "older": len(done.older)}
 
 
-def _plan(done: "Finished", as_json: bool) -> None:
-    waiting = [job.name for identity, job in done.jobs.items() if identity not in done.reused]
+def _plan(done: "Finished", store: "TrialStore", at_once: int, executor: str, as_json: bool) -> None:
+    from stopgrad.lab.ledger.timing import in_parallel, seconds_of
+    from stopgrad.progress import clock
+
+    waiting = [job for identity, job in done.jobs.items() if identity not in done.reused]
+    seconds = seconds_of(waiting, store, executor)
+    total = in_parallel(seconds.values(), at_once)
     if as_json:
-        show({**_counts(done), "to_run": waiting}, True, [])
+        times = {"seconds": seconds, "jobs": at_once, "total_seconds": total} if seconds else {}
+        show({**_counts(done), "to_run": [job.name for job in waiting], **times}, True, [])
         return
-    for name in waiting:
-        console().print(f"to run  {name}", markup=False, highlight=False, soft_wrap=True)
+    for job in waiting:
+        time = f"  {clock(seconds[job.name])}" if job.name in seconds else ""
+        console().print(f"to run  {job.name}{time}", markup=False, highlight=False, soft_wrap=True)
     _summary(_counts(done), f"{len(waiting)} to run")
+    if seconds:
+        console().print(
+            f"The {len(seconds)} timed trials take about {total / 3600:,.2f} hours with --jobs {at_once}, "
+            "if each has its own GPU or core."
+        )
+
+
+def _print_accuracies(row: "Row") -> None:
+    """Print the paper's table: our mean and standard deviation over the seeds, and its number."""
+    from stopgrad.lab.ledger.statistics import summarise
+
+    lines: list[tuple[str, ...]] = []
+    for arm in row.arms:
+        values, ours = row.values(arm, "linear_probe"), "-"
+        if values:
+            found = summarise(values)
+            ours = f"{100 * found.mean:.1f}" + (f" ± {100 * found.std:.1f}" if found.n > 1 else "")
+        theirs = row.experiment.paper_numbers.get(arm, {}).get("linear_probe")
+        lines.append((arm, str(len(values)), ours, "-" if theirs is None else f"{100 * theirs:.1f}"))
+    console().print(
+        table((row.experiment.id, "seeds", f"top-1 {row.where}, %", "the paper, on its data"), lines)
+    )
 
 
 def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) -> None:

@@ -83,8 +83,8 @@ DIRECTPRED: dict[str, Any] = {
 }
 
 # Halvagal et al. 2023, appendix D and Table 3. The paper does not give the epochs; they are from CIFAR. It
-# adds nothing to the eigenvalues of the predictor. Its encoder for Tiny ImageNet has a first layer that ours
-# lacks.
+# adds nothing to the eigenvalues of the predictor. On Tiny ImageNet it has encoder.stem=cifar-pooled, which
+# the ledger sets.
 ISOLOSS: dict[str, Any] = {
     **CIFAR,
     "predictor": {**CIFAR["predictor"], "spectral": {"eps": 0.0}},

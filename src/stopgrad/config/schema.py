@@ -54,6 +54,9 @@ class EvaluationSettings(Frozen):
     raw: bool = True
     """Fit the linear classifier with all labels a second time, on features that are not standardised. The
     second fit takes six times as long."""
+    online_lr: float | None = Field(None, gt=0)
+    """Learning rate of the classifier that is trained beside the encoder, as in solo-learn: by SGD with the
+    run's schedule, on features as they are. null trains it by Adam on standardised features."""
 
 
 class StoredSettings(Frozen):

@@ -26,7 +26,7 @@ Family = Literal["transformer", "convolutional", "patches", "opaque"]
 """Kinds of networks, by their feature maps. An opaque network shows none, only its own vector."""
 _LAYER = r"(?:out|[1-4][ac][1-9])"
 _SOURCE = re.compile(
-    r"(?P<network>\(.+\)|[^@~()]+)(?:~(?P<stem>imagenet|cifar))?@(?P<size>[1-9]\d*)"
+    r"(?P<network>\(.+\)|[^@~()]+)(?:~(?P<stem>imagenet|cifar-pooled|cifar))?@(?P<size>[1-9]\d*)"
     rf"(?::(?P<margins>\d+(?:,\d+){{3}}))?\[(?P<layers>{_LAYER}(?:,{_LAYER})*)\]"
 )
 Margins = tuple[int, ...]

@@ -18,8 +18,8 @@ from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
 from stopgrad.resize import PLAIN, Resize
 
-Stem = Literal["auto", "imagenet", "cifar", "solo-learn", "lightly"]
-CIFAR_STEMS = ("cifar", "solo-learn", "lightly")
+Stem = Literal["auto", "imagenet", "cifar", "cifar-pooled", "solo-learn", "lightly"]
+CIFAR_STEMS = ("cifar", "cifar-pooled", "solo-learn", "lightly")
 
 CONVNET_S = "convnet-s"
 RESNETS = ("resnet18", "resnet50")
@@ -55,9 +55,10 @@ class EncoderSettings(Frozen):
     arguments: timm/resnet18(act_layer='silu'). auto chooses one that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
-    table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). solo-learn, lightly:
-    the cifar stems of these libraries, with a padding of 2 or without activation. auto: that of the starting
-    weights, or else cifar for images of up to 48 pixels and imagenet for larger ones."""
+    table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). cifar-pooled: the same,
+    but max-pooling halves the sides. solo-learn, lightly: the cifar stems of these libraries, with a padding
+    of 2 or without activation. auto: that of the starting weights, or else cifar for images of up to 48
+    pixels and imagenet for larger ones."""
     first_layer: Literal["random", "whitened", "patches"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
     patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
@@ -223,7 +224,8 @@ def _set_cifar_stem(resnet: nn.Module, channels: int, stem: Stem) -> None:
     convolution = nn.Conv2d(channels, 64, kernel_size=3, stride=1, padding=padding, bias=False)
     nn.init.kaiming_normal_(convolution.weight, mode="fan_out", nonlinearity="relu")
     resnet.conv1 = convolution
-    resnet.maxpool = nn.Identity()
+    if stem != "cifar-pooled":
+        resnet.maxpool = nn.Identity()
     if stem == "lightly":
         resnet.act1 = nn.Identity()
 

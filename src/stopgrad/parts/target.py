@@ -75,7 +75,7 @@ class Teacher(Frozen):
     """Side in pixels of the images that the teacher gets. null: the size that its weights were trained with
     (at most 224, or 128 for little work). If that is unknown: data.image_size, or else view_size. Solved
     patches get view_size."""
-    stem: Literal["imagenet", "cifar", "solo-learn", "lightly"] | None = None
+    stem: Literal["imagenet", "cifar", "cifar-pooled", "solo-learn", "lightly"] | None = None
     """The first layers of a ResNet, as in encoder.stem. null: those of its weights."""
     resize: Resize = PLAIN
     """How whole images are resized for the teacher. By default as its weights were published."""

@@ -121,12 +121,17 @@ def _state(session: Session, each: Callable[..., Any] = map) -> TrainState:
     )
     probe = probe_optimizer = None
     if session.facts.classes is not None:
-        bare = OnlineProbe(session.learner.encoder.width, len(session.facts.classes))
+        lr = settings.evaluation.online_lr
+        bare = OnlineProbe(session.learner.encoder.width, len(session.facts.classes), standardise=lr is None)
         join_batch_norm(bare, fabric)
         fabric.to_device(bare)
         fused = fabric.device.type in ("cpu", "cuda")
-        adam = torch.optim.AdamW(bare.parameters(), lr=1e-3, weight_decay=0, fused=fused)
-        probe, probe_optimizer = fabric.setup(bare, adam)
+        own: torch.optim.Optimizer
+        if lr is None:
+            own = torch.optim.AdamW(bare.parameters(), lr=1e-3, weight_decay=0, fused=fused)
+        else:
+            own = torch.optim.SGD(bare.parameters(), lr=lr, momentum=0.9)
+        probe, probe_optimizer = fabric.setup(bare, own)
     for module in (learner, probe):
         settle_buckets(module)
     scaler = getattr(fabric.strategy.precision, "scaler", None)

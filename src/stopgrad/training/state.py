@@ -22,9 +22,10 @@ class OnlineProbe(nn.Module):
     the encoder, so report the linear probe at the end of the run instead.
     """
 
-    def __init__(self, width: int, classes: int):
+    def __init__(self, width: int, classes: int, standardise: bool = True):
         super().__init__()
-        self.layers = nn.Sequential(nn.BatchNorm1d(width, affine=False), nn.Linear(width, classes))
+        first = nn.BatchNorm1d(width, affine=False) if standardise else nn.Identity()
+        self.layers = nn.Sequential(first, nn.Linear(width, classes))
 
     def forward(self, h: Tensor) -> Tensor:
         """Return class scores (B, K) for features (B, Dh)."""

@@ -227,16 +227,20 @@ class Trainer:
         self.batches.close()
         return statistics.median(after - before for before, after in pairwise(ended))
 
-    def save(self) -> None:
-        """Write the checkpoint, but only if all losses and weights are finite."""
-        self._check_finite()
-        self._check_weights()
-        content = {
+    def checkpoint(self) -> dict[str, Any]:
+        """Return the entries of a `Checkpoint` at this step."""
+        return {
             "settings": self.settings.model_dump(mode="json"),
             "data": list(self.facts),
             **self.state.state_dict(),
             "monitor": self.monitor.state_dict(readings=False),  # they are in the log
         }
+
+    def save(self) -> None:
+        """Write the checkpoint, but only if all losses and weights are finite."""
+        self._check_finite()
+        self._check_weights()
+        content = self.checkpoint()
         if self.fabric.is_global_zero and self.folder is not None:
             save_checkpoint(self.folder.checkpoint, content)
         self.saved_step = self.state.step
@@ -299,7 +303,7 @@ class Trainer:
         state.record(nodes.loss)
         state.step += 1
         state.bare_learner.after_step(nodes, self._planned_step() / self._planned_steps)
-        self._train_probe(nodes, batch.labels)
+        self._train_probe(nodes, batch.labels, factor)
         self.progress.advance(self.settings.batch_size)
         return nodes, lr
 
@@ -379,10 +383,12 @@ class Trainer:
             self.fabric.backward(nodes.loss / parts)
         return _detached(nodes)
 
-    def _train_probe(self, nodes: Nodes, labels: Tensor | None) -> None:
+    def _train_probe(self, nodes: Nodes, labels: Tensor | None, factor: float) -> None:
         state = self.state
         if state.probe is None or state.probe_optimizer is None or labels is None:
             return
+        if (peak := self.settings.evaluation.online_lr) is not None:
+            state.probe_optimizer.param_groups[0]["lr"] = peak * factor
         joint = torch.cat([h.float() for h in nodes.h])
         scores = state.probe(joint)
         # divided by all images, since the batch of a process may have no label at all

@@ -31,6 +31,7 @@ from stopgrad.data.sources.splits.scenes import with_scenes
 from stopgrad.data.sources.splits.splits_file import followed
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.standard.digits import load_digits
+from stopgrad.data.sources.standard.imagenet import ILSVRC, find_imagenet
 from stopgrad.data.sources.standard.stl10 import load_stl10
 from stopgrad.data.sources.standard.tiny_imagenet import load_tiny_imagenet
 from stopgrad.errors import UsageError, unknown
@@ -64,6 +65,7 @@ DATASETS: dict[str, Callable[[DataSettings], Loaded | Found]] = {
     "cifar100": partial(load_cifar, CIFAR100),
     "stl10": load_stl10,
     "tiny-imagenet": load_tiny_imagenet,
+    ILSVRC: find_imagenet,
     "hf": find_huggingface,
     "webdataset": find_webdataset,
 }

@@ -20,7 +20,7 @@ class DataSettings(Reading):
 
     name: str = "digits"
     """Path of a folder of images, or name of a data set: digits, folder, cifar10, cifar100, stl10,
-    tiny-imagenet, hf:NAME (from Hugging Face), webdataset."""
+    tiny-imagenet, ilsvrc2012 (ImageNet), hf:NAME (from Hugging Face), webdataset."""
     dir: Path | None = None
     """Path of the data set on disk: its folder, its official archive, or its WebDataset shards."""
     image_size: int | None = Field(default=None, ge=4, le=4096)

@@ -1,27 +1,15 @@
-"""Runs the trials that are not in the store yet, several at a time.
+"""Runs the trials that are not in the store yet, several at a time."""
 
-Each trial runs in one process with one thread. The executors differ only in where the processes run:
-``processes`` uses this machine, ``ray`` the machines of a Ray cluster (optional extra). Both only call
-`stopgrad.lab.ledger.trials.run_trial`, and so give the same numbers.
-"""
-
-import multiprocessing
-import os
-import sys
-import threading
-import time
 from collections.abc import Iterable, Iterator, Mapping
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
-from concurrent.futures.process import BrokenProcessPool
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass, field, replace
 from typing import Any
-from unittest.mock import patch
 
-from stopgrad.errors import UsageError, require, unknown
+from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import control, prediction
-from stopgrad.lab.ledger.schema import Experiment, Result, Trial
-from stopgrad.lab.ledger.store import THREADS, TrialStore
-from stopgrad.lab.ledger.trials import run_trial
+from stopgrad.lab.ledger.executors import Attempt, executor_named, visible_gpus, wait_for
+from stopgrad.lab.ledger.schema import Experiment, Trial
+from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.progress import note, phase
 
 CONTROL_MINUTES = 0.15
@@ -35,6 +23,7 @@ class Job:
     """A trial to run, the experiment, arm and seed that first needed it, and its expected minutes.
 
     ``measures`` are those that rules read of its result. ``kept`` says whether the store keeps its run.
+    ``timed_as`` are the settings of a run that takes as long, for the trials that ``--plan`` measures.
     """
 
     trial: Trial
@@ -42,21 +31,7 @@ class Job:
     minutes: float
     measures: set[str] = field(default_factory=set)
     kept: bool = False
-
-
-@dataclass(frozen=True)
-class Attempt:
-    """How a trial ended: with a result, or with an error in one line.
-
-    ``peak_gib`` is the peak memory of its process so far, including earlier trials in the same process.
-    ``hardware`` is what this process has computed on, see `_hardware`.
-    """
-
-    seconds: float
-    result: Result | None = None
-    error: str | None = None
-    peak_gib: float | None = None
-    hardware: str | None = None
+    timed_as: Mapping[str, Any] | None = None
 
 
 @dataclass
@@ -104,8 +79,24 @@ def _needed(experiment: Experiment, seeds: int | None, quick: bool) -> Iterator[
         parts.append((f"{experiment.id} {arm}, predicted", predicted, PREDICTION_MINUTES, set()))
     for name, of_seed, each, measures in parts:
         for seed, trial in of_seed.items():
-            kept = experiment.keeps_runs and trial.kind == "training"
-            yield Job(trial, name if seed is None else f"{name}, seed {seed}", each, measures, kept)
+            job = Job(trial, name if seed is None else f"{name}, seed {seed}", each, measures)
+            if experiment.keeps_runs and trial.function is experiment.function:
+                job.kept, job.timed_as = True, _timed_as(experiment, trial)
+            yield job
+
+
+def _timed_as(experiment: Experiment, trial: Trial) -> dict[str, Any] | None:
+    given = trial.arguments
+    if trial.function is None:
+        return {**given, "seed": 0}
+    if experiment.timed_as is None:
+        return None
+    return {"method": given.get("method", "simsiam"), **given["changes"], **experiment.timed_as}
+
+
+def usual_at_once(jobs: Iterable[Job]) -> int:
+    """Return how many trials run at the same time by default: one on each GPU, if they use any."""
+    return max(1, len(visible_gpus())) if any(job.trial.uses_gpu for job in jobs) else 1
 
 
 def stored(jobs: Mapping[str, Job], store: TrialStore, repeat_older: bool = False) -> Finished:
@@ -142,8 +133,7 @@ def run(
     """
     if at_once < 1:
         raise UsageError(f"--jobs: {at_once} is outside its domain [1, inf)")
-    if executor not in EXECUTORS:
-        raise unknown("--executor", executor, list(EXECUTORS))
+    start_workers = executor_named(executor)
     done = stored(jobs, store, repeat_older)
     seconds = {i: max(1, round(60 * job.minutes)) for i, job in jobs.items() if i not in done.reused}
     if not seconds:
@@ -151,7 +141,7 @@ def run(
     waiting, running = list(seconds), dict[Future[Attempt], tuple[str, Trial]]()
     with (
         phase("Running trials", sum(seconds.values())) as progress,
-        EXECUTORS[executor](min(at_once, len(waiting))) as workers,
+        start_workers(min(at_once, len(waiting))) as workers,
     ):
         progress.show(f"0 of {len(seconds)} trials")
         while waiting or running:
@@ -174,124 +164,3 @@ def run(
                 failed = f", {len(done.failed)} failed" if done.failed else ""
                 progress.show(f"{len(done.attempts)} of {len(seconds)} trials{failed}")
     return done
-
-
-def wait_for(trial: Future[Attempt]) -> Attempt:
-    """Wait for a trial and return how it ended. The death of its worker is an error too."""
-    try:
-        return trial.result()
-    except Exception as error:  # Ray has exceptions of its own for this
-        said = " ".join(f"{type(error).__name__}: {error}".split())
-        return Attempt(0.0, error=f"the worker process died; too little memory? ({said})")
-
-
-def attempt(trial: Trial) -> Attempt:
-    """Run a trial in this process. An error is returned, not raised."""
-    start = time.perf_counter()
-    try:
-        result = run_trial(trial)
-    except Exception as error:
-        said = " ".join(f"{type(error).__name__}: {error}".split())
-        return Attempt(time.perf_counter() - start, error=said)
-    return Attempt(time.perf_counter() - start, result, peak_gib=_peak_gib(), hardware=_hardware())
-
-
-def _hardware() -> str:
-    """Return the CPU's instruction set, such as "CPU (AVX2)", and the CUDA GPU if this process used one."""
-    import torch
-
-    cpu = f"CPU ({torch.backends.cpu.get_cpu_capability()})"
-    return f"{torch.cuda.get_device_name()} and {cpu}" if torch.cuda.is_initialized() else cpu
-
-
-def _peak_gib() -> float | None:
-    """Return the peak memory of this process so far; None on systems without the module ``resource``."""
-    try:
-        import resource
-    except ImportError:
-        return None
-    unit = 1 if sys.platform == "darwin" else 1024
-    return round(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit / 2**30, 3)
-
-
-class Processes:
-    """Worker processes on this machine. They are spawned, so that they inherit no state of this process."""
-
-    def __init__(self, count: int):
-        self.count = count
-        self._pool = self._new()
-
-    def __enter__(self) -> "Processes":
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        if error[0] is not None:  # interrupted: running trials are abandoned
-            for child in multiprocessing.active_children():
-                child.terminate()
-        self._pool.shutdown(wait=True, cancel_futures=True)
-
-    def submit(self, trial: Trial) -> Future[Attempt]:
-        """Start a trial, with new workers if one has died."""
-        with patch.dict(os.environ, _ENVIRONMENT):  # libraries read it when a new process loads them
-            try:
-                return self._pool.submit(attempt, trial)
-            except BrokenProcessPool:
-                self._pool = self._new()
-                return self._pool.submit(attempt, trial)
-
-    def _new(self) -> ProcessPoolExecutor:
-        return ProcessPoolExecutor(self.count, multiprocessing.get_context("spawn"), _begin)
-
-
-class Ray:
-    """Workers on the Ray cluster at ``RAY_ADDRESS``, or on a new one with ``count`` CPUs on this machine.
-
-    If the cluster has GPUs, each trial that can use one gets its own. Ray hides them from all other trials.
-    """
-
-    def __init__(self, count: int):
-        self._ray = require("ray", "ray")
-        self._mine = not self._ray.is_initialized()
-        if self._mine:
-            size = {} if "RAY_ADDRESS" in os.environ else {"num_cpus": count}
-            self._ray.init(**size, runtime_env={"env_vars": _ENVIRONMENT}, log_to_driver=False)
-        self._attempt = self._ray.remote(num_cpus=1, max_retries=0)(attempt)
-        # the worker ends with its trial, which frees the GPU's memory
-        self._attempt_on_gpu = self._ray.remote(num_cpus=1, num_gpus=1, max_retries=0, max_calls=1)(attempt)
-
-    def __enter__(self) -> "Ray":
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        if self._mine:
-            self._ray.shutdown()
-
-    def submit(self, trial: Trial) -> Future[Attempt]:
-        """Start a trial."""
-        device = (trial.spec.get("settings") or trial.arguments.get("settings") or {}).get("device")
-        on_gpu = device in ("auto", "cuda") and self._ray.cluster_resources().get("GPU", 0) >= 1
-        future: Future[Attempt] = (self._attempt_on_gpu if on_gpu else self._attempt).remote(trial).future()
-        return future
-
-
-EXECUTORS: dict[str, type[Processes] | type[Ray]] = {"processes": Processes, "ray": Ray}
-
-_ENVIRONMENT = {name: str(THREADS) for name in ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS")}
-
-
-def _begin() -> None:
-    """Initialise a worker process. It exits when its parent process ends, for whatever reason.
-
-    Warnings are silenced, since they would break up the progress table on stderr.
-    """
-    import warnings
-
-    warnings.simplefilter("ignore")
-    parent = multiprocessing.parent_process()
-    assert parent is not None
-
-    def follow() -> None:
-        parent.join()
-        os._exit(1)
-
-    threading.Thread(target=follow, daemon=True).start()

@@ -12,19 +12,24 @@ about ten minutes, and at ``features`` ten seconds. All but ``features`` use a G
 import hashlib
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from pydantic import ValidationError
+
+from stopgrad.config.messages import describe
 from stopgrad.config.parse import merge
 from stopgrad.data.sources import survey
 from stopgrad.data.sources.finding.folder_index import index_folder
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.standard.archives import Official, locate
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100
+from stopgrad.data.sources.standard.imagenet import ILSVRC, images_in
 from stopgrad.data.sources.standard.stl10 import STL10
 from stopgrad.data.sources.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
+from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, Protocol
 
 FOLDER = "folder"
 DIGEST = 12
@@ -40,7 +45,7 @@ class Scale:
     Attributes:
         name: value of the ``--scale`` flag.
         data: name of the data set in `stopgrad.data.sources.DATASETS`.
-        bases: for each paper, its recipe and the settings that change it.
+        bases: for each paper, its recipe and the settings that change it. A claim may have its own entry.
         classes: number of classes.
         official: official archive of the data; None if there is only a folder of images.
         dir: folder that holds the data.
@@ -49,6 +54,8 @@ class Scale:
             digits, and their epochs are in proportion.
         seeds: number of seeds of a training. None: as many as on digits.
         without: the claims that cannot be run at this scale.
+        protocols: for each paper, its linear evaluation. Without one, our own probe decides.
+        changes: the user's changes to all ``bases``, see `changed`.
     """
 
     name: str
@@ -61,12 +68,39 @@ class Scale:
     short: bool = False
     seeds: int | None = None
     without: tuple[str, ...] = ()
+    protocols: Mapping[str, Protocol] = field(default_factory=dict)
+    changes: Mapping[str, Any] = field(default_factory=dict)
 
-    def base(self, paper: str) -> dict[str, Any]:
-        """Settings that all arms of a paper's experiments share."""
-        place = None if self.dir is None else str(self.dir)
+    def base(self, paper: str, claim: str = "") -> dict[str, Any]:
+        """Return the settings that all arms of a paper's experiments share, or those of one claim."""
+        # workers may have another working directory
+        place = None if self.dir is None else str(self.dir.expanduser().absolute())
         rules = {"rules": SPLIT_RULES} if self.data == FOLDER else {}
-        return merge({"data": {"name": self.data, "dir": place, **rules}, **COMMON}, self.bases[paper])
+        base = {"data": {"name": self.data, "dir": place, **rules}, **COMMON}
+        base = merge(base, self.bases.get(claim, self.bases[paper]))
+        if (protocol := self.protocols.get(paper)) and protocol.fit == "online":
+            base = merge(base, {"evaluation": {"online_lr": protocol.lr}})
+        return merge(base, self.changes)
+
+    def changed(self, changes: Mapping[str, Any]) -> "Scale":
+        """Return the scale with other settings of its runs. Those below ``linear`` change its protocols.
+
+        Raises:
+            UsageError: for a wrong change of the protocols, or a setting that has its own flag.
+        """
+        changes = dict(changes)
+        linear, data = changes.pop("linear", {}), changes.get("data", {})
+        if "seed" in changes or not isinstance(data, dict) or {"name", "dir"} & data.keys():
+            raise UsageError("--set: choose seeds and images with --seeds, --scale and --data-dir")
+        if not isinstance(linear, dict) or (linear and not self.protocols):
+            raise UsageError("--set linear: needs a full scale, and the form linear.epochs=2")
+        if "fit" in linear:
+            raise UsageError("--set linear.fit: the kind of a paper's evaluation cannot be changed")
+        try:
+            protocols = {paper: own.but(**linear) for paper, own in self.protocols.items()}
+        except ValidationError as error:
+            raise UsageError(f"--set linear.{describe(error, Protocol)}") from None
+        return replace(self, protocols=protocols, changes=changes)
 
     def found(self, download: bool = False) -> "Scale":
         """Return the scale with the data that lie in ``dir``; download the official archive if asked to.
@@ -88,12 +122,14 @@ class Scale:
             except UsageError:
                 if not folder:
                     raise
-        classes = survey(settings.but(name=FOLDER, rules=SPLIT_RULES)).classes
+        if self.data != ILSVRC:
+            settings = settings.but(name=FOLDER, rules=SPLIT_RULES)
+        classes = survey(settings).classes
         assert self.dir is not None
         if classes is None:
             raise UsageError(f"--data-dir {self.dir}: needs a subfolder of images for each class")
-        count, digest = listing(self.dir)
-        return replace(self, data=FOLDER, images=f"{count} images, {len(classes)} classes, {digest}")
+        count, digest = listing(images_in(self.dir) if self.data == ILSVRC else self.dir)
+        return replace(self, data=settings.name, images=f"{count} images, {len(classes)} classes, {digest}")
 
 
 def listing(folder: Path) -> tuple[int, str]:
@@ -137,7 +173,9 @@ CIFAR = _bases("simclr-32", 32, raft2021=ENLARGED)
 # full colour jitter
 STRONG = {"views": "simclr-96-strong"}
 STL = _bases("simclr-96", 96, halvagal2023=STRONG, tian2021=STRONG)
-TINY = _bases("simclr-96", 64, raft2021=ENLARGED, halvagal2023={"views": "simclr-32"})
+# Their Table 3: Tiny ImageNet gets a 3x3 convolution, and keeps the pooling
+POOLED = {"views": "simclr-32", "encoder": {"stem": "cifar-pooled"}}
+TINY = _bases("simclr-96", 64, raft2021=ENLARGED, halvagal2023=POOLED)
 # ImageNet: ResNet-50 at 224 pixels. Of the four papers, only Tian et al. 2021 trained on it (section 4, Table
 # 9), with BYOL's recipe for 300 epochs. To fit one GPU, a batch of 4096 is split into 16 parts of 256; batch
 # normalisation uses the statistics of each part. zhang2022 uses the SimSiam recipe of Chen and He 2021. The
@@ -148,8 +186,13 @@ IMAGENET = _bases(
     tian2021={"recipe": "byol", "views": "byol-224", "epochs": 300, "accumulate": 16},
     zhang2022={"recipe": "simsiam"},
 )
+IMAGENET["tian2021-tbl9-60"] = {"recipe": "directpred-60"}
+IMAGENET["tian2021-symmetric"] = {"recipe": "simsiam"}
 for _base in IMAGENET.values():
-    _base["encoder"] = {"name": "resnet50"}
+    # test images are resized to 256 pixels, and their middle is used
+    _base["encoder"] = {"name": "resnet50", "resize": {"interpolation": "bicubic", "crop": 0.875}}
+    # our own kNN and probes keep their features in memory
+    _base["evaluation"] = {"labelled": 100_000, "raw": False}
 
 # Short runs on one core. The encoder is convnet-s: the claims are about how training goes on, and it makes
 # five times as many steps as resnet-s in the same time. After four minutes of a core on CIFAR-10, the linear
@@ -210,12 +253,12 @@ SCALES: dict[str, Scale] = {
     for scale in (
         Scale("photographs", FOLDER, PHOTOGRAPHS, 10, short=True, seeds=3),
         Scale("features", FOLDER, FEATURES, 10, short=True, without=NEED_IMAGES),
-        Scale("cifar10", "cifar10", CIFAR, 10, CIFAR10),
-        Scale("cifar100", "cifar100", CIFAR, 100, CIFAR100),
-        Scale("stl10", "stl10", STL, 10, STL10),
-        Scale("tiny-imagenet", "tiny-imagenet", TINY, 200, TINY_IMAGENET),
-        # folders train/ and val/; the test part is held out from train/
-        Scale("imagenet", FOLDER, IMAGENET, 1000),
+        Scale("cifar10", "cifar10", CIFAR, 10, CIFAR10, protocols=OF_PAPER),
+        Scale("cifar100", "cifar100", CIFAR, 100, CIFAR100, protocols=OF_PAPER),
+        # its pretraining has no labels for an online classifier
+        Scale("stl10", "stl10", STL, 10, STL10, protocols=OF_PAPER | {"zhang2022": HALVAGAL}),
+        Scale("tiny-imagenet", "tiny-imagenet", TINY, 200, TINY_IMAGENET, protocols=OF_PAPER),
+        Scale("imagenet", ILSVRC, IMAGENET, 1000, protocols=dict.fromkeys(OF_PAPER, BYOL)),
     )
 }
 

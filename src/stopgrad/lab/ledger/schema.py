@@ -94,6 +94,7 @@ class Trial:
             processes can import it.
         images: describes the images if they are the user's own folder, see `Scale.found`.
         folder: where a training writes its run, or continues it. None: a temporary folder.
+        linear: the fields of the `Protocol` that measures ``linear_probe``. None: our own probe.
     """
 
     kind: Kind
@@ -101,6 +102,14 @@ class Trial:
     function: Function | None = None
     images: str | None = None
     folder: Path | None = field(default=None, compare=False)
+    linear: Mapping[str, Any] | None = None
+
+    @property
+    def uses_gpu(self) -> bool:
+        """Whether it computes on a GPU if there is one."""
+        given = self.arguments
+        settings = self.spec.get("settings") or given.get("settings") or given.get("changes") or {}
+        return settings.get("device") in ("auto", "cuda")
 
     @cached_property
     def spec(self) -> dict[str, Any]:
@@ -127,6 +136,8 @@ class Trial:
             spec["revisions"] = {name: REVISIONS[name] for name in revised}
         if self.images is not None:
             spec["images"] = self.images
+        if self.linear is not None:
+            spec["linear"] = self.linear
         return dict(json.loads(canonical(spec)))
 
     @cached_property
@@ -208,6 +219,9 @@ class Experiment:
         seeds_at: name of a scale -> the number of seeds there, if it is not the scale's.
         derived: measure -> the function that computes it from a finished trial, so that stored trials have it
             too.
+        linear: see `Trial`.
+        timed_as: for a function that trains, the settings of its own on which its time depends. None if it
+            is not one training.
 
     Raises:
         ValueError: if the parts do not fit together.
@@ -236,6 +250,8 @@ class Experiment:
     images: str | None = None
     derived: Mapping[str, Callable[[Result], float]] = field(default_factory=dict)
     seeds_at: Mapping[str, int] = field(default_factory=dict)
+    linear: Mapping[str, Any] | None = None
+    timed_as: Mapping[str, Any] | None = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         names = [arm.name for arm in self.arms]
@@ -243,7 +259,8 @@ class Experiment:
             raise ValueError(f"{self.id}: two arms share a name")
         there = {name: {arm.name for arm in self.arms_at.get(name, ())} for name in self.rule_at}
         read = self.rule.arms().union(*(rule.arms() - there[name] for name, rule in self.rule_at.items()))
-        if strangers := (read | set(self.paper_numbers)) - set(names):
+        further = {arm.name for arms in self.arms_at.values() for arm in arms}
+        if strangers := (read | (set(self.paper_numbers) - further)) - set(names):
             raise ValueError(f"{self.id}: no arm '{min(strangers)}'")
         if names and self.trains and not self.seeds:
             raise ValueError(f"{self.id}: training needs seeds")
@@ -268,7 +285,7 @@ class Experiment:
     @property
     def keeps_runs(self) -> bool:
         """Whether the store keeps the run of each trial. On digits and features, it is quickly repeated."""
-        return self.kind == "training" and self.scale not in ("digits", "features")
+        return self.trains and self.scale not in ("digits", "features")
 
     @property
     def cost(self) -> dict[str, float] | None:
@@ -284,13 +301,13 @@ class Experiment:
         """
         if not self.trains:
             return self
-        rule, base = self.rule_at.get(scale.name, self.rule), scale.base(self.paper)
+        rule, base = self.rule_at.get(scale.name, self.rule), scale.base(self.paper, self.id)
         if self.id in scale.without:
             rule = Unreachable(f"it needs more than the scale {scale.name} has; use --scale photographs")
         arms = (*self.arms, *self.arms_at.get(scale.name, ()))
         if scale.short:
             arms = tuple(arm for arm in arms if arm.name in rule.arms())
-        names = {arm.name for arm in arms}
+        names, protocol = {arm.name for arm in arms}, scale.protocols.get(self.paper)
         return replace(
             self,
             rule=rule,
@@ -302,6 +319,7 @@ class Experiment:
             arms_at={},
             scale=scale.name,
             images=scale.images,
+            linear=None if protocol is None or self.function else protocol.model_dump(),
         )
 
     def _changes_at(self, arm: Arm, base: Mapping[str, Any], short: bool) -> dict[str, Any]:
@@ -350,7 +368,9 @@ class Experiment:
         from stopgrad.config.parse import merge
 
         changes = merge(merge(self.base, arm.changes), {"seed": seed})
-        return Trial("training", shortened(changes) if quick else changes, images=self.images)
+        return Trial(
+            "training", shortened(changes) if quick else changes, images=self.images, linear=self.linear
+        )
 
     def to_dict(self) -> dict[str, Any]:
         """Return the experiment as `stopgrad reproduce list --json` prints it."""

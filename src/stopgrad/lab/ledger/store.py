@@ -25,7 +25,7 @@ from typing import Any
 
 from stopgrad.errors import UsageError
 from stopgrad.files import to_json, whole_file, write_text
-from stopgrad.lab.ledger.schema import Result, Trial, canonical
+from stopgrad.lab.ledger.schema import Experiment, Result, Trial, canonical
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL
 
@@ -114,6 +114,10 @@ class TrialStore:
         ]
         return found[-1] if found else None
 
+    def has_any(self, experiment: Experiment) -> bool:
+        """Return whether a trial of the experiment is finished."""
+        return any(self.get(trial) for own in experiment.trials().values() for trial in own.values())
+
     def is_current(self, trial: Trial, record: Record) -> bool:
         """Return whether a record of a trial was made by this source code, in this environment."""
         return record.source == self.source(trial) and record.environment == self.environment
@@ -147,8 +151,8 @@ class TrialStore:
         vars(self).pop("_records", None)  # `get` must read the folder again
         return path
 
-    def begin(self, trial: Trial) -> Path:
-        """Return the folder for a trial's run: that of a stopped one, also of older code, or a new one."""
+    def begun(self, trial: Trial) -> Path | None:
+        """Return the folder of a trial's stopped run, also of older code, if there is one."""
         folder = self.folder.absolute()  # workers may have another working directory
         ended = folder / RUNS / self.key(trial)
         if ended.is_dir():  # only its numbers are missing
@@ -156,7 +160,13 @@ class TrialStore:
         for path in sorted(folder.glob(f"{UNFINISHED}/*/{SPEC}")):
             if _identity(path) == trial.identity:
                 return path.parent
-        new = folder / UNFINISHED / self.key(trial)
+        return None
+
+    def begin(self, trial: Trial) -> Path:
+        """Return the folder for a trial's run: that of a stopped one, or a new one."""
+        if stopped := self.begun(trial):
+            return stopped
+        new = self.folder.absolute() / UNFINISHED / self.key(trial)
         write_text(new / SPEC, to_json(TRIAL.stamped({"spec": trial.spec})) + "\n")
         return new
 

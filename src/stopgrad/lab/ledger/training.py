@@ -23,6 +23,7 @@ from stopgrad.evaluation.linear import linear_probe
 from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.ledger.features.encoder import on_features
 from stopgrad.lab.ledger.features.training import FeatureTraining
+from stopgrad.lab.ledger.stages import Stages
 from stopgrad.lab.ledger.vectors import Vectors
 from stopgrad.method import Learner, Nodes
 from stopgrad.parts.precision import threads_of_an_operation
@@ -88,9 +89,15 @@ class Training:
             yield from self.trainer.steps(epochs * len(self.trainer.batches))
 
     def finish(self) -> None:
-        """Train until all epochs of the settings are done."""
-        for _ in self.trainer.steps():
-            pass
+        """Train until all epochs of the settings are done. Each is one of the trial's `Stages`."""
+
+        def epoch() -> None:
+            for _ in self.train(1):
+                pass
+
+        stages = Stages(self)
+        for _ in range(self.settings.epochs):
+            stages.run(epoch)
 
     def vectors(self) -> Vectors:
         """Return the vectors of two views of the validation images.

@@ -4,7 +4,8 @@ import logging
 import math
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
@@ -19,12 +20,16 @@ NODES = ("z", "p", "z_train", "p_train")
 SERIES_DIGITS = 5
 """Significant digits of a series: the figures need no more, and the store is kept under version control."""
 
+kept_folder: ContextVar[Path | None] = ContextVar("kept_folder", default=None)
+"""`Trial.folder` of the running trial, for the functions of claims."""
+
 
 def run_trial(trial: Trial) -> Result:
     """Run a trial. The same trial gives the same result, in any process, before or after any other."""
-    if trial.function is None:
-        return train(trial.arguments, trial.folder)
-    return compute(trial.function, trial.arguments)
+    with nullcontext() if trial.folder is None else _kept_run(trial.folder):
+        if trial.function is None:
+            return train(trial.arguments, trial.folder, trial.linear)
+        return compute(trial.function, trial.arguments)
 
 
 def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
@@ -33,11 +38,15 @@ def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
     return Result(_finite(result.numbers), result.series)
 
 
-def train(arguments: Mapping[str, Any], kept: Path | None = None) -> Result:
+def train(
+    arguments: Mapping[str, Any], kept: Path | None = None, linear: Mapping[str, Any] | None = None
+) -> Result:
     """Run a training trial. If the folder ``kept`` is given, it holds the run, and a stopped one resumes."""
     from stopgrad.config.resolve import resolve
     from stopgrad.lab.ledger.features.encoder import on_features
     from stopgrad.lab.ledger.features.training import FeatureTraining
+    from stopgrad.lab.ledger.linear_evaluation import evaluate
+    from stopgrad.lab.ledger.protocols import Protocol
     from stopgrad.run import Run
     from stopgrad.training.pretrain import run
 
@@ -45,9 +54,16 @@ def train(arguments: Mapping[str, Any], kept: Path | None = None) -> Result:
     if on_features(settings):
         summary, epochs = FeatureTraining(settings).run()
         return Result(numbers_of(summary), series_of(epochs))
-    with temporary_run() if kept is None else _kept_run(kept) as folder:
+    with run_folder(kept) as folder:
         summary = run(settings, folder, resume=True, show_progress=False)
-        return Result(numbers_of(summary), series_of(Run(folder).epochs))
+        numbers = numbers_of(summary)
+        if linear is not None and "linear_probe" in numbers:
+            numbers["linear_probe_ours"] = numbers.pop("linear_probe")
+            del numbers["linear_probe_top5"]
+            if not numbers["diverged"]:  # its checkpoint would be that of an earlier epoch
+                top1, top5 = evaluate(Protocol(**linear), settings, folder)
+                numbers |= {"linear_probe": top1, "linear_probe_top5": top5}
+        return Result(numbers, series_of(Run(folder).epochs))
 
 
 def numbers_of(summary: Mapping[str, Any]) -> dict[str, float]:
@@ -119,27 +135,30 @@ def _finite(numbers: Mapping[str, float]) -> dict[str, float]:
 
 
 @contextmanager
-def temporary_run() -> Iterator[Path]:
-    """Yield a temporary folder for a run of which only numbers are kept. The run's log file is closed."""
+def run_folder(kept: Path | None) -> Iterator[Path]:
+    """Yield the folder for a run: ``kept``, or a temporary one. The run's log file is closed."""
     with tempfile.TemporaryDirectory(prefix="stopgrad-trial-") as folder:
         try:
-            yield Path(folder) / "run"
+            yield kept or Path(folder) / "run"
         finally:
             _close_log()
 
 
 @contextmanager
-def _kept_run(folder: Path) -> Iterator[Path]:
-    """Yield the folder of a run, which no other command may train in meanwhile."""
+def _kept_run(folder: Path) -> Iterator[None]:
+    """While open, this is the `kept_folder`, and no other command may train in it."""
+    if not folder.is_dir():
+        raise UsageError(f"{folder}: this worker cannot see the folder; all nodes must share --store")
     lock = FileLock(folder / ".trial.lock")
     try:
         lock.acquire(timeout=0)
     except Timeout:
         raise UsageError(f"{folder}: another command is running this trial; wait for its end") from None
+    before = kept_folder.set(folder)
     try:
-        yield folder
+        yield
     finally:
-        _close_log()
+        kept_folder.reset(before)
         lock.release()
 
 

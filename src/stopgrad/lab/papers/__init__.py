@@ -20,6 +20,14 @@ HEADLINES = (
 )
 """The claims of `stopgrad reproduce headlines`: the collapse, and a main result of each paper."""
 
+MAIN_TABLES = {
+    "tian2021": ("tian2021-tbl9", "imagenet"),
+    "halvagal2023": ("halvagal2023-isoloss", "cifar10"),
+    "raft2021": ("raft2021-tbl1", "cifar10"),
+    "zhang2022": ("zhang2022-tbl4", "cifar100"),
+}
+"""The claim and the scale of `stopgrad reproduce PAPER`."""
+
 
 def collect(package: ModuleType) -> dict[str, Experiment]:
     """Return the experiments in all files of a package by id, fig2 before fig10."""

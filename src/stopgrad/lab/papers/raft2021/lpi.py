@@ -5,8 +5,8 @@ from typing import Any
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import NARROWED, UNFAIR, WAITS, All, DecisionRule, Within
-from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result, Trial
-from stopgrad.lab.ledger.trials import run_trial
+from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result
+from stopgrad.lab.ledger.trials import kept_folder, train
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
@@ -42,8 +42,8 @@ def identity_start(changes: Mapping[str, Any], untrained: Mapping[str, Any], see
     from stopgrad.config.parse import merge
 
     changes = merge(changes, {"seed": seed})
-    start = run_trial(Trial("training", merge(changes, untrained))).series[UNIFORMITY][-1]
-    trained = run_trial(Trial("training", merge(changes, {"evaluation": {"every": 1}})))
+    start = train(merge(changes, untrained)).series[UNIFORMITY][-1]
+    trained = train(merge(changes, {"evaluation": {"every": 1}}), kept_folder.get())
     # without epoch 0, when batch normalisation has no statistics yet; `start` was measured with them
     trace = trained.series[UNIFORMITY][1:]
     if None in trace:

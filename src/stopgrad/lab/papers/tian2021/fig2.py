@@ -41,6 +41,7 @@ def figure2(
     """
     from stopgrad.config.parse import merge
     from stopgrad.config.resolve import resolve
+    from stopgrad.lab.ledger.stages import Stages
     from stopgrad.lab.ledger.training import Training
 
     own = {
@@ -50,12 +51,15 @@ def figure2(
     }
     training = Training.start(resolve(merge(merge(DIGITS, changes or {}), own)))
     session = training.session
-    found: list[Result] = []
-    for epoch in range(session.settings.epochs + 1):
-        if epoch:
-            for _ in training.train(1):
-                pass
-        found.append(_of_learner(session.learner, session.embedder, session.dataset.val))
+
+    def after(more_epochs: int) -> dict[str, Any]:
+        for _ in training.train(more_epochs):
+            pass
+        return vars(_of_learner(session.learner, session.embedder, session.dataset.val))
+
+    stages = Stages(training)
+    found = [Result(**stages.run(after, 0))]
+    found += [Result(**stages.run(after, 1)) for _ in range(session.settings.epochs)]
     start, end = found[0].numbers, found[-1].numbers
     numbers = {f"{name}_start": value for name, value in start.items()}
     numbers |= {f"{name}_end": value for name, value in end.items()}
@@ -159,6 +163,7 @@ FIG2 = Experiment(
     "eigenspaces align with the leading ones of the correlation of z.",
     function=figure2,
     picture=draw,
+    timed_as={"method": "byol-lp"},
     quick={"changes": QUICK},
     arms=tuple(
         Arm(f"eta {decay:g}", {"weight_decay": decay}, {"weight_decay": PAPER_DECAY}) for decay in DECAYS

@@ -73,9 +73,12 @@ def encoder_row(
     ``predicted`` and ``observed``, 1 for a collapse and None if the run diverged; ``rank``, the effective
     rank of z.
     """
+    from stopgrad.lab.ledger.stages import Stages
+
     row = EncoderRow.of(alpha_p, beta, seed, steps, changes or {})
     predicted = [bool(_collapsed(*spread)) for spread in row.spreads(etas)]
-    points = [row.point(eta) for eta in etas]
+    stages = Stages()
+    points = [stages.run(row.point, eta) for eta in etas]
     observed = [collapsed for collapsed, _ in points]
     series: dict[str, list[Any]] = {
         "eta": list(etas),
@@ -271,6 +274,7 @@ _encoder = partial(
     low=0.8,
     function=encoder_row,
     seeds=(1,),
+    timed_as=None,
     quick={"etas": (0.005, 1.0), "steps": 32},
     cost_minutes=15.0,
 )

@@ -7,6 +7,7 @@ from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
     CRASH_AT,
+    FOLLOWING,
     MORE_SEEDS,
     PAPER_DECAY,
     PROBE,
@@ -25,6 +26,15 @@ def _decays(column: str, symmetric: bool, which: str) -> Arm:
     arm = column_arm(column, symmetric, optimizer=DECAYS[which])
     papers = {"optimizer": {"predictor": {"weight_decay": PAPER_DECAY}}} if which == "predictor" else {}
     return Arm(f"{arm.name}, decay {which}", arm.changes, papers)
+
+
+def _arms(columns: tuple[str, ...]) -> tuple[Arm, ...]:
+    return tuple(
+        _decays(column, symmetric, which)
+        for which in DECAYS
+        for column in columns
+        for symmetric in (False, True)
+    )
 
 
 _FAILING = {column: f"{column}, symmetric, decay none" for column in WITHOUT}
@@ -53,13 +63,17 @@ TBL5 = Trained(
     title="Weight decay on the predictor only, no EMA",
     claim="Without an EMA target and without weight decay, a symmetric linear predictor fails and a free one "
     "works. Weight decay on the predictor only is enough to rescue it. This holds with and without bias.",
-    arms=tuple(
-        _decays(column, symmetric, which)
-        for which in DECAYS
-        for column in WITHOUT
-        for symmetric in (False, True)
-    ),
+    arms=_arms(WITHOUT),
+    arms_at=dict.fromkeys(FULL_SCALES, _arms(FOLLOWING)),
     paper_numbers={
+        "EMA, no bias, symmetric, decay none": {PROBE: 0.7176},
+        "EMA, no bias, decay none": {PROBE: 0.7062},
+        "EMA, bias, symmetric, decay none": {PROBE: 0.7186},
+        "EMA, bias, decay none": {PROBE: 0.7099},
+        "EMA, no bias, symmetric, decay predictor": {PROBE: 0.7191},
+        "EMA, no bias, decay predictor": {PROBE: 0.7054},
+        "EMA, bias, symmetric, decay predictor": {PROBE: 0.7367},
+        "EMA, bias, decay predictor": {PROBE: 0.7089},
         "no EMA, no bias, decay none": {PROBE: 0.7136},
         "no EMA, no bias, symmetric, decay none": {PROBE: 0.4304},
         "no EMA, bias, decay none": {PROBE: 0.7137},

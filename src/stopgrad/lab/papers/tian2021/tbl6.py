@@ -1,7 +1,7 @@
 """Table 6 of Tian et al. 2021: DirectPred for several eps and rho, trained on `digits`."""
 
 from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Indistinguishable
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import LEARNED, PROBE
 
 EPS = (0.0, 0.01, 0.1, 0.5)
@@ -11,6 +11,16 @@ def _spectral(eps: float, rho: float, form: str = "code") -> Arm:
     name = f"eps {eps:g}, rho {rho:g}" if form == "code" else f"eps {eps:g}, rho {rho:g}, as in the text"
     return Arm(name, {"method": "directpred", "predictor": {"eps": eps, "rho": rho, "eps_form": form}})
 
+
+CENTRED = Arm("centred", {"method": "directpred", "predictor": {"eps": 0.1, "rho": 0.3, "centred": True}})
+"""F is the covariance. The text below Eq. 19 says that this is worse, and gives no number."""
+_TABLE = All(
+    Greater("eps 0, rho 0.3", "learned", PROBE),
+    Greater("eps 0.1, rho 0.3", "learned", PROBE),
+    Greater("eps 0.1, rho 0.3", "eps 0, rho 0.3", PROBE),
+    Greater("eps 0.1, rho 0.3", "eps 0.5, rho 0.3", PROBE),
+    Indistinguishable("eps 0.1, rho 0.3", "eps 0.1, rho 0.5", PROBE, margin=0.02),
+)
 
 TBL6 = Trained(
     id="tian2021-tbl6",
@@ -36,11 +46,7 @@ TBL6 = Trained(
         "eps 0.5, rho 0.5": {PROBE: 0.7522},
     },
     corrected=NARROWED,
-    rule=All(
-        Greater("eps 0, rho 0.3", "learned", PROBE),
-        Greater("eps 0.1, rho 0.3", "learned", PROBE),
-        Greater("eps 0.1, rho 0.3", "eps 0, rho 0.3", PROBE),
-        Greater("eps 0.1, rho 0.3", "eps 0.5, rho 0.3", PROBE),
-        Indistinguishable("eps 0.1, rho 0.3", "eps 0.1, rho 0.5", PROBE, margin=0.02),
-    ),
+    rule=_TABLE,
+    arms_at=dict.fromkeys(FULL_SCALES, (CENTRED,)),
+    rule_at=dict.fromkeys(FULL_SCALES, All(*_TABLE.rules, Greater("eps 0.1, rho 0.3", CENTRED.name, PROBE))),
 )

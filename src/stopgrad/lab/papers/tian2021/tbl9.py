@@ -15,7 +15,7 @@ TBL9 = Trained(
     claim="On ImageNet DirectPred is at least as good as a learned two-layer predictor, within a point, and "
     "clearly beats a learned linear one.",
     arms=(TWO_LAYERS, LEARNED, DIRECTPRED),
-    # after 300 epochs; after 60 the first accuracies are 0.647, 0.594 and 0.644
+    # after 300 epochs
     paper_numbers={
         "two layers": {PROBE: 0.725, TOP5: 0.908},
         "learned": {PROBE: 0.699, TOP5: 0.896},

@@ -24,21 +24,22 @@ def correlation(
     Numbers: the final ``covariance``; ``fall``, 1 minus its ratio to the largest value after an epoch;
     ``linear_probe`` if ``probe`` is set. Series: the covariance before training and after each epoch.
     """
+    from stopgrad.lab.ledger.stages import Stages
     from stopgrad.lab.ledger.training import Training
 
     own = {} if temperature is None else {"distance": {"kind": "infonce", "temperature": temperature}}
     training = Training.of(method, "plain", seed, {**(changes or {}), **own})
     epochs, measure = training.settings.epochs, Decorrelation(normalise="batch")
 
-    def now() -> float:
+    def after(more_epochs: int) -> float:
+        for _ in training.train(more_epochs):
+            pass
         v = training.vectors()
         return float(measure(v.z1, v.z2))
 
-    trace = [now()]
-    for _ in range(epochs):
-        for _ in training.train(1):
-            pass
-        trace.append(now())
+    stages = Stages(training)
+    trace = [stages.run(after, 0)]
+    trace += [stages.run(after, 1) for _ in range(epochs)]
     numbers = {"covariance": trace[-1], "fall": 1 - trace[-1] / max(trace[1:])}
     if probe:
         numbers["linear_probe"] = training.probe()

@@ -20,9 +20,11 @@ from stopgrad.lab.papers.zhang2022.common import ENDS, SHORT, ending_colours
 from stopgrad.method import Nodes
 from stopgrad.theory.figures import style
 
+EPOCHS = 4
+
 
 def figure4(
-    component: str, final_bn: str, seed: int, epochs: int = 4, changes: Mapping[str, Any] | None = None
+    component: str, final_bn: str, seed: int, epochs: int = EPOCHS, changes: Mapping[str, Any] | None = None
 ) -> Result:
     """Train with only one component of the gradient Z, and measure how m_o changes.
 
@@ -33,6 +35,7 @@ def figure4(
     Number: ``m_o_change``, the mean m_o of the last 16 steps minus that of the first. Series: m_o and m_r of
     every step.
     """
+    from stopgrad.lab.ledger.stages import Stages
     from stopgrad.lab.ledger.training import CONSTANT, Training
 
     training = Training.of("simsiam-naive", final_bn, seed, {**(changes or {}), **CONSTANT})
@@ -44,10 +47,14 @@ def figure4(
         ]
         return torch.stack(terms).mean()
 
-    steps = [
-        [float(torch.stack([size(z) for z in nodes.z]).mean()) for size in (center_norm, residual_norm)]
-        for nodes in training.train(epochs, push)
-    ]
+    def epoch() -> list[list[float]]:
+        return [
+            [float(torch.stack([size(z) for z in nodes.z]).mean()) for size in (center_norm, residual_norm)]
+            for nodes in training.train(1, push)
+        ]
+
+    stages = Stages(training, noise)
+    steps = [step for _ in range(epochs) for step in stages.run(epoch)]
     m_o, m_r = (list(column) for column in zip(*steps, strict=True))
     return Result({"m_o_change": fmean(m_o[-16:]) - m_o[0]}, {"m_o": m_o, "m_r": m_r})
 
@@ -100,6 +107,7 @@ FIG4 = Experiment(
     "the opposite, and a random one less than either.",
     function=figure4,
     picture=draw,
+    timed_as={"epochs": EPOCHS},
     quick={"epochs": 2},
     arms=tuple(
         Arm(component + end, {"component": component, "final_bn": final_bn})

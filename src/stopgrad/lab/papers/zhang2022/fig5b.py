@@ -36,6 +36,7 @@ def figure5b(
     Numbers: m_r at the end of each phase, ``m_r_learnt``, ``m_r_collapsed`` and ``m_r_recovered``; ``gain``,
     the difference of the last two. Series: m_r of every step, as the mean of both views.
     """
+    from stopgrad.lab.ledger.stages import Stages
     from stopgrad.lab.ledger.training import CONSTANT, Loss, Training
 
     own = {**CONSTANT, "epochs": learn + collapse + recover}
@@ -46,11 +47,19 @@ def figure5b(
         ("collapsed", collapse, lambda nodes: cosine(nodes.z[0], nodes.z[1])),
         ("recovered", recover, lambda nodes: decorrelation(nodes.z[0], nodes.z[1])),
     )
-    numbers, m_r = {}, []
-    for name, epochs, loss in phases:
-        m_r += [sum(map(_m_r, nodes.z)) / len(nodes.z) for nodes in training.train(epochs, loss)]
+
+    def of_steps(loss: Loss | None) -> list[float]:
+        return [sum(map(_m_r, nodes.z)) / len(nodes.z) for nodes in training.train(1, loss)]
+
+    def of_validation() -> float:
         v = training.vectors()
-        numbers[f"m_r_{name}"] = (_m_r(v.z1) + _m_r(v.z2)) / 2
+        return (_m_r(v.z1) + _m_r(v.z2)) / 2
+
+    stages, numbers, m_r = Stages(training), {}, []
+    for name, epochs, loss in phases:
+        for _ in range(epochs):
+            m_r += stages.run(of_steps, loss)
+        numbers[f"m_r_{name}"] = stages.run(of_validation)
     numbers["gain"] = numbers["m_r_recovered"] - numbers["m_r_collapsed"]
     return Result(numbers, {"m_r": m_r})
 
@@ -103,6 +112,7 @@ FIG5B = Experiment(
     claim="Once a collapsing loss has lowered m_r, a loss of the dimensions' covariance alone raises it.",
     function=figure5b,
     picture=draw,
+    timed_as={"epochs": sum(epochs for _, epochs in PHASES)},
     quick={"learn": 2, "collapse": 3, "recover": 3},
     arms=tuple(
         Arm(name, {"normalise": normalise, "final_bn": final_bn}) for name, normalise, final_bn in READINGS

@@ -11,7 +11,7 @@ from stopgrad.lab.ledger.rules import (
     Indistinguishable,
     Survives,
 )
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Trained
 from stopgrad.lab.papers.zhang2022.common import LONG_RUN, NO_BN, PROBE, reported
 
 TANH, TANH_WITH_BIAS = "one FC, tanh", "one FC, tanh, with bias"
@@ -32,6 +32,17 @@ def _reading(tanh: str) -> DecisionRule:
     condition = "z ends without batch normalisation where the predictor is a bias"
     return HoldsIf(condition, _claim(tanh, "bias"), _claim(tanh, "bias, no final BN"))
 
+
+# Section 4 says that the simple predictors need the l2 layer before them, and gives no numbers.
+WITHOUT_L2 = {
+    name: Arm(f"{name}, no l2 layer", {"method": method, "predictor": {"normalise": False}})
+    for name, method in ((TANH, "simsiam-tanh-fc"), ("bias", "simsiam-bias"))
+}
+_NEED_L2 = [After(LONG_RUN, Greater(name, arm.name, PROBE)) for name, arm in WITHOUT_L2.items()]
+# Eq. 2 adds the losses of both views. Algorithms 2 and 3 take their mean, as all other arms do.
+_SUMMED = [{"query": "p1", "key": "t2", "weight": 1.0}, {"query": "p2", "key": "t1", "weight": 1.0}]
+EQ2 = Arm("MLP, loss of Eq. 2", {"method": "simsiam", "pairing": _SUMMED})
+_TABLE = HoldsIf("the layer with tanh has a bias", _reading(TANH), _reading(TANH_WITH_BIAS))
 
 TBL5 = Trained(
     id="zhang2022-tbl5",
@@ -60,7 +71,9 @@ TBL5 = Trained(
     compared="Two linear layers reach the MLP on both, and a bias prevents collapse. One layer with tanh and "
     "no bias loses most of its rank, and is worse than a bias alone (docs/papers/zhang2022.md).",
     corrected=f"{NARROWED}; {WAITS}; the layer with tanh had no bias, unlike its rivals",
-    rule=HoldsIf("the layer with tanh has a bias", _reading(TANH), _reading(TANH_WITH_BIAS)),
+    rule=_TABLE,
+    arms_at=dict.fromkeys(FULL_SCALES, (*WITHOUT_L2.values(), EQ2)),
+    rule_at=dict.fromkeys(FULL_SCALES, All(_TABLE, *_NEED_L2)),
     tried="Three readings of the layer with tanh. Without a bias it is at least 19 points worse than the "
     "MLP. With one it is 2.8 points better, and the order is the paper's. That reading is undecided only "
     "because one and two layers may beat the MLP by more than the margin. Not tried: longer runs.",

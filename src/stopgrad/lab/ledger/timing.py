@@ -1,0 +1,78 @@
+"""How long missing trials will take, from a few steps in the workers that would run them."""
+
+import heapq
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from stopgrad.config.resolve import resolve
+from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.executors import executor_named, wait_for
+from stopgrad.lab.ledger.protocols import Protocol
+from stopgrad.lab.ledger.runner import Job
+from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.store import TrialStore
+from stopgrad.progress import display, phase
+from stopgrad.run import RunFolder
+from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.runs.processes import launch
+from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.training.pretrain import complete, prepare
+
+
+def seconds_of(jobs: Iterable[Job], store: TrialStore, executor: str = "processes") -> dict[str, float]:
+    """Return name -> remaining seconds, for the jobs that have `Job.timed_as`. Seeds share a measurement.
+
+    Raises:
+        UsageError: if a training cannot start.
+    """
+    start_workers = executor_named(executor)
+    timed = [job for job in jobs if job.timed_as is not None]
+    if not timed:
+        return {}
+    measured: dict[str, dict[str, float]] = {}
+    seconds = {}
+    with phase("Measuring the speed", len(timed)) as progress, start_workers(1) as workers:
+        for job in timed:
+            trial = Trial("exact", {"changes": job.timed_as, "linear": job.trial.linear}, measure)
+            if trial.identity not in measured:
+                tried = wait_for(workers.submit(trial))
+                if tried.result is None:
+                    raise UsageError(f"--plan: {job.name} cannot start: {tried.error}")
+                measured[trial.identity] = tried.result.numbers
+            times = measured[trial.identity]
+            left = 1 - _finished_steps(job.trial, store) / times["steps"]
+            seconds[job.name] = left * times["training"] + times["rest"]
+            progress.advance()
+    return seconds
+
+
+def measure(changes: Mapping[str, Any], linear: Mapping[str, Any] | None) -> Result:
+    """Return the ``steps`` of a run, the seconds of its ``training``, and those of the ``rest``."""
+    settings = complete(resolve(changes))
+    with freed_memory_kept(), display(False):
+        plan = prepare(settings, launch(settings), None, None)
+    rest = plan.seconds - plan.spent - plan.training
+    if linear is not None:
+        protocol = Protocol(**linear)
+        passes = protocol.epochs if protocol.inputs == "crops" else int(protocol.fit != "online")
+        rest += (passes * plan.images + plan.held_out) * (plan.pace.image + plan.pace.read)
+    return Result({"steps": settings.epochs * plan.steps, "training": plan.training, "rest": rest})
+
+
+def _finished_steps(trial: Trial, store: TrialStore) -> int:
+    folder = store.begun(trial)
+    if folder is None or not RunFolder(folder).checkpoint.exists():
+        return 0
+    return load_checkpoint(RunFolder(folder).checkpoint)["step"]
+
+
+def in_parallel(seconds: Iterable[float], at_once: int) -> float:
+    """Return when the last trial ends, if each starts as soon as one of ``at_once`` workers is free.
+
+    >>> in_parallel([4, 4, 4], 2), in_parallel([4, 1, 1], 2)
+    (8.0, 4.0)
+    """
+    ends = [0.0] * at_once
+    for each in seconds:
+        heapq.heapreplace(ends, ends[0] + each)
+    return max(ends)

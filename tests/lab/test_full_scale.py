@@ -1,0 +1,173 @@
+"""The commands for the papers' main tables, with their real networks, on a few images."""
+
+import os
+import re
+import shutil
+import signal
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import psutil
+import pytest
+import torch
+from filelock import FileLock
+from threadpoolctl import threadpool_limits
+
+from stopgrad.lab.ledger import runner
+from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.papers import EXPERIMENTS
+from stopgrad.run import RunFolder
+from stopgrad.runs.loading import load_run
+from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
+from stopgrad.training.plan import Pace
+
+from . import layouts
+
+SHORT = (
+    "epochs=2",
+    "batch_size=4",
+    "data.limit=8",
+    "accumulate=1",
+    "linear.epochs=2",
+    "precision=fp32",
+    "threads=1",
+    "data.workers=0",
+    "evaluation.raw=false",
+)
+FLAGS = ("--data-dir", ".", "--seeds", "1", *(f"--set={change}" for change in SHORT))
+STEPS = 4
+COMMANDS = {
+    "tian2021": (layouts.imagenet, ("tian2021", "--set=view_size=64"), ("resnet50", "imagenet")),
+    "raft2021": (layouts.cifar10, ("raft2021",), ("resnet18", "imagenet")),
+    "zhang2022": (layouts.cifar100, ("zhang2022",), ("resnet18", "cifar")),
+    "halvagal2023-ray": (
+        layouts.cifar10,
+        ("halvagal2023", "--executor=ray", "--jobs=2"),
+        ("resnet18", "cifar"),
+    ),
+    "tiny-imagenet": (
+        layouts.tiny_imagenet,
+        ("halvagal2023", "--scale=tiny-imagenet"),
+        ("resnet18", "cifar-pooled"),
+    ),
+}
+
+
+def first_checkpoint(command):
+    """Wait until a trial of a running command has saved its first epoch, and return its run."""
+    deadline = time.monotonic() + 900
+    while True:
+        for folder in map(RunFolder, Path("killed/runs/unfinished").glob("*")):
+            if folder.checkpoint.exists():
+                return folder
+        assert command.poll() is None, command.wait()
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def trial_processes(cluster):
+    """The processes that run a trial, for each node."""
+    raylets = [
+        psutil.Process(node.all_processes["raylet"][0].process.pid) for node in cluster.list_all_nodes()
+    ]
+    return [[child for child in raylet.children() if "attempt" in child.name()] for raylet in raylets]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_killed_command_resumes_to_the_same_weights(name, reproduce, forks, request, monkeypatch):
+    write, words, network = COMMANDS[name]
+    write(Path())
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "")  # only a CPU repeats every bit
+    cluster = request.getfixturevalue("ray_cluster") if name.endswith("ray") else None
+    command = forks.start("stopgrad", "reproduce", *words, *FLAGS, "--store", "killed")
+    try:
+        stopped = first_checkpoint(command)
+        if cluster is not None:
+            assert list(map(len, trial_processes(cluster))) == [1, 1]
+    finally:
+        if command.poll() is None:
+            os.kill(command.processes[0], signal.SIGKILL)
+    for lock in Path("killed").rglob(".trial.lock"):
+        with FileLock(lock, timeout=60):  # the workers end with their command
+            pass
+    step = load_checkpoint(stopped.checkpoint)["step"]
+    assert 0 < step < STEPS
+
+    planned, plan = {}, runner.plan
+    monkeypatch.setattr(runner, "plan", lambda *given: planned.update(plan(*given)) or planned)
+    said = reproduce(*words, *FLAGS, "--store", "killed", "--json").json
+    (row,) = said["experiments"]
+    assert (said["failed"], row["missing"], len(said["runs"])) == ({}, 0, len(row["numbers"]))
+
+    killed, whole = TrialStore(Path("killed")), TrialStore(Path("whole"))
+    (job,) = [job for job in planned.values() if killed.key(job.trial) == stopped.path.name]
+    request.getfixturevalue("ran")  # the same trial without a break, in this process
+    with threadpool_limits(1):
+        assert runner.run({job.trial.identity: job}, whole).failed == {}
+    assert killed.get(job.trial).result == whole.get(job.trial).result
+    assert {"linear_probe", "linear_probe_ours"} <= killed.get(job.trial).result.numbers.keys()
+    resumed, unbroken = (RunFolder(store.run_of(store.get(job.trial))) for store in (killed, whole))
+    assert re.findall(r"from step (\d+)", (resumed.path / "train.log").read_text()) == ["0", str(step)]
+    first, second = load_checkpoint(resumed.checkpoint), load_checkpoint(unbroken.checkpoint)
+    assert first["step"] == STEPS
+    for part in ("learner", "probe"):
+        torch.testing.assert_close(first[part], second[part], rtol=0, atol=0)
+    built = load_run(resumed.path).encoder.settings
+    assert (built.name, built.stem) == network
+    for store in (killed, whole):
+        shutil.rmtree(store.folder)  # gigabytes
+
+
+def test_the_plan_multiplies_the_measured_step_and_subtracts_what_is_done(reproduce, ran, monkeypatch):
+    layouts.cifar10(Path())
+
+    def plan(step):
+        monkeypatch.setattr("stopgrad.training.pretrain.measure_pace", lambda *_: (Pace(step, 0.0), 1))
+        return reproduce("halvagal2023", *FLAGS, "--seeds=2", "--jobs=3", "--plan", "--json").json
+
+    fast, slow, name = plan(1.0), plan(11.0), "halvagal2023-isoloss DirectPred, seed 1"
+    assert (len(ran), len(fast["seconds"])) == (2 * 4, 8)  # one measurement for each arm
+    assert slow["seconds"][name] - fast["seconds"][name] == pytest.approx(10 * STEPS)
+    assert slow["total_seconds"] == pytest.approx(3 * slow["seconds"][name])
+    assert not Path("results").exists()
+    trial = Trial("training", {**ran[0].arguments["changes"], "seed": 1}, linear=ran[0].arguments["linear"])
+    begun = RunFolder(TrialStore(DEFAULT).begin(trial))
+    save_checkpoint(
+        begun.checkpoint, {"settings": trial.spec["settings"], "data": [], "learner": {}, "step": 3}
+    )
+    assert slow["seconds"][name] - plan(11.0)["seconds"][name] == pytest.approx(33)
+
+
+@pytest.mark.parametrize("earlier", [False, True])
+def test_stored_trials_give_the_table_also_with_the_probe_of_earlier_releases(earlier, reproduce, ran):
+    layouts.cifar10(Path())
+    scale = replace(SCALES["cifar10"], protocols={}) if earlier else SCALES["cifar10"]
+    store = TrialStore(DEFAULT)
+    for job in runner.plan([EXPERIMENTS["tian2021-tbl9"].at(scale)], 3).values():
+        store.put(job.trial, Result({"linear_probe": 0.1 * job.trial.arguments["seed"]}), 1.0)
+    status, out, err = reproduce("tian2021", "--scale=cifar10", "--data-dir=.", "--seeds=3")
+    assert (status, ran, "our linear probe" in err) == (0, [], earlier)
+    assert bool(re.search(r"directpred\W+3\W+20.0 ± 10.0\W+72.4", out)) != earlier
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["raft2021", "zhang2022"], "must stand alone"),
+        (["raft2021", "--set=epoch=2"], "epoch"),
+        (["raft2021", "--set=linear.epochs=0"], "linear.epochs"),
+        (["raft2021", "--set=linear=2"], "linear.epochs=2"),
+        (["raft2021", "--set=linear.fit=online"], "linear.fit"),
+        (["raft2021", "--set=seed=2"], "--seeds"),
+        (["raft2021", "--set=encoder.name=convnet-s", "--plan", "--quiet"], "images to train on"),
+        (["tian2021"], "no images in train/"),
+    ],
+)
+def test_bad_input_is_one_line(words, said, reproduce, ran):
+    layouts.cifar10(Path())
+    status, out, err = reproduce(*words, "--data-dir=.")
+    assert (status, out, err.count("\n"), said in err) == (2, "", 1, True), err
