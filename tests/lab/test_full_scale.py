@@ -61,7 +61,8 @@ def first_checkpoint(command):
     deadline = time.monotonic() + 900
     while True:
         for folder in map(RunFolder, Path("killed/runs/unfinished").glob("*")):
-            if folder.checkpoint.exists():
+            # the arm of the untrained encoder has only one epoch
+            if folder.checkpoint.exists() and "\nepochs: 2\n" in folder.config.read_text():
                 return folder
         assert command.poll() is None, command.wait()
         assert time.monotonic() < deadline
@@ -78,7 +79,7 @@ def trial_processes(cluster):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", COMMANDS)
-def test_a_killed_command_resumes_to_the_same_weights(name, reproduce, forks, request, monkeypatch):
+def test_a_killed_command_resumes_to_the_same_weights(name, reproduce, ran, forks, request, monkeypatch):
     write, words, network = COMMANDS[name]
     write(Path())
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "")  # only a CPU repeats every bit
@@ -99,14 +100,16 @@ def test_a_killed_command_resumes_to_the_same_weights(name, reproduce, forks, re
 
     planned, plan = {}, runner.plan
     monkeypatch.setattr(runner, "plan", lambda *given: planned.update(plan(*given)) or planned)
-    said = reproduce(*words, *FLAGS, "--store", "killed", "--json").json
+    if cluster is None:  # from here on, all trials run in this process
+        monkeypatch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
+    with threadpool_limits(1):
+        said = reproduce(*words, *FLAGS, "--store", "killed", "--json").json
     (row,) = said["experiments"]
     assert (said["failed"], row["missing"], len(said["runs"])) == ({}, 0, len(row["numbers"]))
 
     killed, whole = TrialStore(Path("killed")), TrialStore(Path("whole"))
     (job,) = [job for job in planned.values() if killed.key(job.trial) == stopped.path.name]
-    request.getfixturevalue("ran")  # the same trial without a break, in this process
-    with threadpool_limits(1):
+    with threadpool_limits(1):  # the same trial without a break
         assert runner.run({job.trial.identity: job}, whole).failed == {}
     assert killed.get(job.trial).result == whole.get(job.trial).result
     assert {"linear_probe", "linear_probe_ours"} <= killed.get(job.trial).result.numbers.keys()
