@@ -145,6 +145,15 @@ def test_the_plan_multiplies_the_measured_step_and_subtracts_what_is_done(reprod
     assert slow["seconds"][name] - plan(11.0)["seconds"][name] == pytest.approx(33)
 
 
+@pytest.mark.ci
+def test_the_plan_measures_real_steps_and_names_what_cannot_start(reproduce, ran):
+    layouts.cifar10(Path())
+    words = ("zhang2022-fig5a", "--scale=cifar10", *FLAGS, "--set=recipe=digits", "--plan")
+    assert re.search(r"seed 1  \d+:\d\d\n.* timed trials take about", reproduce(*words).out, re.DOTALL)
+    status, out, err = reproduce(*words, "--set=batch_size=64")
+    assert (status, "timed" in out, "only 8 images to train on" in err) == (0, False, True)
+
+
 @pytest.mark.parametrize("earlier", [False, True])
 def test_stored_trials_give_the_table_also_with_the_probe_of_earlier_releases(earlier, reproduce, ran):
     layouts.cifar10(Path())
@@ -166,7 +175,6 @@ def test_stored_trials_give_the_table_also_with_the_probe_of_earlier_releases(ea
         (["raft2021", "--set=linear=2"], "linear.epochs=2"),
         (["raft2021", "--set=linear.fit=online"], "linear.fit"),
         (["raft2021", "--set=seed=2"], "--seeds"),
-        (["raft2021", "--set=encoder.name=convnet-s", "--plan", "--quiet"], "images to train on"),
         (["tian2021"], "no images in train/"),
     ],
 )

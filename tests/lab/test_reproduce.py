@@ -15,7 +15,7 @@ def test_list_says_what_there_is(reproduce):
     assert [e["id"] for e in found] == list(papers.EXPERIMENTS)
     for e in found:
         assert {"id", "paper", "section", "claim", "rule", "cost", "arms", "seeds", "kind"} <= e.keys()
-        assert e["cost"]["minutes"] > 0
+        assert (e["cost"]["minutes"] > 0) == bool(e["arms"])
         assert e["cost"]["memory_gib"] > 0
     status, out, _ = reproduce("list")
     assert status == 0

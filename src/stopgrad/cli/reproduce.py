@@ -42,7 +42,8 @@ def reproduce(
         int | None,
         typer.Option(
             min=1,
-            help="Number of trials to run at the same time. Default: one for each GPU of this machine, or 1.",
+            help="Number of trials to run at the same time. Default: one for each GPU of this machine, "
+            "or 1 without a GPU and for 'headlines'.",
         ),
     ] = None,
     executor: Annotated[str, typer.Option(help="What runs the trials: processes or ray.")] = "processes",
@@ -93,7 +94,8 @@ def reproduce(
         bool,
         typer.Option(
             "--plan",
-            help="Only show which trials would be run. On photographs and at full scale, measure their time.",
+            help="Only show which trials would be run. On photographs and at full scale, measure their time, "
+            "except for 'headlines'.",
         ),
     ] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
@@ -123,7 +125,7 @@ def reproduce(
         return
     if names == ["all"]:
         names = list(EXPERIMENTS)
-    if names == ["headlines"]:
+    if headlines := names == ["headlines"]:
         names = list(HEADLINES)
     if strangers := [name for name in names if name not in EXPERIMENTS]:
         raise unknown(
@@ -142,9 +144,12 @@ def reproduce(
             found = there.found(download)
             chosen = [_at(experiment, found, results) for experiment in chosen]
         trials = runner.plan(chosen, seeds, quick)
-        at_once = jobs or runner.usual_at_once(trials.values())
+        at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values()))
         if plan:
-            _plan(runner.stored(trials, results, repeat_older), results, at_once, executor, as_json)
+            from stopgrad.lab.ledger.timing import seconds_of
+
+            done = runner.stored(trials, results, repeat_older)
+            _plan(done, {} if headlines else seconds_of(done.missing, results, executor), at_once, as_json)
             return
         done = runner.run(trials, results, at_once=at_once, executor=executor, repeat_older=repeat_older)
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
@@ -233,12 +238,11 @@ def _counts(done: "Finished") -> dict[str, int]:
     return {"trials": len(done.jobs), "reused": len(done.reused), "older": len(done.older)}
 
 
-def _plan(done: "Finished", store: "TrialStore", at_once: int, executor: str, as_json: bool) -> None:
-    from stopgrad.lab.ledger.timing import in_parallel, seconds_of
+def _plan(done: "Finished", seconds: dict[str, float], at_once: int, as_json: bool) -> None:
+    from stopgrad.lab.ledger.timing import in_parallel
     from stopgrad.progress import clock
 
-    waiting = [job for identity, job in done.jobs.items() if identity not in done.reused]
-    seconds = seconds_of(waiting, store, executor)
+    waiting = done.missing
     total = in_parallel(seconds.values(), at_once)
     if as_json:
         times = {"seconds": seconds, "jobs": at_once, "total_seconds": total} if seconds else {}

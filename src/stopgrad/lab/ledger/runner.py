@@ -48,6 +48,11 @@ class Finished:
     older: set[str] = field(default_factory=set)
 
     @property
+    def missing(self) -> list[Job]:
+        """The jobs that were not in the store."""
+        return [job for identity, job in self.jobs.items() if identity not in self.reused]
+
+    @property
     def failed(self) -> dict[str, str]:
         """Name -> error of each trial that raised one."""
         return {self.jobs[i].name: o.error for i, o in self.attempts.items() if o.error is not None}

@@ -1,7 +1,7 @@
 """Lets the function of a claim resume: it does its work in stages, and each finished stage is saved."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, TypeVar
 
 import torch
 
@@ -10,10 +10,7 @@ from stopgrad.lab.ledger.trials import kept_folder
 from stopgrad.run import RunFolder
 from stopgrad.stored.checkpoint import load_checkpoint, load_tensors, save_checkpoint, save_tensors
 from stopgrad.stored.formats import CHECKPOINT
-
-if TYPE_CHECKING:
-    from stopgrad.lab.ledger.features.training import FeatureTraining
-    from stopgrad.lab.ledger.training import Training
+from stopgrad.training.trainer import Trainer
 
 Value = TypeVar("Value")
 
@@ -26,20 +23,17 @@ class Stages:
     be a stage. A trial has one such object.
 
     Args:
-        training: the training that the stages advance; None if they do not depend on each other.
+        trainer: the training that the stages advance; None if they do not depend on each other.
         noise: a generator that they draw from.
     """
 
-    def __init__(
-        self, training: "Training | FeatureTraining | None" = None, noise: torch.Generator | None = None
-    ):
+    def __init__(self, trainer: Trainer | None = None, noise: torch.Generator | None = None):
         self._folder, self._noise = kept_folder.get(), noise or torch.Generator()
         self._values: list[Any] = []
         self._saved: Any = {"stages": []}
         if self._folder is None:
             return
-        # trials on features have no folder
-        self._trainer = None if training is None else cast("Training", training).trainer
+        self._trainer = trainer
         if self._trainer is None:
             self._file = self._folder / "stages.pt"
             if self._file.exists():

@@ -5,13 +5,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from stopgrad.config.resolve import resolve
-from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.executors import executor_named, wait_for
 from stopgrad.lab.ledger.protocols import Protocol
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
-from stopgrad.progress import display, phase
+from stopgrad.progress import display, phase, warn
 from stopgrad.run import RunFolder
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch
@@ -22,14 +21,13 @@ from stopgrad.training.pretrain import complete, prepare
 def seconds_of(jobs: Iterable[Job], store: TrialStore, executor: str = "processes") -> dict[str, float]:
     """Return name -> remaining seconds, for the jobs that have `Job.timed_as`. Seeds share a measurement.
 
-    Raises:
-        UsageError: if a training cannot start.
+    A training that cannot start is left out, with a warning.
     """
     start_workers = executor_named(executor)
     timed = [job for job in jobs if job.timed_as is not None]
     if not timed:
         return {}
-    measured: dict[str, dict[str, float]] = {}
+    measured: dict[str, Result | None] = {}
     seconds = {}
     with phase("Measuring the speed", len(timed)) as progress, start_workers(1) as workers:
         for job in timed:
@@ -37,11 +35,12 @@ def seconds_of(jobs: Iterable[Job], store: TrialStore, executor: str = "processe
             if trial.identity not in measured:
                 tried = wait_for(workers.submit(trial))
                 if tried.result is None:
-                    raise UsageError(f"--plan: {job.name} cannot start: {tried.error}")
-                measured[trial.identity] = tried.result.numbers
-            times = measured[trial.identity]
-            left = 1 - _finished_steps(job.trial, store) / times["steps"]
-            seconds[job.name] = left * times["training"] + times["rest"]
+                    warn(f"--plan: {job.name} cannot start: {tried.error}")
+                measured[trial.identity] = tried.result
+            if result := measured[trial.identity]:
+                times = result.numbers
+                left = 1 - _finished_steps(job.trial, store) / times["steps"]
+                seconds[job.name] = left * times["training"] + times["rest"]
             progress.advance()
     return seconds
 

@@ -95,7 +95,7 @@ class Training:
             for _ in self.train(1):
                 pass
 
-        stages = Stages(self)
+        stages = Stages(self.trainer)
         for _ in range(self.settings.epochs):
             stages.run(epoch)
 

@@ -45,6 +45,9 @@ class FeatureTraining:
         UsageError: if the method needs labels, a teacher or more than V views.
     """
 
+    trainer = None
+    """It has its own loop, which is too short to need checkpoints."""
+
     def __init__(self, settings: RunSettings, body: Callable[[int], nn.Module] | None = None):
         name, method = EncoderName.read(settings.encoder.name), settings.full_method
         if not isinstance(method, Method) or settings.any_teacher or method.views > name.views:

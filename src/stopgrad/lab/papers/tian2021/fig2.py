@@ -57,7 +57,7 @@ def figure2(
             pass
         return vars(_of_learner(session.learner, session.embedder, session.dataset.val))
 
-    stages = Stages(training)
+    stages = Stages(training.trainer)
     found = [Result(**stages.run(after, 0))]
     found += [Result(**stages.run(after, 1)) for _ in range(session.settings.epochs)]
     start, end = found[0].numbers, found[-1].numbers

@@ -37,7 +37,7 @@ def correlation(
         v = training.vectors()
         return float(measure(v.z1, v.z2))
 
-    stages = Stages(training)
+    stages = Stages(training.trainer)
     trace = [stages.run(after, 0)]
     trace += [stages.run(after, 1) for _ in range(epochs)]
     numbers = {"covariance": trace[-1], "fall": 1 - trace[-1] / max(trace[1:])}

@@ -53,7 +53,7 @@ def figure4(
             for nodes in training.train(1, push)
         ]
 
-    stages = Stages(training, noise)
+    stages = Stages(training.trainer, noise)
     steps = [step for _ in range(epochs) for step in stages.run(epoch)]
     m_o, m_r = (list(column) for column in zip(*steps, strict=True))
     return Result({"m_o_change": fmean(m_o[-16:]) - m_o[0]}, {"m_o": m_o, "m_r": m_r})

@@ -55,7 +55,7 @@ def figure5b(
         v = training.vectors()
         return (_m_r(v.z1) + _m_r(v.z2)) / 2
 
-    stages, numbers, m_r = Stages(training), {}, []
+    stages, numbers, m_r = Stages(training.trainer), {}, []
     for name, epochs, loss in phases:
         for _ in range(epochs):
             m_r += stages.run(of_steps, loss)
