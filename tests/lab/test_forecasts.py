@@ -11,7 +11,7 @@ from stopgrad.config.parse import merge
 from stopgrad.diagnostics.theory_record import Tally, shipped
 from stopgrad.lab.ledger.features.cache import Features, Labelled
 from stopgrad.lab.ledger.forecasts import __main__ as command
-from stopgrad.lab.ledger.forecasts import design
+from stopgrad.lab.ledger.forecasts import design, normalised
 from stopgrad.lab.ledger.forecasts.stacked import train_together
 from stopgrad.lab.page import __main__ as page
 from stopgrad.lab.page.theory_vs_runs import record
@@ -69,6 +69,7 @@ def test_the_command_stores_forecasts_and_outcomes_once(tmp_path, monkeypatch, c
     monkeypatch.setattr(design, "BASE", merge(design.BASE, {"epochs": 1, "data": {"limit": 2048}}))
     monkeypatch.setitem(design.DRAWS, "naive", 2)
     monkeypatch.setattr(command, "product", lambda *_: [("linear", "naive")])
+    monkeypatch.setattr(normalised, "SEEDS", {})
     scale = SimpleNamespace(images="some")
     monkeypatch.setattr("stopgrad.lab.ledger.scale.Scale.found", lambda _: scale)
     arguments = ["--data-dir", str(tmp_path), "--store", str(tmp_path / "store")]

@@ -11,6 +11,10 @@ ASSUMPTIONS = (
     "The theory assumes one linear layer without bias, weights that start along the data's eigenvectors, and "
     "plain SGD with small steps. Encoder and predictor have the same weight decay eta."
 )
+NO_MODES = (
+    "statistics: X and X' do not commute, so the data have no independent modes. For an "
+    "approximation, call stopgrad.theory.predict.data.joint_modes with a tolerance"
+)
 
 
 @dataclass(frozen=True)
@@ -76,6 +80,29 @@ class Prediction:
         rest = {**vars(self), "modes": [mode.to_dict() for mode in self.modes], "notes": list(self.notes)}
         del rest["record"]
         return {"closed_form": True, **rest}
+
+
+@dataclass(frozen=True)
+class RankPrediction:
+    """The predicted state after the last step of a run with a normalised loss.
+
+    Attributes:
+        collapses: whether ``rank`` is below the limit at which `stopgrad.diagnostics.judge` finds a collapse.
+        rank: effective rank of z, from 1 to the number of modes.
+        variances: variance of z in each mode.
+        notes, record: see `Prediction`.
+    """
+
+    collapses: bool
+    rank: float
+    variances: tuple[float, ...]
+    notes: tuple[str, ...]
+    record: TheoryRecord | None = field(default=None, compare=False, repr=False)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields except ``record`` for JSON, with ``closed_form``: true."""
+        lists = {"variances": list(self.variances), "notes": list(self.notes)}
+        return {"closed_form": True, "collapses": self.collapses, "rank": self.rank, **lists}
 
 
 @dataclass(frozen=True, eq=False)

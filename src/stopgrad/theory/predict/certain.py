@@ -13,7 +13,7 @@ from stopgrad.method import Method
 from stopgrad.parts.predictors import Identity, Linear
 from stopgrad.parts.target import Ema
 from stopgrad.theory.domain import ROUNDING
-from stopgrad.theory.predict.answers import ASSUMPTIONS, Beyond, Prediction
+from stopgrad.theory.predict.answers import ASSUMPTIONS, NO_MODES, Beyond, Prediction
 from stopgrad.theory.predict.mode_equations import ModeEquations, State
 from stopgrad.theory.predict.reach import check_steps
 
@@ -131,10 +131,7 @@ def of_matrices(
         certain, cause, rate = eta > edge, "eta", None if ema else eta - edge
         note = f"eta is above lambda_max(X Sigma_s^-1 X) / 4 = {edge:.6g}, so every start collapses."
     if not certain:
-        raise Beyond(
-            "statistics: X and X' do not commute, so the data have no independent modes. For an "
-            "approximation, call stopgrad.theory.predict.data.joint_modes with a tolerance"
-        )
+        raise Beyond(NO_MODES)
     largest = float(np.linalg.eigvalsh(sigma_s)[-1])
     check_steps(lr, largest * ((1.0 if bare else start) + (not stops)) + eta)
     return Prediction(True, (), 0, cause, {}, rate, None, (ASSUMPTIONS, note))

@@ -1,7 +1,7 @@
 """Check whether the theory covers a method and a learning rate."""
 
 from stopgrad.method import Method, Supervised
-from stopgrad.parts.distances import Euclidean
+from stopgrad.parts.distances import Cosine, Euclidean, SquaredL2
 from stopgrad.parts.gradient import Exact, StraightThrough
 from stopgrad.parts.pairing import CROSS_VIEW
 from stopgrad.parts.predictors import Identity, Linear, Mlp, Spectral
@@ -30,6 +30,24 @@ def reached(method: Method | Supervised) -> Method:
         if wrong is not None:
             raise Beyond(f"{name}: {wrong}")
     return method
+
+
+def reached_normalised(method: Method | Supervised) -> Method:
+    """Return the method if the equations of a normalised loss cover it, and raise `Beyond` if not."""
+    if isinstance(method, Supervised) or not _has_normalised_equations(method):
+        raise Beyond(
+            "method: a prediction for a batch size needs the distance 'cosine' or 'squared-l2', a learned "
+            "linear predictor and a stop-gradient"
+        )
+    if not isinstance(method.gradient, Exact):
+        raise Beyond(f"gradient: the theory covers 'exact', but not '{method.gradient.kind}'")
+    reached(method.but(distance="euclidean"))
+    return method
+
+
+def _has_normalised_equations(method: Method) -> bool:
+    normalises = isinstance(method.distance, Cosine | SquaredL2)
+    return normalises and isinstance(method.predictor, Linear) and method.stops_gradient
 
 
 def _beyond_predictor(method: Method) -> str | None:

@@ -10,8 +10,10 @@ from pathlib import Path
 import torch
 
 from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.forecasts import normalised
 from stopgrad.lab.ledger.forecasts.design import CHANGES, DRAWS, STORE, tally_of, trial_of
 from stopgrad.lab.ledger.scale import named
+from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import THREADS, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.shell import escape_unprintable
@@ -28,16 +30,25 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if store.images_of_features not in (None, images):
             raise UsageError(f"--store: '{given.store}' has trials on other images; name another folder")
         for model, family in product(CHANGES, DRAWS):
-            trial, start = trial_of(model, family, images, given.data_dir), time.perf_counter()
-            stored = store.get(trial)
-            result = stored.result if stored else run_trial(trial)
-            if stored is None:
-                store.put(trial, result, time.perf_counter() - start)
+            result = _result(trial_of(model, family, images, given.data_dir), store)
             print(f"{model} model, {family} methods: forecast {tally_of(result)}", flush=True)
+        for size in normalised.SEEDS:
+            tally = tally_of(_result(normalised.trial_of(size, images, given.data_dir), store), "normalised")
+            print(f"equations of the normalised loss, batches of {size}: forecast {tally}", flush=True)
     except UsageError as error:
         print(error, file=sys.stderr)
         return 2
     return 0
+
+
+def _result(trial: Trial, store: TrialStore) -> Result:
+    """Return the stored result of a trial. If there is none, run the trial and store it."""
+    if stored := store.get(trial):
+        return stored.result
+    start = time.perf_counter()
+    result = run_trial(trial)
+    store.put(trial, result, time.perf_counter() - start)
+    return result
 
 
 if __name__ == "__main__":

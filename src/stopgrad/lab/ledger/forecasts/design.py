@@ -153,9 +153,9 @@ def compared(settings: Mapping[str, Any], draws: Sequence[Mapping[str, Any]]) ->
     )
 
 
-def tally_of(result: Result) -> Tally:
-    """Count the runs in a result of `compared`. Each has a setting of its own."""
-    runs = zip(result.series["theory.collapsed"], result.series["z.collapsed"], strict=True)
+def tally_of(result: Result, forecast: str = "theory") -> Tally:
+    """Count the runs in a result of `compared`. ``forecast`` is the prefix of the forecast's series."""
+    runs = zip(result.series[f"{forecast}.collapsed"], result.series["z.collapsed"], strict=True)
     return Tally.of([None if None in run else (bool(run[0]), bool(run[1]))] for run in runs)
 
 
