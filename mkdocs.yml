@@ -58,6 +58,7 @@ nav:
       - guides/data.md
       - guides/bands.md
       - guides/scenes.md
+      - guides/buckets.md
       - guides/labels.md
       - guides/adapt.md
       - guides/pretrain.md

@@ -16,7 +16,7 @@ from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.rules import SETTLED_AFTER
 from stopgrad.diagnostics.series import Series, evidence_series
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, local_input
 from stopgrad.files import JsonObject, json_lines
 from stopgrad.stored.formats import KEY, METRICS, SUMMARY, check_npz
 from stopgrad.stored.metrics import unlogged_facts
@@ -65,6 +65,7 @@ class RunFolder:
         Raises:
             UsageError: if ``path`` belongs to no run.
         """
+        local_input(path)
         for place in (path, path.parent, path.parent.parent) if path.is_file() else (path,):
             if (folder := cls(place)).config.is_file():
                 return folder

@@ -17,7 +17,7 @@ from starlette.testclient import TestClient
 
 from stopgrad import cli, files, jobs, shell
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.finding import folder_index, huggingface, webdataset
+from stopgrad.data.sources.finding import folder_files, huggingface, webdataset
 from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
@@ -131,11 +131,11 @@ def test_a_drive_without_numbers_of_files_loses_no_folder(tmp_path, monkeypatch)
     for name in "ab":
         (tmp_path / name).mkdir()
         Image.new("L", (4, 4)).save(tmp_path / name / "0.png")
-    identity = folder_index._identity
+    identity = folder_files._identity
     monkeypatch.setattr(
-        folder_index, "_identity", lambda path, _: identity(path, SimpleNamespace(st_dev=1, st_ino=0))
+        folder_files, "_identity", lambda path, _: identity(path, SimpleNamespace(st_dev=1, st_ino=0))
     )
-    assert len(folder_index._list_files(tmp_path, False)[0].size) == 2
+    assert len(folder_files.list_files(tmp_path, False)[0].size) == 2
 
 
 def test_scripts_are_served_as_scripts_whatever_the_registry_says(tmp_path):

@@ -24,7 +24,7 @@ from stopgrad.data.sources import (
 )
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches import file_checks
-from stopgrad.data.sources.finding import folder_index
+from stopgrad.data.sources.finding import folder_files, folder_index
 from stopgrad.data.sources.parts import fixed_permutation, held_out_count, summarise
 from stopgrad.errors import UsageError, install
 
@@ -315,7 +315,7 @@ def test_what_is_skipped_is_told_by_kind(fill, tmp_path: Path, monkeypatch):
     fill(tmp_path, 9)
     for name in ("a.mov", "b.MOV", "c.aae", "d.heic", "e.heic", "README", "f.png"):
         (tmp_path / name).touch()
-    monkeypatch.setattr(folder_index, "reads_heic", lambda: False)
+    monkeypatch.setattr(folder_files, "reads_heic", lambda: False)
     data = load_dataset(settings(tmp_path))
     told = summarise(data.skipped)
     heic = f"2 .heic (to read them: {install('heic')})"

@@ -328,7 +328,7 @@ def test_one_part_is_named_and_all_can_be_chosen(data, run, embedding, monkeypat
 
 @pytest.mark.parametrize("out", ["file:///here/v.npz", Path("s3://bucket/v.npz")])
 def test_a_url_is_no_output(out, run):
-    for job, first in ((sg.embed, run), (sg.export, run), (sg.adapt, "photos"), (sg.pretrain, "photos")):
+    for job, first in ((sg.export, run), (sg.adapt, "photos"), (sg.pretrain, "photos")):
         with pytest.raises(UsageError, match="cannot write to a URL"):
             job(first, out=out)
     assert os.listdir() == ["photos"]

@@ -39,7 +39,10 @@ NAMES: dict[str, dict[str, str]] = {
     "data.sources.formats.tiff": {"data.sources.decoding.formats.tiff": "*"},
     "data.sources.holdout": {"data.sources.splits.holdout": "*"},
     "data.sources.huggingface": {"data.sources.finding.huggingface": "*"},
-    "data.sources.index": {"data.sources.finding.folder_index": "*"},
+    "data.sources.index": {
+        "data.sources.finding.folder_index": "*",
+        "data.sources.finding.folder_files": "HEIC SYSTEM",
+    },
     "data.sources.kept": {"data.sources.splits.splits_file": "*"},
     "data.sources.label_table": {"data.sources.labels.label_table": "*"},
     "data.sources.layout": {"data.sources.labels.folder_layout": "*"},

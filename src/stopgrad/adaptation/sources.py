@@ -14,7 +14,7 @@ from stopgrad.config.auto import LARGE
 from stopgrad.data.arrangement import agreement, alignment
 from stopgrad.data.sample import Sample
 from stopgrad.data.sources import Part, for_channels
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, local_input
 from stopgrad.evaluation.passes import Passes, drawn, read
 from stopgrad.evaluation.published import USUAL_SIZE, Published
 from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
@@ -116,6 +116,7 @@ def find_sources(given: Sequence[SourceSettings]) -> tuple[list[Found], list[str
 
 def _find(source: SourceSettings) -> Found:
     name, download = source.weights, None
+    local_input(name)
     if name == PATCHES:
         return Found(source, Published(name, name, EncoderSettings(name=PATCHES), PATCH_IMAGES))
     if name.startswith(HUB):

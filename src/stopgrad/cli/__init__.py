@@ -20,6 +20,7 @@ from stopgrad.cli import (
     selftest,
     theory,
 )
+from stopgrad.cli.urls import check_urls
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.shell import escape_unprintable, expanded
 from stopgrad.version import VERSION
@@ -62,6 +63,7 @@ def main() -> None:
         with old_flags() as arguments:
             # on Windows, typer would also expand the pattern of shards in --data-dir
             words = sys.argv[1:] if arguments is None else arguments
+            check_urls(words)
             status = app(
                 expanded(words, wildcards=words[:1] in (["compare"], ["explore"])), standalone_mode=False
             )

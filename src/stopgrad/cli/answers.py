@@ -12,7 +12,7 @@ from stopgrad.errors import UsageError
 
 app = typer.Typer()
 
-Folder = Annotated[str | None, typer.Option(help="Folder of images. Default: the run's images.")]
+Folder = Annotated[str | None, typer.Option(help="Folder or s3:// URL of images. Default: the run's images.")]
 LISTED = 20
 """Number of groups, and of images in each, that are printed."""
 
@@ -72,7 +72,7 @@ def label(
 @app.command()
 def classify(
     run: Run,
-    out: Annotated[Path, typer.Option(help="Table to write: .csv or .parquet.")],
+    out: Annotated[Path, typer.Option(help="Table to write, perhaps in a bucket: .csv or .parquet.")],
     data: Folder = None,
     labels: Annotated[
         str | None,

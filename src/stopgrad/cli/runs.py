@@ -13,7 +13,8 @@ app = typer.Typer()
 
 Run = Annotated[Path, typer.Argument(metavar="RUN", help="Folder of a run, written by adapt or pretrain.")]
 Data = Annotated[
-    str | None, typer.Option(help="Folder of images, name of a data set, or hf:NAME from Hugging Face.")
+    str | None,
+    typer.Option(help="Folder or s3:// URL of images, name of a data set, or hf:NAME from Hugging Face."),
 ]
 DataDir = Annotated[Path | None, typer.Option(help="Where the files of a named data set are on disk.")]
 Labels = Annotated[
@@ -207,7 +208,7 @@ def probe(
 @app.command()
 def embed(
     run: Run,
-    out: Annotated[Path, typer.Option(help="File to write: .npz or .parquet.")],
+    out: Annotated[Path, typer.Option(help="File or s3:// URL to write: .npz or .parquet.")],
     data: Data = None,
     data_dir: DataDir = None,
     part: Annotated[

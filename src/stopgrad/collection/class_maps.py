@@ -21,7 +21,7 @@ from stopgrad.answers.labels import Ints
 from stopgrad.collection.images import Collection
 from stopgrad.data.sources import FilePart
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.places import Place, whole_output
+from stopgrad.data.sources.storage import Place, whole_output
 from stopgrad.data.sources.tiles.grid import own_start
 from stopgrad.data.sources.tiles.store import Tiles, tiles_of
 from stopgrad.data.thumbnails import as_picture

@@ -1,6 +1,5 @@
 """`stopgrad classify`: a class, or a measurement, for every image."""
 
-import os
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
@@ -20,9 +19,10 @@ from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.label_file import columns_of, record_of
 from stopgrad.collection.labelling import Labelling
 from stopgrad.collection.model_files import FILE, export_onnx, load_model, save_model
-from stopgrad.collection.tables import check_table, write_result
+from stopgrad.collection.tables import check_result, write_result
 from stopgrad.data.sources.labels.usual_names import counted
-from stopgrad.errors import UsageError, names_checked, require
+from stopgrad.data.sources.storage import Place, local_copy, place_of, resolved
+from stopgrad.errors import UsageError, local_input, local_output, names_checked, require
 from stopgrad.jobs import Data
 from stopgrad.progress import display, phase
 from stopgrad.runs.loading import LoadedRun
@@ -53,7 +53,7 @@ def classify(
 
     Args:
         run: a run folder.
-        out: the table to write, .csv or .parquet.
+        out: the table to write, .csv or .parquet. It may be in a bucket.
         data: a folder; by default the run's images.
         labels: a table of labels. By default they come from subfolders, and from `stopgrad label`.
         classifier: a saved classifier to apply, or the run that holds it. Subfolders are then no labels.
@@ -70,7 +70,7 @@ def classify(
     Raises:
         UsageError: for bad input, such as labels of one class only, or the classifier of another encoder.
     """
-    _check(path := check_table(out), labels, classifier, onnx)
+    _check(path := place_of(out), labels, classifier, onnx)
     table = _own_table(labels, data)
     changes = {"labels": labels}
     if table is not None and record_of(table).exists():  # the page names classes, even if it calls one 0.5
@@ -121,10 +121,13 @@ def classify(
     }
 
 
-def _check(out: Path, labels: str | Path | None, classifier: object, onnx: str | Path | None) -> None:
+def _check(out: Place, labels: str | Path | None, classifier: object, onnx: str | Path | None) -> None:
+    local_input(classifier)
+    local_output(onnx, "--onnx")
+    check_result(out)
     if labels is not None and classifier is not None:
         raise UsageError("--labels makes a new classifier, and --classifier applies an old one; remove one")
-    if labels is not None and os.path.realpath(out) == os.path.realpath(os.path.expanduser(labels)):
+    if labels is not None and resolved(out) == resolved(place_of(labels)):
         raise UsageError(f"--out {out}: this is your table of labels; choose another name")
     if onnx is not None:
         require("onnx", "onnx")
@@ -136,7 +139,7 @@ def _own_table(labels: str | Path | None, data: Data) -> Path | None:
     """Return the table of labels, if it says how they were asked for."""
     if labels is None or (isinstance(data, Mapping) and data.get("label", "label") != "label"):
         return None
-    table = Path(labels).expanduser()
+    table = local_copy(place_of(labels))
     return table if "asked" in columns_of(table) else None
 
 

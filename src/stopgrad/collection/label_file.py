@@ -24,6 +24,7 @@ from stopgrad.data.sources.labels.match_files import MISSING, FileNames
 from stopgrad.data.sources.labels.spreadsheet import clean, read_text
 from stopgrad.data.sources.labels.table_columns import heading, meanings, same
 from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError, first_line
 from stopgrad.files import write_text
 from stopgrad.stored.formats import CONFIRMED, KEY
@@ -84,7 +85,7 @@ def class_name(typed: str, classes: Collection[str]) -> str:
 class LabelFile:
     """The table at ``path``, which need not exist yet, for the images ``ids`` below ``root``."""
 
-    def __init__(self, path: Path, root: Path, ids: Sequence[str]) -> None:
+    def __init__(self, path: Path, root: Place, ids: Sequence[str]) -> None:
         self.path, self._ids, self._names = path, ids, FileNames(root, Texts(ids))
         self._rows = {name: row for row, name in enumerate(ids)}
         self._real = Path(os.path.realpath(path))  # replacing a link would leave its target behind

@@ -18,7 +18,8 @@ from stopgrad.collection.tables import check_table, write_table
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.label_kinds import are_measurements
 from stopgrad.data.sources.labels.usual_names import counted, some
-from stopgrad.errors import UsageError, names_checked
+from stopgrad.data.sources.storage import place_of
+from stopgrad.errors import UsageError, is_url, names_checked
 from stopgrad.progress import display
 
 
@@ -32,8 +33,8 @@ class Labelling:
 
     @classmethod
     def open(cls, run: str | Path, data: jobs.Data, labels: str | Path | None, device: str) -> "Labelling":
-        """Embed the images. A table in another form than ours is only read, and the run's own is written."""
-        table = None if labels in (None, "none") else Path(str(labels)).expanduser()
+        """Embed the images. A table in a bucket or in another form is only read; the run's is written."""
+        table = None if labels in (None, "none") or is_url(labels) else Path(str(labels)).expanduser()
         is_new = table is not None and not (table.exists() and table.stat().st_size)
         if table is not None and (is_new or columns_of(table)):
             if is_new and table.suffix.lower() != ".csv":
@@ -139,11 +140,7 @@ def suggest(
         raise UsageError("--suggest: ask for at least one image")
     if path.exists() and path.stat().st_size and not columns_of(path):
         raise UsageError(f"--out {path}: exists, and is no table with 'id' and 'label'; choose another name")
-    if (
-        labels not in (None, "none")
-        and Path(str(labels)) != path
-        and not Path(str(labels)).expanduser().exists()
-    ):
+    if labels not in (None, "none") and Path(str(labels)) != path and not place_of(str(labels)).exists():
         raise UsageError(f"--labels {labels}: no such file")
     with display(not quiet):
         work = Labelling.open(run, data, labels, device)

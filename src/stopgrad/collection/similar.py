@@ -21,7 +21,7 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.data.sources.tiles.grid import parsed
-from stopgrad.errors import UsageError, names_checked
+from stopgrad.errors import UsageError, local_input, names_checked
 from stopgrad.evaluation.copies import SIDE, small_greys
 from stopgrad.exports import Transform
 from stopgrad.jobs import Data
@@ -50,6 +50,7 @@ def search(
     Raises:
         UsageError: if the run, the picture or the folder cannot be read.
     """
+    local_input(image)
     if count < 1:
         raise UsageError("count: must be at least 1")
     with display(not quiet):
@@ -67,7 +68,7 @@ def _pixels(source: Source, image: str | Path) -> Tensor:
         if name not in (ids := source.images.part.ids):
             raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
         return source.images.part[ids.index(name)]
-    file = below if not os.path.exists(image) and below.exists() else image
+    file = str(below) if not os.path.exists(image) and below.exists() else image
     return pixels_of(file, source.loaded.reading)
 
 
@@ -133,7 +134,7 @@ def groups_of(collection: Collection, workers: int | None = None) -> list[dict[s
 
     greys = np.empty((count, 1, 2 * SIDE, 2 * SIDE), np.float16)
     digests, sizes = np.empty((2, count), np.int64)
-    for row, found in enumerate(in_parallel(read, range(count), "Reading images", workers)):
+    for row, found in enumerate(in_parallel(part.announced(read), range(count), "Reading images", workers)):
         greys[row], digests[row], sizes[row] = found
     splits, groups = _splits(collection), list[dict[str, Any]]()
     for members in find_groups(collection.vectors, torch.from_numpy(greys), digests):

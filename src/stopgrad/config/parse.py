@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, local_input
 from stopgrad.frozen import named
 from stopgrad.stored.settings import migrate_settings
 from stopgrad.yaml_files import MOST_DEPTH, parse_yaml, read_mapping
@@ -39,6 +39,7 @@ def read_yaml(path: Path) -> dict[str, Any]:
     Raises:
         UsageError: if the file is missing, is not YAML or does not contain a mapping.
     """
+    local_input(path)
     content = _as_meant(read_mapping(path, f"--config {path}"))
     return migrate_settings(content, path)
 

@@ -217,7 +217,8 @@ def _squares(part: FilePart, size: int, resize: Resize, rows: range) -> Tensor:
 
 def _stacked(part: FilePart, task: tuple[int, list[int]]) -> Tensor:
     """Return the images of a task, which have one size, as uint8 (B,C,H,W)."""
-    batch: Tensor = default_collate([part[i] for i in task[1]])
+    with part.read_ahead(task[1]):
+        batch: Tensor = default_collate([part[i] for i in task[1]])
     return batch.contiguous()
 
 
@@ -225,6 +226,7 @@ def _crops(part: FilePart, views: Views, seed: int, count: int, task: tuple[int,
     """Return the crops of all views, uint8 (B,V,C,S,S), for an epoch and the images of a batch."""
     epoch, rows = task
     drawn = ((i, views.crops(i, seed=seed, epoch=epoch, count=count)) for i in rows)
-    # in a worker it stacks them directly into shared memory
-    batch: Tensor = default_collate([crops.cut(part.read(i, crops.shrink)) for i, crops in drawn])
+    with part.read_ahead(rows):
+        # in a worker it stacks them directly into shared memory
+        batch: Tensor = default_collate([crops.cut(part.read(i, crops.shrink)) for i, crops in drawn])
     return batch

@@ -4,13 +4,15 @@ import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 import torch
 from torch.utils.data import DataLoader, Dataset
 
 from stopgrad.data.sources import FilePart, processes
+from stopgrad.data.sources.ahead import is_remote
 from stopgrad.data.sources.parallel import SHORT, own_processors
 from stopgrad.errors import UsageError
 
@@ -82,24 +84,32 @@ def read_once(
     """
     workers = workers_for(part, workers) if part.store.near is None else 0
     done, step, before = 0, 1, 0.0
-    while done < len(part):
-        rows, began = range(len(part))[done : done + step], time.perf_counter()
-        result = read(rows)
-        now = (time.perf_counter() - began) / len(rows)
-        yield result
-        each, before, done = min(now, before), now, rows.stop  # one slow range may be chance
-        step = max(1, min(2 * step, AHEAD, int(0.05 / max(now, 1e-6))))
-        rest = range(done, len(part))
-        long = workers > 1 and len(rest) > MANY and each * len(rest) > WORTH_PROCESSES
-        if long or (workers and each >= SHORT):
-            step = max(4, min(64, int(0.05 / each)))
-            tasks = (rest[start : start + step] for start in range(0, len(rest), step))
-            if long:
-                with closing(Loader(read, part, workers)) as loader:
-                    yield from loader(tasks)
-            else:
-                yield from _in_threads(read, tasks, workers, max(2 * workers, AHEAD // step))
-            return
+    with ExitStack() as ahead:
+        ahead.enter_context(part.read_ahead(range(len(part))))
+        while done < len(part):
+            rows, began = range(len(part))[done : done + step], time.perf_counter()
+            result = read(rows)
+            now = (time.perf_counter() - began) / len(rows)
+            yield result
+            each, before, done = min(now, before), now, rows.stop  # one slow range may be chance
+            step = max(1, min(2 * step, AHEAD, int(0.05 / max(now, 1e-6))))
+            rest = range(done, len(part))
+            long = workers > 1 and len(rest) > MANY and each * len(rest) > WORTH_PROCESSES
+            if long or (workers and each >= SHORT):
+                step = 64 if long and is_remote(part.store) else max(4, min(64, int(0.05 / each)))
+                tasks = (rest[start : start + step] for start in range(0, len(rest), step))
+                if long:
+                    ahead.close()  # each process reads ahead for itself
+                    with closing(Loader(partial(_read_task, read, part), part, workers)) as loader:
+                        yield from loader(tasks)
+                else:
+                    yield from _in_threads(read, tasks, workers, max(2 * workers, AHEAD // step))
+                return
+
+
+def _read_task(read: Callable[[range], Result], part: FilePart, rows: range) -> Result:
+    with part.read_ahead(rows):
+        return read(rows)
 
 
 def _in_threads(

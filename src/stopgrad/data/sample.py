@@ -42,13 +42,16 @@ class Sample:
         if isinstance(part, FilePart) and part.store.near is not None:
             part = dataset.val
         rows = fixed_permutation(len(part))[:IMAGES]
-        for place, row in enumerate(rows.tolist()):
-            image = (
-                part.read(row, partial(shrink_to, views.size)) if isinstance(part, FilePart) else part[row]
-            )
-            images.append(evaluation_view(image[None], views.size, resize))
-            if place < COLUMNS:
-                crops.append(views.crops(row, seed=seed, epoch=0).cut(image))
+        with part.read_ahead(rows.tolist()):
+            for place, row in enumerate(rows.tolist()):
+                image = (
+                    part.read(row, partial(shrink_to, views.size))
+                    if isinstance(part, FilePart)
+                    else part[row]
+                )
+                images.append(evaluation_view(image[None], views.size, resize))
+                if place < COLUMNS:
+                    crops.append(views.crops(row, seed=seed, epoch=0).cut(image))
         return cls(torch.cat(images), views.finish(torch.stack(crops), rows[:COLUMNS], seed=seed, epoch=0))
 
     @property

@@ -55,5 +55,7 @@ def small_jpegs(part: Part, rows: list[int]) -> list[bytes | None]:
             return None
 
     return list(
-        in_parallel(one, rows, "Making thumbnails", part.workers if isinstance(part, FilePart) else 0)
+        in_parallel(
+            part.announced(one), rows, "Making thumbnails", part.workers if isinstance(part, FilePart) else 0
+        )
     )

@@ -20,6 +20,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.failures import raise_if_machine
 from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.sharing import shared_map
+from stopgrad.data.sources.storage import absolute, open_file, stamp_of
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.version import VERSION
 
@@ -76,7 +77,7 @@ def content_key(part: Part, i: int, how: bytes) -> int:
     described, files = how, files_of(part, i)
     for path in files:
         digest = hashlib.sha256()  # hashlib.file_digest clears a buffer that is larger than most tiles
-        with _reading(path), open(path, "rb") as file:
+        with _reading(path), open_file(path) as file:
             while block := file.read(2**16):
                 digest.update(block)
         described += digest.digest() + os.fsencode(os.path.splitext(path)[1])
@@ -88,10 +89,10 @@ def stamps(files: list[str]) -> bytes:
     found = []
     for path in files:
         with _reading(path):
-            file = os.stat(path)
+            stamp = stamp_of(path)
         # Archives and `cp -p` set the time of modification, but they cannot set ctime.
-        whole = os.fsencode(os.path.abspath(path))
-        found.append(b"%d %d %d %s" % (file.st_size, file.st_mtime_ns, file.st_ctime_ns, whole))
+        whole = os.fsencode(absolute(path))
+        found.append(b"%d %d %d %s" % (*stamp, whole))
     return b"\0".join(found)
 
 

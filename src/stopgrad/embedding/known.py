@@ -14,6 +14,7 @@ from torch import Tensor
 from stopgrad.data.sources import ArrayPart, Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.sharing import shared_map
+from stopgrad.data.sources.storage import in_bucket, stamp_of
 from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, fingerprint, keys_of
 from stopgrad.embedding.pieces import RECORD, Pieces, Records
 from stopgrad.embedding.squares import loss_of
@@ -73,7 +74,9 @@ def _records(part: Part, how: bytes, since: float) -> tuple[Tensor, Records]:
     if isinstance(part, ArrayPart):
         contents = list(map(content, rows.tolist()))
     else:
-        contents = list(shared_map(content, rows.tolist(), "Keeping the vectors", part.workers))
+        contents = list(
+            shared_map(part.announced(content), rows.tolist(), "Keeping the vectors", part.workers)
+        )
     rows = rows[torch.tensor([key is not None for key in contents], dtype=torch.bool)]
     records = np.zeros(len(rows), RECORD)
     records["loss"] = np.reshape([loss_of(part, i) for i in rows.tolist()], (-1, 2))
@@ -100,6 +103,8 @@ def _is_unchanged(part: Part, i: int, since: float) -> bool:
     files = files_of(part, i)
     if not files and hasattr(part.store, "location"):  # a shard
         files = [part.store.location(part.row(i))[0]]
+    if any(map(in_bucket, files)):  # its times are known to a second
+        return all(stamp_of(file).modified // 10**9 + 1 <= since for file in files)
     with suppress(FileNotFoundError):
         states = [stat(file) for file in files for stat in (os.stat, os.lstat)]
         return all(max(state.st_mtime, state.st_ctime) < since for state in states)

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from dataclasses import asdict
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -15,11 +14,13 @@ import numpy as np
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.describe import crop_notes
+from stopgrad.data.sources.storage import Place
 from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import fingerprint, keys_of
 from stopgrad.embedding.saved import AGAIN, Saved
 from stopgrad.embedding.squares import Squares
+from stopgrad.embedding.uploaded import saved_for
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
@@ -36,7 +37,7 @@ class NothingReadable(UsageError):
 
 
 def run(
-    loaded: LoadedRun, find: Callable[[], Images], out: Path, fabric: Fabric | None, *,
+    loaded: LoadedRun, find: Callable[[], Images], out: Place, fabric: Fabric | None, *,
     layer: Layer, precision: str, fast: bool, backup: bool = True, thumbnails: bool = False,
 ) -> dict[str, Any]:  # fmt: skip
     """Embed the images that ``find`` returns. Return the counts; all processes but the first return none.
@@ -55,7 +56,7 @@ def run(
         how = fingerprint(loaded, images.part, layer, precision, fast)
         if fabric.world_size > 1 and len(set(of_all(fabric, how + images.listing()))) > 1:
             raise UsageError("embed: the processes see different images or weights; give all the same files")
-        saved = Saved(out)
+        saved = saved_for(out)
         on_first(fabric, lambda: stack.enter_context(saved.locked()))
         keys = on_first(fabric, partial(keys_of, images.part, how))
         with phase("Looking for saved vectors", kept=False):

@@ -36,9 +36,10 @@ class Recalled:
         self._row_of = {name: row for row, name in enumerate(part.ids)}
         self._contents, how = np.empty(len(part), np.int64), fingerprint(loaded, part)
         with phase("Looking for saved vectors", len(part), kept=False) as going:
-            for row in range(len(part)):
-                self._contents[row] = content_key(part, row, how)
-                going.advance()
+            with part.read_ahead(range(len(part))):
+                for row in range(len(part)):
+                    self._contents[row] = content_key(part, row, how)
+                    going.advance()
             self._pieces.collect(loaded.folder.known_vectors)
             for saved in Saved.below(loaded.folder.path):
                 saved.copy_into(self._pieces, scratch, self._contents)

@@ -35,12 +35,14 @@ class Saved:
     """The saved vectors for the file ``out``.
 
     Attributes:
+        name: the output, as the user knows it.
         backup: the name under which `replacing` has kept the earlier output, if it has.
     """
 
     def __init__(self, out: Path) -> None:
         self.out, self.folder = out, out.with_name(f".{out.name}.stopgrad")
         self.pieces, self._earlier = Pieces(), Pieces()
+        self.name = str(out)
         self.backup: str | None = None
         self._stopped: Records = np.empty(0, RECORD)
 
@@ -61,7 +63,7 @@ class Saved:
     def locked(self) -> Iterator[None]:
         """While open, other commands for the same file wait. The lock ends with the process."""
         with ExitStack() as stack:
-            with self._writing(), phase(f"Waiting for another command that writes {self.out}", kept=False):
+            with self._writing(), phase(f"Waiting for another command that writes {self.name}", kept=False):
                 self.folder.mkdir(parents=True, exist_ok=True)
                 with suppress(NotImplementedError, OSError):  # some file systems of clusters have no locks
                     stack.enter_context(FileLock(self.folder / "lock"))
@@ -106,11 +108,10 @@ class Saved:
         with self._writing():
             yield new
             save_array(current := self._record(new), records)
-            if reason := self._why_to_keep(new, records, backup):
-                self._replace_and_keep(new)
-                log.warning("%s: %s; it is kept as %s", self.out, reason, self.backup)
-            else:
-                replace_file(new, self.out)
+            reason = self._why_to_keep(new, records, backup)
+            self._replace(new, keep=reason is not None)
+            if reason is not None:
+                log.warning("%s: %s; it is kept as %s", self.name, reason, self.backup)
         unused = int(_not_among(self._stopped, records).sum())
         with suppress(OSError):  # the work is done
             if backup and unused > len(records):
@@ -136,7 +137,10 @@ class Saved:
             return f"the earlier file has images that the new one lacks ({count:,} of {len(old):,})"
         return None
 
-    def _replace_and_keep(self, new: Path) -> None:
+    def _replace(self, new: Path, keep: bool) -> None:
+        if not keep:
+            replace_file(new, self.out)
+            return
         names = (f"{self.out}.bak{number or ''}" for number in itertools.count())
         os.rename(self.out, kept := next(name for name in names if not os.path.lexists(name)))
         try:

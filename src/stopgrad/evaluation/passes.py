@@ -62,7 +62,8 @@ def read(part: Part, rows: Tensor, size: int | None) -> list[Tensor]:
     """Decode images. Those much larger than ``size`` pixels are shrunk by the decoder, which is faster."""
     if isinstance(part, FilePart):
         shrink = None if size is None else partial(shrink_to, size)
-        return [part.read(row, shrink) for row in rows.tolist()]
+        with part.read_ahead(rows[1:].tolist()):
+            return [part.read(row, shrink) for row in rows.tolist()]
     return list(part.images[rows])
 
 
@@ -137,9 +138,10 @@ class Passes:
             threads, "passes", torch.set_num_threads, (max(1, self._processors // threads),)
         )
         try:
-            for features in (map if threads == 1 else pool.map)(embed, batches):
-                found.append(features)
-                progress.advance(len(features[0]) * (steps or len(ways)))
+            with part.read_ahead(rows.numpy()):
+                for features in (map if threads == 1 else pool.map)(embed, batches):
+                    found.append(features)
+                    progress.advance(len(features[0]) * (steps or len(ways)))
         finally:
             pool.shutdown(cancel_futures=True)
             torch.set_num_threads(own)

@@ -9,6 +9,7 @@ from pathlib import Path
 import torch
 from torch import Tensor
 
+from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError, require
 from stopgrad.evaluation.vector_files import Rows, write_blocks
 
@@ -50,7 +51,7 @@ def check_labels(labels: Tensor | None, count: int, what: str) -> Tensor:
     return labels.long()
 
 
-def check_suffix(path: Path) -> str:
+def check_suffix(path: Place) -> str:
     """Return the suffix of an embedding file. Call this before computing anything for the file.
 
     Raises:

@@ -12,6 +12,8 @@ from torch import Tensor
 from stopgrad.data.sources import FilePart, Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, read_image
 from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.sources.storage import Place, Url, in_bucket, local_copy
+from stopgrad.errors import FileGone
 from stopgrad.exports.encoder import Transform
 from stopgrad.exports.file_readers import Reader, own_reader, readers
 from stopgrad.exports.raw_input import RawInput
@@ -86,12 +88,16 @@ class Example(NamedTuple):
         return f'{self.loading}\npath = "{self.reader.file}"\n{self.encoding}'
 
 
-def example_for(library: str, transform: Transform, files: Sequence[Path]) -> Example:
+def example_for(library: str, transform: Transform, files: Sequence[Place]) -> Example:
     """Return the example for one of `LOADERS`, with the first reader that reads all ``files`` as we do."""
     reading = transform.reading
     raw = None if library == "timm" else RawInput.of(reading)
     suitable, squares = readers(reading, raw is not None), {}
-    for file in files:
+    for place in files:
+        if isinstance(place, Url):  # the example reads from a disk
+            for channel in set(reading.files_of(str(place))) - {str(place)}:
+                local_copy(Url(channel))
+        file = local_copy(place)
         try:
             pixels = torch.from_numpy(read_image(str(file), reading))
         except UnreadableImage:  # `embed` skips it too
@@ -107,22 +113,23 @@ def read_pixels(path: str | Path, reading: dict[str, Any]) -> np.ndarray:
     return read_image(str(path), Reading.model_validate(reading))
 
 
-def sample_files(part: Part, folder: str | Path = ".") -> list[Path]:
+def sample_files(part: Part, folder: str | Place = ".") -> list[Place]:
     """Return a few files of a part, of as many kinds as possible; none if its images are no files.
 
     The ids of images in memory are taken as paths below ``folder``.
     """
-    kinds: dict[object, Path] = {}
-    files = []
+    kinds: dict[object, Place] = {}
+    files, root = [], Path(folder) if isinstance(folder, str) else folder
     for i in np.random.default_rng(0).choice(len(part), min(LOOKED_AT, len(part)), replace=False).tolist():
         try:
-            path = part.store.open(part.row(i)) if isinstance(part, FilePart) else Path(folder, part.ids[i])
-            if not isinstance(path, str | Path):
+            path = part.store.open(part.row(i)) if isinstance(part, FilePart) else str(root / part.ids[i])
+            if not isinstance(path, str):
                 return []
-            if not (file := Path(path)).is_file():
+            file = Url(path) if in_bucket(path) else Path(path)
+            if isinstance(file, Path) and not file.is_file():
                 continue
-            height, width, form = inspect_image(str(file))
-        except UnreadableImage:
+            height, width, form = inspect_image(path)
+        except (UnreadableImage, FileGone):
             continue
         if height * width * form.bands * form.frames <= MOST_VALUES:
             files.append(file)

@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError, unknown
 from stopgrad.exports import checks
 from stopgrad.exports.description import FILES, FORMATS, Format, describe, not_for_timm
@@ -55,7 +56,7 @@ class Exported(NamedTuple):
 
 @torch.no_grad()
 def export_encoder(
-    encoder: Encoder, folder: Path, format: Format, info: Mapping[str, Any], files: Sequence[Path] = ()
+    encoder: Encoder, folder: Path, format: Format, info: Mapping[str, Any], files: Sequence[Place] = ()
 ) -> Exported:
     """Export ``encoder`` to ``folder``, in eval mode and float32, and check the files by reading them back.
 

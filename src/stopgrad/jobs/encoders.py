@@ -1,6 +1,5 @@
 """The jobs that hand a run's encoder to other programs."""
 
-import os
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +9,8 @@ from stopgrad.data.sources import (
 )
 from stopgrad.data.sources.decoding.failures import FileForbidden
 from stopgrad.data.sources.finding.data_names import data_name, folder_of
-from stopgrad.errors import ReadFailure, UsageError, local_output, names_checked
+from stopgrad.data.sources.storage import Place, is_folder
+from stopgrad.errors import ReadFailure, UsageError, local_input, local_output, names_checked
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
 from stopgrad.jobs.arguments import data_settings
 from stopgrad.networks.adapted import ADAPTED
@@ -67,17 +67,17 @@ def export(
     }
 
 
-def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Path]:
+def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Place]:
     """Return some files of a folder. The run's own may be gone or forbidden, which is no error."""
     folder = folder_of(DataSettings(name=data_name(data)) if data else loaded.settings.data)
     try:
-        if folder is None or not os.path.isdir(folder):
+        if folder is None or not is_folder(folder):
             raise UsageError(f"--data {data}: not a folder of images")
         with display(False), data_settings(loaded, data, None, None) as settings:
             return sample_files(load_all(settings).images)
     except UsageError as error:
         of_machine = isinstance(error, ReadFailure) and not isinstance(error, FileForbidden)
-        if data is not None or of_machine:
+        if data is not None or (of_machine and isinstance(folder, Path)):
             raise
         return []
 
@@ -96,6 +96,7 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
     Raises:
         UsageError: if ``path`` holds no encoder, or a damaged one.
     """
+    local_input(path)
     path = Path(path)
     if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
         return read_encoder(path)

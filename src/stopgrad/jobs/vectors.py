@@ -12,9 +12,10 @@ from stopgrad.data.sources import (
     listed_once,
     load_dataset,
 )
+from stopgrad.data.sources.storage import place_of
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding.images import Images, PartName
-from stopgrad.errors import UsageError, local_output, names_checked
+from stopgrad.errors import UsageError, names_checked
 from stopgrad.evaluation.probes import probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.arguments import Data, data_settings
@@ -91,7 +92,7 @@ def embed(
 
     Args:
         run: a run folder, for the encoder that the run exported; or one of its checkpoints.
-        out: file to write. After an error there is no partial file.
+        out: file to write, or its URL in a bucket. After an error there is no partial file.
         data: a folder, whose images are all embedded, or the name of a data set; by default the run's data.
         data_dir: folder with the archive of a named data set.
         labels: a table of labels, as for `adapt`. Images without one get the label -1.
@@ -113,8 +114,7 @@ def embed(
     Raises:
         UsageError: for a wrong suffix, a missing run, or a folder without readable images.
     """
-    local_output(out)
-    path = Path(out)
+    path = place_of(out)
     check_suffix(path)
     if thumbnails and path.suffix.lower() != ".parquet":
         raise UsageError("--thumbnails: needs an --out that ends in .parquet")

@@ -6,7 +6,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from stopgrad.errors import UsageError, first_line, require
+from stopgrad.errors import UsageError, first_line, local_input, require
 from stopgrad.networks.weight_files import DESCRIPTIONS, FILES, INDEXES, shards_of
 
 HUB = "hf:"
@@ -61,6 +61,7 @@ def locate(source: str) -> Path:
     Raises:
         Unreachable: if the model cannot be had.
     """
+    local_input(source)
     return _download(source) if source.startswith(HUB) else Path(source)
 
 

@@ -29,7 +29,7 @@ from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, local_input
 from stopgrad.evaluation.intervals import interval_of_mean
 from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.postmortem.files import check_size, read_views
@@ -104,6 +104,8 @@ def compare(
         UsageError: if a path cannot be read, if the images of the runs are missing or differ, or if the files
             do not have the vectors of the same number of images.
     """
+    for path in paths:
+        local_input(path)
     places = [Path(path) for path in paths]
     if not places:
         raise UsageError("compare: name at least one run")

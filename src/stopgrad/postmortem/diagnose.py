@@ -6,7 +6,7 @@ torch is imported only when vectors have to be measured. Runs are diagnosed with
 import math
 from pathlib import Path
 
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, local_input, local_output
 from stopgrad.postmortem.diagnosed import Diagnosed, Document
 from stopgrad.report.diagnosed import check_page, write_diagnosis
 from stopgrad.run import Run, RunFolder
@@ -47,6 +47,8 @@ def diagnose(
     Raises:
         UsageError: for bad input; the message is one line.
     """
+    local_input(path)
+    local_output(plot, "--plot")
     place, page = Path(path), None if plot is None else Path(plot)
     if page is not None:
         check_page(page)

@@ -1,7 +1,6 @@
 """The images of a run: store their splits, and follow these when the run is resumed or used."""
 
 import logging
-import os
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
@@ -14,6 +13,7 @@ from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
 from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
+from stopgrad.data.sources.storage import is_folder
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
 from stopgrad.progress import display
@@ -60,7 +60,7 @@ def resumed_data(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[st
     there = moved(with_changes(DataSettings(), stored), now)
     if there.name == now.name:
         now = now.but(dir=there.dir, labels=there.labels or now.labels)
-    if (place := folder_of(now)) is not None and not os.path.isdir(place):
+    if (place := folder_of(now)) is not None and not is_folder(place):
         raise UsageError(f"--resume: no folder {place}; if the images have moved, add --data NEW_PLACE")
     return now.model_dump(mode="json")
 

@@ -86,11 +86,12 @@ def _with_files(pace: Pace, files: FilePart, session: Session) -> Pace:
 def _seconds_to_read(files: FilePart, read: Callable[[int], Tensor]) -> float:
     """Return the seconds for each file when all workers read. Small files gain nothing from workers."""
     began, count = time.perf_counter(), 0
-    for row in drawn(files, TRIED).tolist():
-        read(row)
-        count += 1
-        if count >= 4 and time.perf_counter() - began > READ_SECONDS:
-            break
+    with files.read_ahead(rows := drawn(files, TRIED).tolist()):
+        for row in rows:
+            read(row)
+            count += 1
+            if count >= 4 and time.perf_counter() - began > READ_SECONDS:
+                break
     each = (time.perf_counter() - began) / count
     shared = each >= SHORT and files.store.near is None
     return each / max(1, min(workers_for(files), processors())) if shared else each

@@ -34,7 +34,7 @@ from stopgrad.data.sources.standard.digits import load_digits
 from stopgrad.data.sources.standard.imagenet import ILSVRC, find_imagenet
 from stopgrad.data.sources.standard.stl10 import load_stl10
 from stopgrad.data.sources.standard.tiny_imagenet import load_tiny_imagenet
-from stopgrad.errors import UsageError, unknown
+from stopgrad.errors import UsageError, is_url, local_input, unknown
 from stopgrad.resize import legacy_square, resize_square
 
 __all__ = [
@@ -297,7 +297,7 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
             raise UsageError(f"data {settings.name}: already contains the path; remove --data-dir")
         settings = settings.model_copy(update={"name": kind, "dir": Path(place)})
     if settings.name not in DATASETS:
-        is_folder = settings.dir is None and os.path.isdir(settings.name)
+        is_folder = settings.dir is None and (is_url(settings.name) or os.path.isdir(settings.name))
         if settings.dir is not None or (not is_folder and get_close_matches(settings.name.lower(), DATASETS)):
             raise unknown("data", settings.name, [*DATASETS, "or a folder's path"])
         settings = settings.model_copy(update={"name": "folder", "dir": Path(settings.name)})
@@ -305,6 +305,8 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         log.warning("data %s: this is the data set; for the folder of that name, write ./%s", kind, kind)
     if settings.dir is not None:
         settings = settings.model_copy(update={"dir": Path(os.path.expanduser(settings.dir))})
+    if settings.name not in ("folder", "webdataset"):
+        local_input(settings.dir)
     by_header = settings.group in (NONE, *GROUP_TAGS)
     for_folders = [name for name in settings.for_folders if not (name == "group" and by_header)]
     if settings.name != "folder" and for_folders:

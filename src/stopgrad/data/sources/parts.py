@@ -9,7 +9,7 @@ import logging
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import IO, Any
@@ -38,8 +38,8 @@ from stopgrad.data.sources.decoding.failures import (
 from stopgrad.data.sources.decoding.range_losses import RangeLosses
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.places import Place, Url
 from stopgrad.data.sources.splits.partition import Partition
+from stopgrad.data.sources.storage import Place, Url
 from stopgrad.errors import UsageError
 from stopgrad.resize import Fit, Resize, legacy_square, resize_square
 
@@ -139,6 +139,14 @@ class ArrayPart:
     def readable(self) -> Tensor:
         """Indices of the images that were not replaced, int64: all."""
         return torch.arange(len(self))
+
+    def read_ahead(self, images: Iterable[int]) -> AbstractContextManager[None]:
+        """Return a context that does nothing, see `FilePart.read_ahead`."""
+        return nullcontext()
+
+    def announced(self, work: Callable[[int], Result]) -> Callable[[int], Result]:
+        """Return the work as it is, see `FilePart.announced`."""
+        return work
 
     def take(self, rows: Tensor) -> "ArrayPart":
         """Return a part with only the images ``rows`` (int64), in that order."""

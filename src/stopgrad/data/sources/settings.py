@@ -4,9 +4,10 @@ import re
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, field_validator
+from pydantic import ConfigDict, Field, field_validator
 
 from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.errors import refuse_credentials
 from stopgrad.resize import Fit
 
 RULES = 4
@@ -18,8 +19,10 @@ NONE = "none"
 class DataSettings(Reading):
     """The images to train on, and how they are read."""
 
+    model_config = ConfigDict(hide_input_in_errors=True)  # it may be a URL with credentials
+
     name: str = "digits"
-    """Path of a folder of images, or name of a data set: digits, folder, cifar10, cifar100, stl10,
+    """Path or URL of a folder of images, or name of a data set: digits, folder, cifar10, cifar100, stl10,
     tiny-imagenet, ilsvrc2012 (ImageNet), hf:NAME (from Hugging Face), webdataset."""
     dir: Path | None = None
     """Path of the data set on disk: its folder, its official archive, or its WebDataset shards."""
@@ -88,6 +91,12 @@ class DataSettings(Reading):
     @classmethod
     def _as_text(cls, value: Any) -> Any:
         return str(value) if isinstance(value, Path) or type(value) is int else value
+
+    @field_validator("name", "dir", "labels")
+    @classmethod
+    def _no_credentials(cls, value: Any) -> Any:
+        refuse_credentials(value)
+        return value
 
     @field_validator("exclude", mode="before")
     @classmethod

@@ -1,1 +1,1 @@
-"""Images, tables and outputs in object storage, through fsspec. Other code uses them through `places`."""
+"""Images, tables and outputs in object storage, through fsspec. Other code calls `storage`."""

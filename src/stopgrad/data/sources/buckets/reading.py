@@ -12,6 +12,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
 
+import numpy as np
+
 from stopgrad.data.sources.buckets.clients import CONNECTIONS, Object, client_for
 from stopgrad.data.sources.caches.downloads import MEMORY, downloads
 from stopgrad.errors import ReadFailure
@@ -28,10 +30,14 @@ Span = tuple[Object, int, int]
 
 
 class ObjectFile(io.RawIOBase):
-    """An object as a file. ``failure`` is the error of a read, which a decoder may have caught."""
+    """An object as a file. ``failure`` is the error of a read, which a decoder may have caught.
+
+    It needs no `io.BufferedReader`, which pydicom would open again by its name.
+    """
 
     def __init__(self, source: Object) -> None:
         self.source, self._position = source, 0
+        self._number, self._held = -1, b""
         self.failure: ReadFailure | None = None
 
     def readable(self) -> bool:
@@ -50,36 +56,47 @@ class ObjectFile(io.RawIOBase):
         self._position = position
         return position
 
+    def read(self, size: int | None = -1, /) -> bytes:
+        """Return the next ``size`` bytes, or the rest."""
+        stop = (
+            self.source.size
+            if size is None or size < 0
+            else min(self.source.size, self._position + int(size))
+        )
+        pieces = []
+        while self._position < stop:
+            number, within = divmod(self._position, BLOCK)
+            if number != self._number:
+                self._held, self._number = self._load(number, stop), number
+            pieces.append(self._held[within : within + stop - self._position])
+            self._position += len(pieces[-1])
+        return b"".join(pieces)
+
     def readall(self) -> bytes:
         """Return the rest."""
-        return b"".join(iter(lambda: self._next(self.source.size), b""))
+        return self.read()
 
     def readinto(self, buffer: Any, /) -> int:
-        """Fill the start of a buffer; return the number of bytes."""
-        content = self._next(len(buffer))
-        buffer[: len(content)] = content
+        """Fill a buffer; return the number of bytes."""
+        target = np.frombuffer(buffer, np.uint8).data
+        content = self.read(len(target))
+        target[: len(content)] = content
         return len(content)
 
-    def _next(self, most: int) -> bytes:
-        """Return the next bytes, at most those up to the end of the block."""
-        if self._position >= self.source.size:
-            return b""
+    def _load(self, number: int, stop: int) -> bytes:
+        """Return a block for a read that ends at the byte ``stop``."""
         if self.failure is not None:
             raise self.failure
-        number, within = divmod(self._position, BLOCK)
         for window in list(_process.windows):
             window.reached(self.source, number)
         # a file that is read from start to end, such as a shard or a scene, gets long requests
-        in_order = number > 1 and all(downloads.is_recent(_key(self.source, number - n)) for n in (1, 2))
-        wanted = RUN * BLOCK if in_order else most
+        if number > 1 and all(downloads.is_recent(_key(self.source, number - n)) for n in (1, 2)):
+            stop = self.source.size
         try:
-            block = _block(self.source, _numbers(self.source, self._position, self._position + wanted)[:RUN])
+            return _block(self.source, _numbers(self.source, number * BLOCK, stop)[:RUN])
         except ReadFailure as error:
             self.failure = error
             raise
-        content = block[within : within + most]
-        self._position += len(content)
-        return content
 
 
 @contextmanager

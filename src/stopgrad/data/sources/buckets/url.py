@@ -77,9 +77,9 @@ class Url:
         return ObjectFile(self.find()).readall()
 
     def in_cache(self) -> Path:
-        """Return a path in the user's cache for a copy. Objects of one folder are neighbours there too."""
-        folder = hashlib.sha256(self.parent.text.encode()).hexdigest()[:32]
-        return bucket_folder() / folder / Path(self.name).name
+        """Return a path in the cache for a copy. It keeps the folder's name, which may be a channel."""
+        above = hashlib.sha256(f"{self.parent.parent} {self.text.count('/')}".encode()).hexdigest()[:32]
+        return bucket_folder() / above / Path(self.parent.name).name / Path(self.name).name
 
     def download(self, file: Path) -> Object:
         """Copy the object to a file, whole or not at all. Return the state that was copied."""

@@ -29,7 +29,7 @@ from stopgrad.data.sources.caches.space import LIMIT, SPARE, cache_folder, limit
 from stopgrad.data.sources.decoding.formats.raster import Pixels
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import processors
-from stopgrad.data.sources.places import absolute, resolved, stamp_of
+from stopgrad.data.sources.storage import absolute, resolved, stamp_of
 from stopgrad.files import whole_file
 from stopgrad.progress import phase
 from stopgrad.resize import Fit

@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad.data.sources.ahead import announced
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, Store
 from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, open_raster
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR
@@ -239,7 +240,8 @@ class _Files:
         if not rows:
             return {}
         found = []
-        for row, one in zip(rows, in_parallel(look, rows, "Measuring the values", self.workers), strict=True):
+        measured = in_parallel(announced(look, self.store), rows, "Measuring the values", self.workers)
+        for row, one in zip(rows, measured, strict=True):
             if one is not None:
                 dtype, ends, levels = one
                 found.append((dtype, ends))

@@ -56,7 +56,7 @@ from stopgrad.data.sources.decoding.formats.raster import (
 )
 from stopgrad.data.sources.decoding.range_losses import OnLoss
 from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.places import open_file, open_raw, stamp_of
+from stopgrad.data.sources.storage import open_file, open_raw, stamp_of
 from stopgrad.errors import FileForbidden, FileGone, MissingExtra
 
 if TYPE_CHECKING:

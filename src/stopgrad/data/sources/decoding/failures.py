@@ -6,12 +6,12 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import IO, Any
+from typing import IO, Any, cast
 
 import numpy as np
 
 from stopgrad.data.sources.buckets.reading import ObjectFile
-from stopgrad.data.sources.places import open_raw
+from stopgrad.data.sources.storage import open_raw
 from stopgrad.errors import FileForbidden, FileGone, ReadFailure
 
 _NO_MEMORY = re.compile(
@@ -71,14 +71,14 @@ def is_deleted(path: str) -> bool:
 @contextmanager
 def watched(path: str) -> Iterator[IO[bytes]]:
     """Open a file. An error of the disk is raised at the end, even if a decoder has caught it and gone on."""
-    with _WatchedFile(raw := open_raw(path)) as file:
+    raw = open_raw(path)
+    file = raw if isinstance(raw, ObjectFile) else _WatchedFile(raw)
+    with file:
         try:
-            yield file
+            yield cast(IO[bytes], file)
         finally:
             if file.failure is not None:
                 raise file.failure
-            if isinstance(raw, ObjectFile) and raw.failure is not None:
-                raise raw.failure
 
 
 class _WatchedFile(io.BufferedReader):
@@ -87,14 +87,11 @@ class _WatchedFile(io.BufferedReader):
     def read(self, size: int | None = -1, /) -> bytes:
         try:
             if size is not None and size > _CHECKED_READ:  # a damaged header may ask for terabytes
-                size = min(size, self._size())
+                size = min(size, os.fstat(self.fileno()).st_size)
             return super().read(size)
         except (OSError, MemoryError) as error:
             self.failure = error
             raise
-
-    def _size(self) -> int:
-        return self.raw.source.size if isinstance(self.raw, ObjectFile) else os.fstat(self.fileno()).st_size
 
     def readinto(self, buffer: Any, /) -> int:
         try:

@@ -2,13 +2,15 @@
 
 import glob
 import logging
-import os
+from contextlib import suppress
 from pathlib import Path
 
 from stopgrad.data.sources import DATASETS, is_data_set
 from stopgrad.data.sources.finding.folder_index import has_images
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.sources.storage import Place, exists, place_of, relative, resolved
+from stopgrad.errors import MissingExtra, ReadFailure, is_url, refuse_credentials
 
 log = logging.getLogger(__name__)
 
@@ -16,6 +18,10 @@ log = logging.getLogger(__name__)
 def data_name(data: str | Path, data_dir: str | Path | None = None) -> str:
     """Return ``data.name`` for what a user gave. A folder of images wins over a data set of the same name."""
     name = str(data)
+    refuse_credentials(name)
+    refuse_credentials(data_dir)
+    if is_url(name) and not is_data_set(name):
+        return str(place_of(name))
     if name.endswith(":") and name[:-1] in DATASETS:
         return name[:-1]
     if data_dir is not None or not is_data_set(name) or not has_images(Path(name)):
@@ -27,11 +33,11 @@ def data_name(data: str | Path, data_dir: str | Path | None = None) -> str:
     return f"./{name}"
 
 
-def folder_of(data: DataSettings) -> Path | None:
-    """Return the absolute path of the folder of images that settings name; None for other sources."""
+def folder_of(data: DataSettings) -> Place | None:
+    """Return the absolute path or URL of the folder of images that settings name; else None."""
     kind, _, place = data.name.partition(":")
     path = data.name if kind not in DATASETS else (place or data.dir) if kind == "folder" else None
-    return None if path is None else Path(os.path.realpath(os.path.expanduser(path)))
+    return None if path is None else resolved(place_of(path))
 
 
 def moved(before: DataSettings, now: DataSettings) -> DataSettings:
@@ -45,13 +51,20 @@ def moved(before: DataSettings, now: DataSettings) -> DataSettings:
     if (old is None or new is None) and (on_hub or kind != before.name.partition(":")[0]):
         return before
     labels = before.labels and (now.labels or before.labels)
-    if old and new and labels and labels == before.labels and not os.path.exists(os.path.expanduser(labels)):
-        table = Path(os.path.realpath(os.path.expanduser(labels)))
-        for then, here in ((old, new), (old.parent, new.parent)):
-            if table.is_relative_to(then) and os.path.isfile(path := here / table.relative_to(then)):
-                labels = str(path)
-                break
+    if old and new and old != new and labels and labels == before.labels:
+        labels = _moved_table(resolved(place_of(labels)), old, new) or labels
     return before.but(name=now.name, dir=now.dir if now.name in DATASETS else None, labels=labels)
+
+
+def _moved_table(table: Place, old: Place, new: Place) -> str | None:
+    """Return the new place of a table that is gone, if it has moved with its folder."""
+    with suppress(ReadFailure, MissingExtra):  # a copy of a bucket also works without access to it
+        if exists(table):
+            return None
+    for then, here in ((old, new), (old.parent, new.parent)):
+        if (below := relative(table, then)) and exists(here / below):
+            return str(here / below)
+    return None
 
 
 def is_own(own: DataSettings, kept: Kept | None, asked: DataSettings) -> bool:

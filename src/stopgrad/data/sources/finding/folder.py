@@ -1,7 +1,6 @@
 """Any folder of images. Its labels, splits and groups come from its subfolders, or from a table."""
 
 import fnmatch
-import os
 import re
 from array import array
 from collections import defaultdict
@@ -35,6 +34,7 @@ from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import NONE, RULES, TABLE_RULES, DataSettings
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
+from stopgrad.data.sources.storage import exists, place_of
 from stopgrad.data.sources.tiles.cutting import cut, suggested_tiles, with_large_scenes
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.data.sources.tiles.store import Tiles
@@ -57,9 +57,9 @@ def find_folder(settings: DataSettings) -> Found:
         raise UsageError("data folder: needs --data-dir, the folder with your images")
     if settings.rules_in_use < TABLE_RULES:
         return legacy_rules.read_folder(
-            index_folder(settings.dir, settings.workers, every=True), settings.rules
+            index_folder(place_of(settings.dir), settings.workers, every=True), settings.rules
         )
-    index = index_folder(settings.dir, settings.workers)
+    index = index_folder(place_of(settings.dir), settings.workers)
     index = with_joined_channels(with_large_scenes(index) if settings.tile else index, settings)
     images, skipped, notes = _images(index, settings)
     layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
@@ -190,8 +190,10 @@ def _table(index: Index, rows: list[int], settings: DataSettings, tiles: Tiles |
     elif settings.labels == NONE:
         files = []
     else:
-        named = Path(os.path.expanduser(settings.labels))
-        files = [root / named if not os.path.exists(named) and os.path.exists(root / named) else named]
+        named = place_of(settings.labels)
+        if isinstance(named, Path) and not exists(named) and exists(root / named):
+            named = root / named
+        files = [named]
     if not files or not rows:
         group = None if settings.group in GROUP_TAGS else settings.group_column
         if rows and settings.labels != NONE and (name := settings.label or group):

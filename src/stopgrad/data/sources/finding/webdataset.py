@@ -32,22 +32,25 @@ import torch
 
 from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped, skipped_rows
 from stopgrad.data.sources.blobs import Columns, Texts
+from stopgrad.data.sources.buckets.listing import Listing
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
 from stopgrad.data.sources.decoding.decode import ADDED_SUFFIXES, SUFFIXES, UnreadableImage, printable
 from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
+from stopgrad.data.sources.finding.bucket_shards import find_bucket_shards
 from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.data.sources.sharing import shared_map
-from stopgrad.errors import ReadFailure, UsageError, require
+from stopgrad.data.sources.storage import Url, absolute, open_file, place_of, resolved, stamp_of
+from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError, require
 
 log = logging.getLogger(__name__)
 
 #: default suffix of the files that hold the labels
 LABEL = "cls"
 _NAME = re.compile(r"^((?:.*/|)[^.]+)[.]([^/]*)$")
-_REMOTE = ("pipe:", "http:", "https:", "s3:", "gs:", "hf:")
+_REMOTE = ("pipe:", "http:", "https:", "hf:")
 
 
 def find_webdataset(settings: DataSettings) -> Found:
@@ -61,10 +64,15 @@ def find_webdataset(settings: DataSettings) -> Found:
         raise UsageError(
             'data webdataset: needs the shards, such as --data-dir "FOLDER/train-{000..099}.tar"'
         )
-    pattern = str(settings.dir)
-    paths = find_shards(pattern)
-    shards = list(shared_map(partial(_shard, settings=settings), paths, "Listing the shards", workers=0))
-    store = Shards(pattern, shards)
+    place = place_of(settings.dir)
+    pattern = str(place)
+    paths, listing = find_bucket_shards(place) if isinstance(place, Url) else (find_shards(pattern), None)
+    shards = list(
+        shared_map(
+            partial(_shard, settings=settings, listing=listing), paths, "Listing the shards", workers=0
+        )
+    )
+    store = Shards(pattern, shards, listing)
     checks, skipped = Checks.none(len(store)), []
     for shard, start in zip(shards, store.starts.tolist(), strict=True):
         own = np.arange(len(shard.names))
@@ -88,7 +96,9 @@ def find_shards(pattern: str) -> list[str]:
         MissingExtra: for braces, if the extra ``data`` is not installed.
     """
     if pattern.startswith(_REMOTE):
-        raise UsageError(f"data webdataset: {pattern}: only files on disk can be read; copy the shards there")
+        raise UsageError(
+            f"data webdataset: {pattern}: only files on disk or in a bucket can be read; copy them there"
+        )
     if os.path.isdir(pattern):
         found = sorted(str(path) for path in Path(pattern).rglob("*.tar"))
     else:
@@ -121,8 +131,8 @@ class Shards:
 
     near = None
 
-    def __init__(self, place: str, shards: Sequence[_Shard]) -> None:
-        self.place = place
+    def __init__(self, place: str, shards: Sequence[_Shard], listing: Listing | None = None) -> None:
+        self.place, self.listing = place, listing
         self._paths = [shard.path for shard in shards]
         self._called = _below_all(self._paths)
         self._names = [shard.names for shard in shards]
@@ -151,11 +161,17 @@ class Shards:
             raise UnreadableImage("a sample without an image")
         path = self._paths[self._find(row)[0]]
         try:
-            with open(path, "rb") as file:
+            with open_file(path) as file:
                 file.seek(int(self._offset[row]))
                 return io.BytesIO(file.read(int(self._size[row])))
         except OSError as error:
             raise ReadFailure(f"cannot read {path}: {error.strerror or error}") from error
+        except (FileGone, FileForbidden) as error:  # it is more than one image
+            raise ReadFailure(str(error)) from error
+
+    def extents(self, row: int) -> list[tuple[str, int, int | None]]:
+        """Return the shard of an image, where it begins in there, and its number of bytes."""
+        return [(*self.location(row), int(self._size[row]))]
 
     def location(self, row: int) -> tuple[str, int]:
         """Return the shard of an image, and where it begins in there."""
@@ -203,11 +219,11 @@ def _tell_of_unlabelled(store: Shards, rows: Ints, images: int, label: str | Non
 # ---- the index of a shard
 
 
-def _shard(path: str, settings: DataSettings) -> _Shard:
+def _shard(path: str, settings: DataSettings, listing: Listing | None) -> _Shard:
     """Return the samples of a shard, from the cache if the shard has not changed."""
-    info = os.stat(path)
-    key = "\0".join([os.path.realpath(path), settings.image or "", settings.label or "", str(settings.rules)])
-    stamp = np.array([info.st_size, info.st_mtime_ns])
+    info = stamp_of(path)
+    key = "\0".join([str(resolved(path)), settings.image or "", settings.label or "", str(settings.rules)])
+    stamp = np.array([info.size, info.modified])
     known = read_cache("shard", key)
     if known and np.array_equal(known["stamp_of_file"], stamp):
         names, labels = (Texts.of_columns(known, name) for name in ("names", "labels"))
@@ -228,8 +244,8 @@ def _shard(path: str, settings: DataSettings) -> _Shard:
         }
         write_cache("shard", key, columns)
 
-    shard.checks.complete(Shards(path, [shard]), "Checking images", settings.workers, save)
-    state = (info.st_size, info.st_mtime_ns, info.st_ctime_ns, os.fsencode(os.path.abspath(path)))
+    shard.checks.complete(Shards(path, [shard], listing), "Checking images", settings.workers, save)
+    state = (*info, os.fsencode(absolute(path)))
     return replace(shard, stamp=b"%d %d %d %s" % state)
 
 
@@ -245,7 +261,7 @@ def _list_shard(path: str, settings: DataSettings) -> _Shard:
     names, labels, broken = [], [], ""
     offset, size = array("q"), array("q")
     try:
-        with tarfile.open(path, "r:") as tar:
+        with open_file(path) as file, tarfile.open(fileobj=file, mode="r:") as tar:
             for sample in _samples(tar, settings.label or LABEL):
                 if not sample.members:
                     continue  # the empty one before the first

@@ -1,6 +1,5 @@
 """Tables that give images a label, and perhaps a split and a group."""
 
-import os
 import sys
 from array import array
 from collections import Counter, defaultdict
@@ -26,7 +25,8 @@ from stopgrad.data.sources.labels.table_columns import Unusable, find_columns, f
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.labels.workbook import read_sheets
 from stopgrad.data.sources.settings import RULES, DataSettings
-from stopgrad.errors import UsageError
+from stopgrad.data.sources.storage import Place, exists, relative
+from stopgrad.errors import ReadFailure, UsageError
 
 FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
 FEW_LISTS = 0.1
@@ -55,8 +55,8 @@ class LabelTable:
 
 
 def read_tables(
-    files: Sequence[Path],
-    root: Path,
+    files: Sequence[Place],
+    root: Place,
     paths: Texts,
     settings: DataSettings,
     owners: Sequence[int] | None = None,
@@ -68,16 +68,15 @@ def read_tables(
     """
     table, names = LabelTable(), FileNames(root, paths, owners)
     for file in files:
-        folder, top = (Path(os.path.abspath(path)) for path in (file.parent, root))
-        below = "/".join(folder.relative_to(top).parts) if folder.is_relative_to(top) else ""
+        below = relative(file.parent, root) or ""
         reader = _Reader(root, paths, owners or range(len(paths)), names.seen_from(below), settings)
         try:
             notes = reader.add_file(table, file)
+        except ReadFailure:
+            raise
         except UsageError as error:
             if settings.labels is not None or not isinstance(error, Unusable):
-                way_out = (
-                    "" if settings.labels and os.path.exists(file) else " (--labels none reads no table)"
-                )
+                way_out = "" if settings.labels and exists(file) else " (--labels none reads no table)"
                 raise UsageError(f"{file}: {error}{way_out}") from error
             notes = [f"not used: {error}"]
         table.notes += [f"{some([f'{below}/{file.name}'.lstrip('/')])}: {note}" for note in notes]
@@ -110,13 +109,13 @@ class _Ambiguous(UsageError):
 class _Reader:
     """Adds a file to a `LabelTable`. Its methods return notes."""
 
-    root: Path
+    root: Place
     paths: Texts
     owners: Sequence[int]
     names: FileNames
     settings: DataSettings
 
-    def add_file(self, table: LabelTable, file: Path) -> list[str]:
+    def add_file(self, table: LabelTable, file: Place) -> list[str]:
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
         text, guessed = read_text(file, (Path(path).stem for path in self.paths))

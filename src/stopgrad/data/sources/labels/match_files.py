@@ -9,13 +9,13 @@ import unicodedata
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from pathlib import Path
 
 import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.labels.label_studio import as_uploaded, local_path, uploaded_name
 from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.storage import Place, absolute
 from stopgrad.errors import UsageError
 
 MISSING, SEVERAL = -1, -2
@@ -46,9 +46,9 @@ class FileNames:
     have leading folders of another machine. If an image has several paths, ``owners`` gives their images.
     """
 
-    def __init__(self, root: Path, paths: Texts, owners: Sequence[int] | None = None) -> None:
+    def __init__(self, root: Place, paths: Texts, owners: Sequence[int] | None = None) -> None:
         self._paths, self._below, self._owners = paths, "", owners
-        self._top = _key(os.path.basename(os.path.abspath(root)))
+        self._top = _key(os.path.basename(absolute(root)))
         self._exact = _Positions(paths)
         self._deepest = 1 + max((path.count("/") for path in paths), default=0)
         self._endings: dict[tuple[int, int], _Positions] = {}

@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
-from pathlib import Path
 from typing import Any
 
 from stopgrad.data.sources.labels.label_studio import flattened
+from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError
 
 Row = tuple[int, list[str]]
@@ -29,7 +29,7 @@ LOOKED_AT = 200
 """Number of rows from which the separator and the header are found."""
 
 
-def read_bytes(path: Path) -> bytes:
+def read_bytes(path: Place) -> bytes:
     """Return the content of a file; `UsageError` says why it cannot be read."""
     try:
         return path.read_bytes()
@@ -37,7 +37,7 @@ def read_bytes(path: Path) -> bytes:
         raise UsageError(error.strerror or str(error)) from error
 
 
-def read_text(path: Path, expected: Iterable[str]) -> tuple[str, str | None]:
+def read_text(path: Place, expected: Iterable[str]) -> tuple[str, str | None]:
     """Return the text of a file, and its encoding if that had to be guessed.
 
     Of the encodings that a file does not declare, the one is taken that gives most of the ``expected`` names.

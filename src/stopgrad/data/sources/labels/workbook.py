@@ -1,18 +1,18 @@
 """Read the sheets of Excel and OpenDocument workbooks, by python-calamine."""
 
 import io
-from pathlib import Path
 from typing import Any
 
 from stopgrad.data.sources.decoding.failures import raise_if_machine
 from stopgrad.data.sources.labels.spreadsheet import Row, clean, read_bytes
+from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError, first_line, require
 
 SUFFIXES = frozenset({".xlsx", ".xlsm", ".xlsb", ".xls", ".ods"})
 _MAGIC = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 
 
-def read_sheets(path: Path) -> dict[str, list[Row]] | None:
+def read_sheets(path: Place) -> dict[str, list[Row]] | None:
     """Return the rows of each visible sheet that has any; None if the content is no workbook.
 
     Raises:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from stopgrad.data.sources.ahead import announced
 from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped
 from stopgrad.data.sources.caches.file_checks import read_cache, write_cache
 from stopgrad.data.sources.decoding.decode import UnreadableImage, printable, read_image
@@ -15,6 +16,7 @@ from stopgrad.data.sources.parts import Files, Skipped, held_out_count
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.splits.holdout import by_permutation, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, UNUSED, Partition
+from stopgrad.data.sources.storage import resolved, stamp_of
 
 _FIRST = {".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp"}
 _SUFFIXES = {1: _FIRST, 2: _FIRST | {".avif", ".gif", ".heic", ".heif", ".hif"}}
@@ -47,13 +49,15 @@ def without_damaged(found: Found, settings: DataSettings) -> Found:
             return True
         return False
 
-    key, state = os.path.realpath(store.place), hashlib.sha256()
+    key, state = str(resolved(store.place)), hashlib.sha256()
     for row in rows:
-        changed = os.stat(store.open(row)).st_mtime_ns if isinstance(store, Files) else None
+        changed = stamp_of(store.open(row)).modified if isinstance(store, Files) else None
         state.update(repr((row, store.name(row), changed)).encode())
     known = read_cache("damaged", key)
     if str(known.get("state")) != state.hexdigest():
-        bad = np.array(list(in_parallel(is_damaged, rows, "Checking images", settings.workers)), bool)
+        bad = np.array(
+            list(in_parallel(announced(is_damaged, store), rows, "Checking images", settings.workers)), bool
+        )
         known = {"state": np.array(state.hexdigest()), "rows": np.array(rows, np.int64)[bad]}
         write_cache("damaged", key, known)
     return replace(

@@ -5,6 +5,7 @@ import os
 import unicodedata
 import zlib
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import numpy as np
 
+from stopgrad.data.sources.ahead import announced
 from stopgrad.data.sources.assemble import Found
 from stopgrad.data.sources.caches.file_checks import Ints, Store
 from stopgrad.data.sources.decoding.failures import (
@@ -24,10 +26,11 @@ from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.splits.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, Partition, split_by_row
+from stopgrad.data.sources.storage import Place, in_bucket, open_file
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.sources.tiles.scan import digest_at
 from stopgrad.data.sources.tiles.store import Tiles
-from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError
 from stopgrad.files import write_text
 from stopgrad.stored.formats import SPLITS
 
@@ -71,7 +74,7 @@ class Kept:
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise UsageError(f"{path}: damaged; restore it, or delete it to draw the splits again") from error
 
-    def lies_in(self, root: Path, reading: Reading | None = None) -> bool:
+    def lies_in(self, root: Place, reading: Reading | None = None) -> bool:
         """Whether a folder holds these images: most of a sample of them, under the same names."""
         sample = range(0, len(self.ids), max(1, len(self.ids) // _COMPARED))
 
@@ -80,7 +83,9 @@ class Kept:
             return any(_of_id(root, name, reading) == self.checksums[i] for name in names)
 
         in_order = sorted(sample, key=self.ids.__getitem__)  # the tiles of a scene come together
-        return 2 * sum(map(is_there, in_order)) > len(sample)
+        with ThreadPoolExecutor(_COMPARED) as pool:  # requests mostly wait, but scenes need much memory
+            each = pool.map if in_bucket(root) and not getattr(reading, "tile", None) else map
+            return 2 * sum(each(is_there, in_order)) > len(sample)
 
     def rows_in(self, found: Found) -> Ints:
         """Return the row of each image among those that were found now, or -1."""
@@ -193,13 +198,15 @@ def checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
         return store.digests[rows]
     if not isinstance(store, Files):
         return np.zeros(len(rows), np.int64)
-    sums = shared_map(partial(_of_row, store), rows.tolist(), "Computing checksums", workers)
+    sums = shared_map(
+        announced(partial(_of_row, store), store, _middle), rows.tolist(), "Computing checksums", workers
+    )
     return np.fromiter(sums, np.int64)
 
 
-def _of_id(root: Path, name: str, reading: Reading | None) -> int:
+def _of_id(root: Place, name: str, reading: Reading | None) -> int:
     if (tile := parsed(name)) is None:
-        return _of_image(str(root / name), reading)
+        return _of_image(root / name, reading)
     path = str(root / tile[0])
     return digest_at(reading.files_of(path) if reading else [path], *tile[1:])
 
@@ -210,18 +217,27 @@ def _of_row(store: Files, row: int) -> int:
     return checksum
 
 
-def _of_image(path: str, reading: Reading | None) -> int:
-    sums = [_checksum(file) for file in (reading.files_of(path) if reading else [path])]
+def _of_image(path: str | Place, reading: Reading | None) -> int:
+    files = reading.files_of(str(path)) if reading else [str(path)]
+    sums = [_checksum(type(path)(file)) for file in files]  # a `Url` does not rely on an earlier listing
     return -1 if min(sums) < 0 else sum(place * own for place, own in enumerate(sums, 1))
 
 
-def _checksum(path: str | Path) -> int:
+def _middle(size: int) -> list[tuple[int, int]]:
+    """Return the range that the checksum of a file covers."""
+    start = max(0, size - CHECKED) // 2
+    return [(start, start + CHECKED)]
+
+
+def _checksum(path: str | Place) -> int:
     """Return -1 for a file that is missing or forbidden; `ReadFailure` if its disk fails."""
     try:
-        with open(path, "rb", buffering=0) as file:
-            size = os.fstat(file.fileno()).st_size
-            file.seek(max(0, size - CHECKED) // 2)
+        with open_file(path) as file:
+            size = file.seek(0, os.SEEK_END)
+            file.seek(_middle(size)[0][0])
             return zlib.crc32(file.read(CHECKED), size % 2**32)
+    except (FileGone, FileForbidden):
+        return -1
     except OSError as error:
         if not isinstance(error, FileNotFoundError | NotADirectoryError | PermissionError):
             raise_if_machine(error, path)

@@ -11,7 +11,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage, decoding, ope
 from stopgrad.data.sources.decoding.failures import watched
 from stopgrad.data.sources.decoding.formats import arrays, channel_files, dicom, tiff
 from stopgrad.data.sources.decoding.formats.raster import Raster, Values, check_size
-from stopgrad.data.sources.places import stamp_of
+from stopgrad.data.sources.storage import stamp_of
 from stopgrad.data.sources.tiles.recent import RECENT
 from stopgrad.data.sources.tiles.windows import Windows, npy_windows, tiff_windows
 from stopgrad.errors import ReadFailure

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import IO, NamedTuple
+from typing import IO, NamedTuple, cast
 
 from stopgrad.data.sources.buckets.clients import LIBRARIES, Object
 from stopgrad.data.sources.buckets.listing import listed
@@ -93,13 +93,13 @@ def stamp_of(path: str | Place) -> Stamp:
 
 
 def open_raw(path: str | Place) -> io.RawIOBase:
-    """Do `open_file` without a buffer. A read may return fewer bytes than were asked for."""
+    """Do `open_file` without a buffer."""
     return ObjectFile(_object(path)) if in_bucket(path) else open(str(path), "rb", buffering=0)
 
 
 def open_file(path: str | Place) -> IO[bytes]:
     """Open a file for reading at any position. The errors are those of `stamp_of`."""
-    return io.BufferedReader(open_raw(path)) if in_bucket(path) else open(str(path), "rb")
+    return cast(IO[bytes], open_raw(path)) if in_bucket(path) else open(str(path), "rb")
 
 
 def local_copy(place: Place) -> Path:
