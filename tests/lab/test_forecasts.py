@@ -13,6 +13,7 @@ from stopgrad.lab.ledger.features.cache import Features, Labelled
 from stopgrad.lab.ledger.forecasts import __main__ as command
 from stopgrad.lab.ledger.forecasts import design, normalised
 from stopgrad.lab.ledger.forecasts.stacked import train_together
+from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.page import __main__ as page
 from stopgrad.lab.page.theory_vs_runs import record
 
@@ -80,6 +81,21 @@ def test_the_command_stores_forecasts_and_outcomes_once(tmp_path, monkeypatch, c
     scale.images = "others"
     assert command.main(arguments) == 2
     assert "other images" in capsys.readouterr().err
+
+
+def test_the_equations_of_a_normalised_loss_forecast_no_collapse_by_weight_decay(tmp_path):
+    settings = merge(normalised.trial_of(32, None, tmp_path).arguments["settings"], {"epochs": 1})
+    result = normalised.compared(
+        settings, [{"target": "same", "optimizer": {"lr": 0.2, "weight_decay": 0.05}}]
+    )
+    assert design.tally_of(result).false_alarms == 1
+    assert design.tally_of(result, "normalised") == Tally(runs=1)
+
+
+def test_scores_leave_out_runs_without_a_forecast():
+    said = {"theory.rank": [1, 2, 8, None], "theory.collapsed": [1, 1, 0, None]}
+    measured = {"z.effective_rank": [5, 7, 2, 1], "z.collapsed": [0, 0, 1, 1]}
+    assert record.scores(Result({}, said | measured), "theory") == ("2", "1", "-0.50", "5.0")
 
 
 def test_the_shipped_record_is_what_the_stored_trials_on_features_give(monkeypatch):

@@ -204,25 +204,50 @@ def predict(
         str | None, typer.Option(help="euclidean, to use it instead of the method's own distance.")
     ] = None,
     steps: Annotated[int | None, typer.Option(help="Number of training steps, >= 1.")] = None,
+    batch_size: Annotated[
+        int | None, typer.Option(help="Images in a step, >= 1. A normalised loss needs it, and --steps.")
+    ] = None,
     as_json: Json = False,
 ) -> None:
     """Predict whether one linear layer collapses with a method, on given data.
 
-    If it does, also prints why, and which setting prevents it. A table says how often the theory was right
-    for such methods, from one linear layer to deep networks.
+    If it does, also prints why, and which setting prevents it. For a normalised loss, prints the final
+    effective rank instead. A table says how often the theory was right for such methods, from one linear
+    layer to deep networks.
     """
     from stopgrad.catalog import lookup
     from stopgrad.diagnostics.theory_record import record_of
     from stopgrad.theory.predict import DataStatistics, run
 
     statistics = DataStatistics(_numbers("--l-d", l_d), _numbers("--l-s", l_s))
-    result = run(method, statistics, lr=lr, alpha_p=alpha_p, eta=eta, ema=ema, distance=distance, steps=steps)
+    result = run(
+        method,
+        statistics,
+        lr=lr,
+        alpha_p=alpha_p,
+        eta=eta,
+        ema=ema,
+        distance=distance,
+        steps=steps,
+        batch_size=batch_size,
+    )
     parts = lookup(method).method.model_dump(mode="json")
     record = record_of(parts if distance is None else parts | {"distance": {"kind": distance}})
     result["record"] = record and record.to_dict()
     if not result["closed_form"]:
         show(result, as_json, [f"no prediction: {result['reason']}", "", *_record(result)])
         return
+    show(result, as_json, [*_outcome(result), *result["notes"], "", *_record(result)])
+
+
+def _outcome(result: dict[str, Any]) -> list[str]:
+    """Return the lines on how a predicted run ends."""
+    if "rank" in result:
+        return [
+            f"collapses       {'yes' if result['collapses'] else 'no'}",
+            f"effective rank  {result['rank']:.1f} of {len(result['variances'])}",
+            f"variances       {', '.join(f'{variance:.3g}' for variance in result['variances'])}",
+        ]
     lines = [f"collapses  {'yes, by ' + str(result['cause']) if result['collapses'] else 'no'}"]
     lines += [f"remedy     {name} = {value}" for name, value in result["remedy"].items()]
     lines += [
@@ -230,7 +255,7 @@ def predict(
         f"{'survives' if mode['survives'] else 'dies'}, p {mode['p']:.4g}, s {mode['s']:.4g}"
         for mode in result["modes"]
     ]
-    show(result, as_json, [*lines, *result["notes"], "", *_record(result)])
+    return lines
 
 
 def _record(result: dict[str, Any]) -> list[str]:
@@ -243,7 +268,8 @@ def _record(result: dict[str, Any]) -> list[str]:
     rows = [HEAD, *record.rows()]
     first, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
     table = ["  ".join([name.ljust(first), *map(str.rjust, cells, widths)]) for name, *cells in rows]
-    scope = "This forecast is for the first row only. " if result["closed_form"] else ""
+    row = "second" if "rank" in result else "first"
+    scope = f"This forecast is for the {row} row only. " if result["closed_form"] else ""
     return [f"{scope}The theory's record for such methods:", *table, LEGEND, record.of_deep_networks()]
 
 

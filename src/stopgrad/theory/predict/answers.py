@@ -88,6 +88,7 @@ class RankPrediction:
 
     Attributes:
         collapses: whether ``rank`` is below the limit at which `stopgrad.diagnostics.judge` finds a collapse.
+            False does not rule one out, because the rank tends to be too high.
         rank: effective rank of z, from 1 to the number of modes.
         variances: variance of z in each mode.
         notes, record: see `Prediction`.

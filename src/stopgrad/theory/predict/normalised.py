@@ -64,7 +64,7 @@ MAX_STEPS = 1_000_000
 NOTE = (
     "With a normalised loss, modes compete: the larger lr * eta / batch size, the fewer survive. The theory "
     "assumes one linear layer without bias, an output for each mode, and plain SGD. It tends to overestimate "
-    "the rank, and is rough if only a few modes are alive."
+    "the rank, most of all if few modes are alive, and so misses collapses."
 )
 
 

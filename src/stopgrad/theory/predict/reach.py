@@ -68,6 +68,8 @@ def _beyond_predictor(method: Method) -> str | None:
 def _beyond_distance(method: Method) -> str | None:
     if isinstance(method.distance, Euclidean):
         return None
+    if _has_normalised_equations(method):
+        return f"'{method.distance.kind}' needs --batch-size and --steps; in Python, call predict_rank"
     return f"the theory covers 'euclidean', but not '{method.distance.kind}'"
 
 
