@@ -3,14 +3,41 @@
 import json
 from itertools import count
 
+import pytest
+
 from stopgrad import jobs, selftest
+from stopgrad.adaptation import plan
+from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.data.batches import Batches
+from stopgrad.embedding.compute import Rounds
 from stopgrad.training.muon import Muon
+
+
+def only(monkeypatch, *names):
+    monkeypatch.setattr(selftest, "LIMITS", {name: selftest.LIMITS[name] for name in names})
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("faulty", ["adapt", "embed"])
+def test_adapt_and_embed_fail_only_for_their_own_fault(faulty, monkeypatch, quick_probes):
+    add, calls, embed = PairSums.add, count(), Rounds._embed
+    only(monkeypatch, "adapt", "embed")
+    monkeypatch.setattr(selftest, "IMAGES", 60)
+    monkeypatch.setattr(plan, "SAMPLE", 30)
+    if faulty == "adapt":  # on the first device, the views after the sample belong to other images
+        monkeypatch.setattr(
+            PairSums, "add", lambda sums, x, *more: add(sums, x.roll(int(not next(calls)), 0), *more)
+        )
+    else:
+        monkeypatch.setattr(Rounds, "_embed", lambda *given: 1.05 * embed(*given))
+    for name, check in selftest.selftest()["checks"].items():
+        assert check["passed"] == (check["difference"] < 1e-3) == (name != faulty), check
 
 
 def test_faults_are_found(stopgrad, monkeypatch, quick_probes):
     order, epochs, load = Batches.order, count(), jobs.load_encoder
     monkeypatch.setattr(selftest, "SIDE", 16)
+    only(monkeypatch, "steps", "resume", "export")
     # other images on the first device, a lost momentum, and an export in the wrong mode
     monkeypatch.setattr(Batches, "order", lambda self, epoch: order(self, epoch + (next(epochs) == 0)))
     monkeypatch.setattr(Muon, "load_state_dict", lambda *_: None)
@@ -27,6 +54,7 @@ def test_an_error_of_the_device_is_part_of_the_result(stopgrad, monkeypatch):
         raise RuntimeError("no kernel image is available")
 
     monkeypatch.setattr(selftest.Session, "open", fails)
+    monkeypatch.setattr(selftest.adaptation, "run", fails)
     ended = stopgrad("selftest")
     assert ended.status == 1
     assert "FAILED export: no kernel image is available" in ended.out

@@ -1,6 +1,7 @@
 """`stopgrad selftest`: check a device against the CPU, on drawn images in a temporary folder."""
 
 import platform
+import shutil
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
@@ -14,6 +15,9 @@ import numpy as np
 import torch
 
 from stopgrad import jobs
+from stopgrad.adaptation import pipeline as adaptation
+from stopgrad.adaptation import plan
+from stopgrad.config.adapt import validate_adapt
 from stopgrad.config.machine import describe_device, resolve_device
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
@@ -30,17 +34,21 @@ from stopgrad.version import VERSION
 
 PACKAGES = ("torch", "torchvision", "timm", "lightning-fabric", "numpy", "pillow")
 IMAGES, SIDE, STEPS = 160, 32, 3
-LIMITS = {"steps": 0.02, "resume": 0.1, "export": 0.01}
+SOURCES = ("test_resnet", "test_vit")
+"""Tiny networks of timm that `adapt` is tried with. Their weights are random, so nothing is downloaded."""
+LIMITS = {"steps": 0.02, "resume": 0.1, "export": 0.01, "adapt": 0.05, "embed": 0.02}
 """Largest accepted differences. GPUs round convolutions to about three digits, and sum in a varying order."""
 COMPARED = {
     "steps": "the losses differ from the CPU's",
     "resume": "the step after a checkpoint differs from that without a break",
     "export": "the exported encoder on the CPU differs from embed",
+    "adapt": "the similarities of the adapted vectors differ from the CPU's",
+    "embed": "the vectors of an adapted encoder differ from the CPU's",
 }
 
 
 def selftest(device: str = "auto") -> dict[str, Any]:
-    """Check training steps, resuming and exporting on a device, and return what a bug report needs.
+    """Check training steps, resuming, exporting, `adapt` and `embed` on a device, for a bug report.
 
     Returns:
         ``passed``, ``versions``, ``device`` (lines of text), ``images_per_second`` by device, and ``checks``:
@@ -129,18 +137,61 @@ class _Trial:
 
     def export(self) -> float:
         """Run the default recipe from start to end, and embed the images in two ways."""
-        folder, images, out = RunFolder(self.place / "run"), self.place / "images", self.place / "vectors.npz"
+        folder = RunFolder(self.place / "run")
         run(self._settings(self.device), folder.path, show_progress=False)
-        jobs.embed(folder.path, out, images, device=self.device, quiet=True)
-        encoder = jobs.load_encoder(folder.exported)
-        with np.load(out) as found, torch.no_grad():
-            expected = encoder(torch.stack([encoder.transform(images / name) for name in found["ids"]]))
-            return _relative(torch.from_numpy(found["vectors"]), expected)
+        return _relative(self._embedded(folder), self._exported(folder))
+
+    def adapt(self) -> float:
+        """Adapt on both devices. Modes of equal strength may be rotated, so similarities are compared."""
+        found = self._exported(self._adapted("adapted", self.device))
+        expected = self._exported(self._adapted("reference", "cpu"))
+        return _relative(found @ found.T, expected @ expected.T)
+
+    def embed(self) -> float:
+        """Embed the images with the encoder that the CPU has adapted."""
+        folder = self._adapted("reference", "cpu")
+        shutil.rmtree(folder.known_vectors, ignore_errors=True)  # or no image would reach the device
+        return _relative(self._embedded(folder), self._exported(folder))
 
     def speed(self, device: str) -> float:
         """Return the images per second of the default recipe."""
         settings = self._settings(device, batch_size=64)
         return settings.batch_size / self._trainer(settings).pace()
+
+    def _adapted(self, name: str, device: str) -> RunFolder:
+        """Adapt, unless the run is there. It has more views than the sample holds."""
+        sources: list[dict[str, Any]] = []
+        for network in SOURCES:
+            torch.manual_seed(0)
+            model = require("timm", "vision").create_model(network)
+            torch.save(model.state_dict(), file := self.place / f"{network}.pt")
+            normalisation = {key: model.pretrained_cfg[key] for key in ("mean", "std")}
+            sources.append({"weights": str(file), "model": f"timm/{network}", "size": 32, **normalisation})
+        given = {
+            "data": {"name": str(self.place / "images")},
+            "sources": [*sources, {"weights": "patches", "size": 32}],
+            "images": IMAGES // 2,
+            "views": plan.SAMPLE // (IMAGES // 2) + 1,
+            "ignore": (),
+            "choose_by": "rule",
+            "device": device,
+        }
+        adaptation.run(validate_adapt(given), folder := RunFolder(self.place / name), None)
+        return folder
+
+    def _embedded(self, folder: RunFolder) -> torch.Tensor:
+        """Return the vectors that `embed` computes on the device."""
+        out = folder.path / "vectors.npz"
+        jobs.embed(folder.path, out, self.place / "images", device=self.device, quiet=True)
+        with np.load(out) as found:
+            return torch.from_numpy(found["vectors"])
+
+    @torch.no_grad()
+    def _exported(self, folder: RunFolder) -> torch.Tensor:
+        """Return the vectors of the exported encoder on the CPU."""
+        encoder, files = jobs.load_encoder(folder.exported), sorted(self.place.glob("images/*/*.png"))
+        vectors: torch.Tensor = encoder(torch.stack([encoder.transform(file) for file in files]))
+        return vectors
 
     def _settings(self, device: str, **changes: Any) -> RunSettings:
         given = {

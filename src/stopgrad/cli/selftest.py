@@ -16,7 +16,7 @@ def selftest(
 ) -> None:
     """Check your device against the CPU.
 
-    It trains a few steps, resumes and exports. Add the output to a bug report.
+    It trains a few steps, resumes, exports, adapts and embeds. Add the output to a bug report.
     """
     with at_work(quiet=True):
         from stopgrad.selftest import selftest
