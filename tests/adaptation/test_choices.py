@@ -9,7 +9,7 @@ import torch
 from stopgrad.adaptation import rule
 from stopgrad.adaptation.choice import choose, usual
 from stopgrad.adaptation.head import Sample
-from stopgrad.adaptation.plan import Plan
+from stopgrad.adaptation.plan import Overhead, Plan
 from stopgrad.adaptation.sources import Found, find_sources, fit_patches, look
 from stopgrad.config.adapt import AdaptSettings, SourceSettings
 from stopgrad.data.sources import ArrayPart
@@ -103,6 +103,15 @@ def test_more_time_buys_the_published_size_then_images_then_views():
 def test_a_focus_needs_the_published_network_to_see_the_rest(settings):
     plan = replace(planned(None, **settings), focus=(20, 20, 20, 20))
     assert any(plan.settings.focus) == (not settings)
+
+
+def test_the_plan_counts_the_work_outside_the_networks():
+    free = planned(7200, train=10**7, pace=1e-4)
+    costly = replace(free, overhead=Overhead(splits=600, image=0.001, view=0.002, kept=0.003))
+    assert free.images > 100_000
+    assert costly.seconds - free.seconds == pytest.approx(600 + 0.003 * free.images + 300)
+    assert costly.finishing - free.finishing == pytest.approx(300)
+    assert costly.fitted(True).images < 0.8 * free.images
 
 
 def test_without_a_limit_the_speed_decides_nothing():

@@ -1,7 +1,11 @@
 """Blocks, stops and processes do not change the encoder."""
 
+import os
 import shutil
 import signal
+import socket
+import subprocess
+import sys
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -56,6 +60,48 @@ def test_two_processes_equal_one(launcher, alone, stripes, tmp_path, forks):
         program, "adapt", "--config", alone / "config.yaml", "--out", tmp_path, launcher=launcher, world=2
     )
     torch.testing.assert_close(vectors(tmp_path, stripes), vectors(alone, stripes), atol=1e-3, rtol=0)
+
+
+@pytest.fixture
+def start_node(alone, tmp_path):
+    """Starts a torchrun with its own cache, as one of two nodes on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    started = []
+
+    def start(name):
+        command = [
+            *(sys.executable, "-m", "torch.distributed.run", "--nnodes=2", "--max-restarts=6"),
+            *("--rdzv-backend=c10d", f"--rdzv-endpoint=127.0.0.1:{port}", "--local-addr=127.0.0.1"),
+            f"--rdzv-conf=is_host={name == 'first'}",
+            *(Path(__file__).with_name("dying_node.py"), name, alone / "config.yaml"),
+        ]
+        variables = {
+            "TORCH_DISABLE_SHARE_RDZV_TCP_STORE": "1",
+            "GLOO_SOCKET_IFNAME": "lo",
+            "XDG_CACHE_HOME": str(tmp_path / name),
+        }
+        started.append(subprocess.Popen(command, cwd=tmp_path, env=os.environ | variables))
+        return started[-1]
+
+    yield start
+    for node in started:
+        node.terminate()
+        node.wait()
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="names Linux's loopback interface")
+def test_two_nodes_equal_one_process_although_one_is_killed(start_node, alone, stripes, tmp_path, embedding):
+    first = start_node("first")
+    for status in (-signal.SIGKILL, -signal.SIGKILL, 0):
+        assert start_node("second").wait(400) == status
+    assert first.wait(400) == 0
+    found = torch.from_numpy(embedding(tmp_path / "v.npz")["vectors"])
+    torch.testing.assert_close(found, vectors(alone, stripes), atol=1e-3, rtol=0)
+    for command, needed, in_a_round in (("adapt", 6, 2), ("embed", 90, 18)):
+        begun = (tmp_path / f"{command}.log").read_text(encoding="utf-8").split()
+        assert needed < len(begun) <= needed + in_a_round  # only the round of the kill is repeated
 
 
 def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sources, tmp_path, monkeypatch):

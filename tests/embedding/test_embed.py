@@ -18,6 +18,8 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.data import loaders
 from stopgrad.data.sources import DataSettings, FilePart, load_dataset
+from stopgrad.data.sources.finding.huggingface import Splits
+from stopgrad.data.sources.finding.webdataset import Shards
 from stopgrad.embedding import compute, pipeline
 from stopgrad.embedding.known import keep_vectors
 from stopgrad.errors import UsageError
@@ -310,12 +312,13 @@ def test_an_output_with_more_or_other_images_is_kept(out, data, run, embed, capl
 
 
 @pytest.mark.parametrize("data", [None, "folder:photos", "webdataset:shards"])
-def test_one_part_is_named_and_all_can_be_chosen(data, run, embedding, monkeypatch):
+def test_one_part_is_named_and_all_can_be_chosen(data, run, embedding, monkeypatch, caplog):
     monkeypatch.setattr(compute, "batch_size", lambda _: 256)
     os.mkdir("shards")
     with tarfile.open("shards/0.tar", "w") as shard:
         shard.add("photos")
     one = sg.embed(run, "test.npz", data)
+    assert (f"the test part ({one['images']} of 20)" in caplog.text) == bool(data)
     assert one["part"] == "test"
     assert "only the images of the test part" in one["notes"][-1]
     count = sg.embed(run, "all.npz", data, part="all")["images"]
@@ -433,3 +436,74 @@ def test_processes_that_do_not_share_a_task_do_not_disturb_each_other(forks, run
     assert (status, sorted(out.split())) == (0, ["0", "20"]), err
     check("first.npz")
     check("both.npz")
+
+
+def pack(kind):
+    """Write the photos as shards, or as a data set of Hugging Face; return its name."""
+    if kind == "hf":
+        library = pytest.importorskip("datasets")
+        images = {"image": [file.read_bytes() for file in sorted(Path("photos").glob("*/*"))]}
+        library.Dataset.from_dict(images).cast_column("image", library.Image()).save_to_disk("packed")
+    else:
+        os.makedirs("packed", exist_ok=True)
+        for name in "ab":
+            with tarfile.open(f"packed/{name}.tar", "w") as shard:
+                shard.add(f"photos/{name}")
+    return f"{kind}:packed"
+
+
+@posix
+@pytest.mark.parametrize(("kind", "store"), [("webdataset", Shards), ("hf", Splits)])
+def test_packed_images_are_read_only_after_a_change(kind, store, embed, photos, draw, monkeypatch):
+    assert embed("v.npz", data=pack(kind), part="all") == 20
+    Image.fromarray(draw(20, 24, 100)).save(photos / "a/04.bmp")
+    assert embed("v.npz", data=(data := pack(kind)), part="all") == 1
+    monkeypatch.delattr(store, "open")
+    assert embed("v.npz", data=data, part="all") == 0
+    embed("files.npz")
+    np.testing.assert_allclose(np.load("v.npz")["vectors"], np.load("files.npz")["vectors"], atol=1e-5)
+
+
+COUNTING = """
+import functools, os
+from stopgrad import cli
+from stopgrad.data.sources import FilePart, assemble, sharing
+from stopgrad.data.sources.caches import file_checks
+from stopgrad.embedding import keys
+from stopgrad.errors import ReadFailure
+
+def count(owner, name):
+    @functools.wraps(real := getattr(owner, name))
+    def counted(*given):
+        if (call := f"<{name} {os.environ['SLURM_PROCID']}>") == os.environ["FAILING"]:
+            raise ReadFailure("the disk is gone")
+        os.write(2, call.encode())
+        return real(*given)
+    setattr(owner, name, counted)
+
+sharing.AT_ONCE = 4
+for step in ((assemble.Found, "settled"), (file_checks, "_look"), (keys, "_key"), (FilePart, "decode")):
+    count(*step)
+cli.main()
+"""
+
+
+@posix
+@pytest.mark.parametrize(("shards", "failing"), [(False, ""), (True, ""), (False, "<_key 1>")])
+def test_under_srun_one_task_lists_and_all_share_the_rest(shards, failing, forks, run, embed, tmp_path):
+    (script := tmp_path / "counting.py").write_text(COUNTING, encoding="utf-8")
+    data = pack("webdataset") if shards else "photos"
+    command = (script, "embed", run, "--data", data, "--part", "all", "--out", "v.npz")
+    status, _, err = forks.start(*command, launcher="srun", world=2, FAILING=failing).wait()
+    assert status == 0, err
+    wanted = {
+        "settled": [1, 0],
+        "_look": [10, 10],
+        "_key": [20, 0] if failing else [10, 10],
+        "decode": [10, 10],
+    }
+    assert {name: [err.count(f"<{name} {rank}>") for rank in (0, 1)] for name in wanted} == wanted
+    embed("alone.npz")
+    np.testing.assert_allclose(np.load("v.npz")["vectors"], np.load("alone.npz")["vectors"], atol=1e-5)
+    status, _, err = forks.start(*command, launcher="srun", world=2, FAILING="<_key 0>").wait()
+    assert (status, "the disk is gone" in err, "Traceback" in err) == (2, True, False), err

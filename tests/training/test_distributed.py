@@ -20,7 +20,7 @@ from lightning_fabric.plugins.environments import (
 from stopgrad import jobs
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.run import Run, RunFolder
-from stopgrad.runs.processes import cluster, launch, peers, restartable
+from stopgrad.runs.processes import cluster, has_peers, launch, peers, restartable
 
 SMALL = [
     "--data",
@@ -246,6 +246,14 @@ def test_what_srun_did_not_start_trains_alone(change, variables):
     """A batch script has its job's variables, but is no step of it."""
     variables({name: value for name, value in SRUN.items() if name != change})
     assert isinstance(cluster(), LightningEnvironment)
+
+
+@pytest.mark.parametrize(("layout", "shares"), [("4(x2)", True), ("8", True), ("5,3", False)])
+def test_the_tasks_of_a_plain_srun_share_the_work_if_nodes_are_alike(layout, shares, variables, monkeypatch):
+    variables({**SRUN, "SLURM_STEP_TASKS_PER_NODE": layout})
+    monkeypatch.delenv("SLURM_NTASKS_PER_NODE")
+    assert has_peers("cpu") == shares
+    assert os.environ.get("SLURM_NTASKS_PER_NODE") == (layout[0] if shares else None)
 
 
 def test_a_shell_of_srun_trains_alone(variables):

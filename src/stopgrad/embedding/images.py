@@ -58,7 +58,9 @@ class Images:
         part = "test" if asked is None else asked
         if part not in (*PARTS, "all"):
             raise unknown("part", part, [*PARTS, "all"])
-        if (named and not is_data_set(settings.name)) or (part == "all" and folder_of(settings)):
+        kind = settings.name.partition(":")[0]
+        listed = folder_of(settings) or kind == "webdataset" or (kind == "hf" and not settings.streaming)
+        if (named and not is_data_set(settings.name)) or (part == "all" and listed):
             return cls._of_files(settings)
         dataset = load_dataset(settings, in_memory=False)
         if part == "all":

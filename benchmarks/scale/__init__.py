@@ -1,0 +1,1 @@
+"""What `adapt` and `embed` cost for very many images."""
