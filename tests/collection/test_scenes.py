@@ -123,6 +123,20 @@ def test_classify_draws_the_classes_of_a_scene(run, scenes, stopgrad):
     assert np.asarray(overview).argmax(2).ravel()[:COUNT].tolist() == [0, 1, 2] * 45
 
 
+def test_the_map_paints_each_pixel_once_where_tiles_overlap(run, scenes):
+    Path("cut").mkdir()
+    tifffile.imwrite("cut/north.tif", tifffile.imread(scenes / "north.tif")[:95, :270])
+    sg.classify(run, "c.csv", "cut", labels=table(KINDS * 2), tile=SIDE, quiet=True)
+    times = np.zeros((120, 280), int)
+    for box in re.findall(
+        r"M(\d+) (\d+)H(\d+)V(\d+)", Path("c-maps/north.tif.svg").read_text(encoding="utf-8")
+    ):
+        left, top, right, bottom = map(int, box)
+        times[top:bottom, left:right] += 1
+    assert times[:95, :270].all()
+    assert times.sum() == 95 * 270
+
+
 def test_classify_draws_measurements(run, scenes):
     values = table([number % 3 + number / 1000 for number in range(30)])
     sg.classify(run, "values.csv", scenes, labels=values, tile=SIDE, quiet=True)

@@ -13,7 +13,8 @@ from stopgrad.data.sources import DataSettings, load_all, load_dataset
 from stopgrad.data.sources.decoding.decode import read_image
 from stopgrad.data.sources.decoding.formats import raster, tiff
 from stopgrad.data.sources.parts import summarise
-from stopgrad.data.sources.tiles import cutting, recent, scan, scene
+from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
+from stopgrad.data.sources.tiles import cutting, recent, scan, scene, windows
 from stopgrad.data.sources.tiles.grid import file_of, parsed
 from stopgrad.errors import ReadFailure, UsageError
 
@@ -222,6 +223,28 @@ def test_shuffled_tiles_do_not_decode_their_scenes_again(folder, monkeypatch):
     monkeypatch.delattr(scene, "open_raster")
     for i, (name, x, y, size) in enumerate(map(parsed, train.ids)):
         np.testing.assert_array_equal(train[i][0], scenes[name][y : y + size, x : x + size])
+
+
+def test_a_pass_in_order_decodes_each_strip_once(folder, monkeypatch):
+    tifffile.imwrite(folder / "a.tif", noise(300, 1000), rowsperstrip=7, compression="zlib")
+    monkeypatch.setattr(recent, "BYTES", 1 << 15)
+    decoded, decode = [], windows._Segments._decoded
+    monkeypatch.setattr(
+        windows._Segments, "_decoded", lambda *given: decoded.append(given[2]) or decode(*given)
+    )
+    tiles(folder, 64, workers=0)
+    assert decoded == list(range(43))
+
+
+def test_resuming_names_a_changed_tile(folder, tmp_path):
+    tifffile.imwrite(folder / "a.tif", values := noise(H, W))
+    keep_splits(tmp_path / "splits.json", (before := tiles(folder)).partition)
+    with following(Kept.read(tmp_path / "splits.json"), exactly=True):
+        assert tiles(folder).split.tolist() == before.split.tolist()
+        values[30, 5] = 0
+        tifffile.imwrite(folder / "a.tif", values)
+        with pytest.raises(UsageError, match=r"1 image with other content \(a.tif/x0_y24_s24"):
+            tiles(folder)
 
 
 def test_only_recent_values_are_kept(monkeypatch):

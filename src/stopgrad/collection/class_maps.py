@@ -55,7 +55,7 @@ def draw_scenes(
     part = collection.part
     if not isinstance(part, FilePart) or (tiles := tiles_of(part)) is None:
         return None
-    legend, kinds = _by_class(answers, classes) if classes else _by_value(np.array(answers, float))
+    legend, kinds = _by_class(answers, sorted(classes)) if classes else _by_value(np.array(answers, float))
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
     folder, drawn = table.with_name(f"{table.stem}-maps"), None
     overviews = collection.source.loaded.folder.path / "vectors" / "scenes"

@@ -101,6 +101,8 @@ def classify(
             save_model(answers.model, saved, source.loaded)
         classes = answers.model.classes
         maps = draw_scenes(collection, answers.columns["class" if classes else "value"], classes, path)
+        if maps and any(answers.figures.get(key) for key in ("accuracy", "cross_validated", "error")):
+            notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))

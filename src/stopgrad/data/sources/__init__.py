@@ -27,7 +27,7 @@ from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.holdout import divide, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, Partition
 from stopgrad.data.sources.splits.patients import with_patients
-from stopgrad.data.sources.splits.scenes import with_scenes
+from stopgrad.data.sources.splits.scenes import BY_BLOCKS, with_scenes
 from stopgrad.data.sources.splits.splits_file import followed
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.standard.digits import load_digits
@@ -218,7 +218,8 @@ def load_all(settings: DataSettings) -> AllImages:
     found, partition, images = _whole(settings, in_memory=False)
     assert isinstance(images, FilePart)
     split = partition.split
-    partition = replace(partition, reading_notes=found.notes)
+    notes = tuple(note for note in found.notes if not note.startswith(BY_BLOCKS))
+    partition = replace(partition, reading_notes=notes)
     return AllImages(images, tuple(partition.names) or None, split[split >= 0], found.skipped, partition)
 
 

@@ -12,6 +12,7 @@ from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.data.sources.tiles.grid import tile_name
 from stopgrad.data.sources.tiles.store import Tiles
 
+BY_BLOCKS = "too few scenes to hold some out, so splits go by blocks"
 FEWEST_SCENES = 6
 BLOCKS, FEWEST_BLOCKS = 64, 12
 """Blocks are as large as they can be with this many of them. The second number is for few tiles."""
@@ -38,10 +39,7 @@ def with_scenes(found: Found, settings: DataSettings) -> Found:
         _, first, numbers = np.unique(_blocks(tiles, free, side), return_index=True, return_inverse=True)
         corners = zip(tiles.scene[free[first]], tiles.x[free[first]], tiles.y[free[first]], strict=True)
         names = [tile_name(tiles.files.name(at), x - x % side, y - y % side, side) for at, x, y in corners]
-        notes.append(
-            f"too few scenes to hold some out, so splits go by blocks of {side:,} pixels; an accuracy may be "
-            "lower on other scenes"
-        )
+        notes.append(f"{BY_BLOCKS} of {side:,} pixels; an accuracy may be lower on other scenes")
     group[free] = len(found.group_names) + numbers
     return replace(found, group=group, group_names=[*found.group_names, *names], notes=tuple(notes))
 
