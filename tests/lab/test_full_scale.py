@@ -98,19 +98,26 @@ def test_a_killed_command_resumes_to_the_same_weights(name, reproduce, ran, fork
     step = load_checkpoint(stopped.checkpoint)["step"]
     assert 0 < step < STEPS
 
-    planned, plan = {}, runner.plan
-    monkeypatch.setattr(runner, "plan", lambda *given: planned.update(plan(*given)) or planned)
-    if cluster is None:  # from here on, all trials run in this process
+    killed, whole = TrialStore(Path("killed")), TrialStore(Path("whole"))
+    resuming, plan = {}, runner.plan
+
+    def planned(*given):
+        """The cluster finishes the whole table. This process finishes only the killed trial, to save time."""
+        jobs = plan(*given)
+        resuming.update({i: job for i, job in jobs.items() if killed.key(job.trial) == stopped.path.name})
+        return resuming if cluster is None else jobs
+
+    monkeypatch.setattr(runner, "plan", planned)
+    if cluster is None:
         monkeypatch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
+        monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 5)
     with threadpool_limits(1):
         said = reproduce(*words, *FLAGS, "--store", "killed", "--json").json
-    (row,) = said["experiments"]
-    assert (said["failed"], row["missing"], len(said["runs"])) == ({}, 0, len(row["numbers"]))
+    assert (said["failed"], len(said["runs"])) == ({}, 1 if cluster is None else 4)
 
-    killed, whole = TrialStore(Path("killed")), TrialStore(Path("whole"))
-    (job,) = [job for job in planned.values() if killed.key(job.trial) == stopped.path.name]
+    (job,) = resuming.values()
     with threadpool_limits(1):  # the same trial without a break
-        assert runner.run({job.trial.identity: job}, whole).failed == {}
+        assert runner.run(resuming, whole).failed == {}
     assert killed.get(job.trial).result == whole.get(job.trial).result
     assert {"linear_probe", "linear_probe_ours"} <= killed.get(job.trial).result.numbers.keys()
     resumed, unbroken = (RunFolder(store.run_of(store.get(job.trial))) for store in (killed, whole))

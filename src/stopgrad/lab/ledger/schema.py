@@ -301,6 +301,8 @@ class Experiment:
         """
         if not self.trains:
             return self
+        if self.function is not None:  # it takes its own measures
+            scale = replace(scale, protocols={})
         rule, base = self.rule_at.get(scale.name, self.rule), scale.base(self.paper, self.id)
         if self.id in scale.without:
             rule = Unreachable(f"it needs more than the scale {scale.name} has; use --scale photographs")
@@ -319,7 +321,7 @@ class Experiment:
             arms_at={},
             scale=scale.name,
             images=scale.images,
-            linear=None if protocol is None or self.function else protocol.model_dump(),
+            linear=None if protocol is None else protocol.model_dump(),
         )
 
     def _changes_at(self, arm: Arm, base: Mapping[str, Any], short: bool) -> dict[str, Any]:

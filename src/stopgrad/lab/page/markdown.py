@@ -85,7 +85,7 @@ def _experiment(row: Row) -> Iterator[str]:
         yield _verdict(f"On {scale}", there)
     for heading, text in tables.notes(row).items():
         yield f"{heading}: {plain(text)}"
-    if len((arms := tables.arms(row)).head) > 1:
+    if len((arms := tables.arms(row)).head) > 1 and arms.rows:
         yield table(arms)
     yield _judged(tables.origin(row), row)
     for scale, there in row.elsewhere.items():
