@@ -278,6 +278,7 @@ def test_one_scene_is_split_by_blocks_that_share_no_pixel(folder):
     tifffile.imwrite(folder / "a.tif", noise(259, 261))
     found = tiles(folder, 8)
     assert "splits go by blocks of 32 pixels" in found.partition.notes[-1]
+    assert found.partition.groups == 64
     assert splits_by(found, lambda name: (parsed(name)[1] // 32, parsed(name)[2] // 32)) == 1
     covered = np.zeros((3, 259, 261), bool)
     for (_, x, y, _), split in zip(map(parsed, found.images.ids), found.split, strict=True):

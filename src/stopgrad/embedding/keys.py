@@ -18,6 +18,7 @@ from stopgrad.data.sources import ArrayPart, DataSettings, FilePart, Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.failures import raise_if_machine
+from stopgrad.data.sources.decoding.formats.raster import Raster
 from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import absolute, open_file, stamp_of
@@ -115,6 +116,7 @@ def _state(part: Part, i: int) -> bytes:
     try:
         with _reading(part.store.place):
             source = part.store.open(part.row(i))
+            assert not isinstance(source, Raster)  # a tile has a stamp
             return stamps([source]) if isinstance(source, str) else source.read()
     except UnreadableImage:  # it gets no vector
         return os.urandom(16)
