@@ -22,6 +22,8 @@ from stopgrad.evaluation.passes import drawn
 from stopgrad.runs.processes import launch
 
 SETTINGS = AdaptSettings()
+SIZE = 112
+"""The image size of the first source."""
 
 
 class Images(NamedTuple):
@@ -44,14 +46,17 @@ class Cached(NamedTuple):
     test: Images
     layout: list[tuple[str, tuple[str, ...], list[int]]]
     alignment: float
+    side: float
 
     def sample(self) -> Sample:
         """Return the training images as the solver takes them. It needs only the shapes of the networks."""
         sources = [
-            SimpleNamespace(family=family, name=SimpleNamespace(layers=layers), widths=widths.copy)
+            SimpleNamespace(family=family, name=SimpleNamespace(layers=layers, size=SIZE), widths=widths.copy)
             for family, layers, widths in self.layout
         ]
-        return Sample(sources, self.train.features, torch.arange(len(self.train.labels)), 0, self.alignment)
+        return Sample(
+            sources, self.train.features, torch.arange(len(self.train.labels)), 0, self.alignment, self.side
+        )
 
 
 def cached(folder: Path, work: Path) -> Cached:
@@ -74,7 +79,9 @@ def solved(sample: Sample, layers: Mixture = "mixed", source: int | None = None)
 def with_published(sample: Sample, head: Head) -> Head:
     """Return the head that a run without labels ends with, from the `solved` one."""
     published = sample.features[:, :1, sample.own]
-    top = joined(head(sample.features[:, 0]), published, sample.published_share(), SETTINGS.width)
+    top = joined(
+        head(sample.features[:, 0]), published, sample.published_share(), SETTINGS.width, sample.small
+    )
     return head.beside(sample.unchanged()).then(top)
 
 
@@ -94,4 +101,4 @@ def _computed(folder: Path, work: Path) -> tuple:
         groups = torch.tensor([names.index(name) for name in names])
         parts.append((features.of(part, rows, views), download, part.labels[rows], groups[rows]))
     layout = [(source.family, source.name.layers, source.widths()) for source in features.sources]
-    return (*parts, layout, traits.alignment)
+    return (*parts, layout, traits.alignment, traits.side)

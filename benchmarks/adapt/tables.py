@@ -9,7 +9,7 @@ import numpy as np
 
 from benchmarks.adapt.tasks import SHARES
 from benchmarks.harness import ROOT, markdown
-from stopgrad.adaptation.rule import HALF_TRUSTED
+from stopgrad.adaptation.share import Evidence
 from stopgrad.files import write_text
 
 PAGE = ROOT / "docs/measurements/adapt.md"
@@ -20,8 +20,8 @@ SETS = {
     "brains": "brain scans", "symptoms": "leaf lesions",
 }  # fmt: skip
 CHARTED, PRETRAINED = list(SETS)[:11], list(SETS)[:6]
-UNSEEN = ("imagenette", "nuclei", "brains", "symptoms")
-"""The sets on which no share of the published vector was tried before the rule was fixed."""
+UNSEEN = ("imagenette", "omniglot", "nuclei", "brains", "symptoms")
+"""The sets on which the constants of `share` and `joining` were not tuned."""
 HEADS = {
     "download": "download", "adapt": "**`adapt`**", "solved": "without the published vector",
     "layers": "joined layers, no head", "fast": "`--fast`", "patches": "offline",
@@ -74,9 +74,8 @@ def costs(results: Results) -> str:
 
 
 def gains(task: Results, ramp: Sequence[float]) -> np.ndarray:
-    """Interpolate a task's two gains for other values of `rule.PUBLISHED`."""
-    trusted = task["images"] / (task["images"] + HALF_TRUSTED)
-    share = 1 - trusted * (1 - np.interp(task["familiarity"], ramp[:2], ramp[2:]))
+    """Interpolate a task's two gains for other values of `share.SHARES`."""
+    share = Evidence(*task["evidence"]).share(shares=tuple(ramp))
     return (
         np.array([np.interp(share, SHARES, one) for one in np.transpose(task["shares"])]) - task["download"]
     )
@@ -84,7 +83,7 @@ def gains(task: Results, ramp: Sequence[float]) -> np.ndarray:
 
 def left_out(tasks: Results) -> list[np.ndarray]:
     """Return the gains of each set's tasks, with a ramp that is fitted on the other sets."""
-    ramps = list(product((0.1, 0.25, 0.4), (0.45, 0.55, 0.7), (0.0, 0.2, 0.5), (0.7, 0.95)))
+    ramps = list(product((0.0, 0.2, 0.4, 0.6), (0.0, 0.2, 0.4, 0.6), (0.6, 0.8, 0.95)))
     found = {
         name: np.array([[gains(task, ramp) for ramp in ramps] for task in own.values()])
         for name, own in tasks.items()
@@ -107,7 +106,7 @@ def derived(tasks: Results) -> str:
     ruled = [(name, kind, np.subtract(task["rule"], task["download"])) for name, kind, task in every]
     rows = [
         row("**`adapt`**", [gain for *_, gain in ruled]),
-        row("only the four unseen sets", [gain for name, _, gain in ruled if name in UNSEEN]),
+        row("only the five sets not tuned on", [gain for name, _, gain in ruled if name in UNSEEN]),
         row("only one class at 90 %", [gain for _, kind, gain in ruled if "90" in kind]),
         row("share fitted on the other sets", left_out(tasks)),
         row("without the published vector", [np.subtract(t["shares"][0], t["download"]) for *_, t in every]),

@@ -37,17 +37,16 @@ def derived(own: Cached, other: Cached, seed: int) -> Iterator[tuple[str, Cached
 
 
 def judged(task: Cached) -> dict[str, Any]:
-    """Return the rule's statistic and share, and the scores of the download, the rule and other shares."""
+    """Return the rule's statistics, and the scores of the download, the rule and other shares."""
     sample = task.sample()
     vectors, published = solved(sample)(sample.features[:, 0]), sample.features[:, :1, sample.own]
 
     def at(share: float) -> list[float]:
-        head = joined(vectors, published, share, SETTINGS.width)
+        head = joined(vectors, published, share, SETTINGS.width, sample.small)
         return in_folds(head(torch.cat([vectors, published[:, 0]], dim=1)), task.train)
 
     return {
-        "familiarity": round(sample.familiarity, 3),
-        "images": len(vectors),
+        "evidence": [round(value, 3) for value in sample.evidence],
         "download": in_folds(task.train.download, task.train),
         "rule": at(sample.published_share()),
         "shares": [at(share) for share in SHARES],
@@ -75,4 +74,6 @@ def _mixed(own: Cached, other: Cached) -> Cached:
     # each set has patch filters of its own, so their features cannot be mixed
     widths = [sum(widths) for *_, widths in own.layout]
     both.features[..., sum(widths[:-1]) : sum(widths)] = 0
-    return own._replace(train=both, alignment=(own.alignment + other.alignment) / 2)
+    return own._replace(
+        train=both, alignment=(own.alignment + other.alignment) / 2, side=max(own.side, other.side)
+    )

@@ -7,13 +7,14 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.adaptation.framing import find_trim
+from stopgrad.adaptation.framing import Framing, find_trim
 from stopgrad.adaptation.request import settings_for
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.borders import empty_border, loses_content, outskirts
-from stopgrad.data.sources import DataSettings, load_dataset
+from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
 from stopgrad.evaluation.neighbours import nearest_neighbours
 from stopgrad.networks.adapted import Source, SourceName, parse_name
+from stopgrad.resize import Resize
 from stopgrad.run import Run
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
@@ -51,7 +52,7 @@ def test_the_empty_border_ends_at_the_faintest_content(level):
 def test_stray_specks_do_not_hide_where_the_content_gathers():
     images = torch.zeros(20, 1, 100, 100, dtype=torch.uint8)
     images[..., 48:52, 48:52] = images[0, 0, 3, 3] = 255
-    assert outskirts(images) == (42, 42, 42, 42)
+    assert outskirts(images) == (45, 45, 45, 45)
     assert outskirts(torch.randint_like(images, 256)) == (0, 0, 0, 0)
 
 
@@ -141,3 +142,9 @@ def test_the_border_of_a_runs_config_is_not_trusted_for_other_images(tmp_path):
     (config := tmp_path / "config.yaml").write_text(found.to_yaml())
     assert settings_for({"data": {"name": "mine"}}, config, None, False).trim == found.trim
     assert settings_for({"data": {"name": "other"}}, config, None, False).trim is None
+
+
+def test_the_side_of_the_window_is_in_the_pixels_of_the_images():
+    part = ArrayPart(torch.zeros(5, 1, 100, 400, dtype=torch.uint8), None, ())
+    assert Framing(Resize(fit="squeeze"), 64).side_in(part) == 200
+    assert Framing(Resize(fit="squeeze", trim=(25,) * 4), 64, (16,) * 4).side_in(part) == 50

@@ -10,6 +10,8 @@ from stopgrad.adaptation.choice import choose_share
 from stopgrad.adaptation.fast import cheapest
 from stopgrad.adaptation.head import Head, Sample
 from stopgrad.adaptation.joining import deviation, joined
+from stopgrad.adaptation.share import Evidence, confusion, familiarity
+from stopgrad.data.arrangement import cosines
 from stopgrad.networks.adapted import SourceName
 
 
@@ -50,17 +52,40 @@ def test_what_the_views_change_is_taken_out_of_the_published_vector():
 def test_familiarity_is_spread_times_recognition(common, noise, expected):
     vectors = common + torch.randn(300, 200)
     both = torch.stack([vectors, vectors + noise * torch.randn(300, 200)], dim=1)
-    assert rule.familiarity(vectors, both) == pytest.approx(expected, abs=0.01)
+    assert familiarity(vectors, both) == pytest.approx(expected, abs=0.01)
 
 
 def test_the_rule_has_no_jump_and_doubt_favours_the_published_vector():
     grid = torch.linspace(0, 1, 1001).tolist()
-    shares = torch.tensor([rule.published_share(x, 1000) for x in grid])
+    shares = torch.tensor([Evidence(x, 1, 1, 1000).share() for x in grid])
+    confused = torch.tensor([Evidence(0, x, 1, 1000).share() for x in grid])
+    detailed = torch.tensor([Evidence(0, 1, 3 * x, 1000).share() for x in grid])
     weights = torch.tensor([rule.weight_of("mixed", 1, "convolutional", "2c4", x) for x in grid])
     turned = torch.tensor([rule.Traits(rotation=x / 20).ignored(2).get("rotation", 0) for x in grid])
-    for course in (shares, weights, -turned):
+    for course in (shares, -confused, detailed, weights, -turned):
         assert 0 <= course.diff().min() < course.diff().max() < 0.01
-    assert rule.published_share(0, 20) > 0.9 > rule.published_share(0, 2000) > 0.2
+    assert Evidence(0, 1, 1, 20).share() > 0.9 > Evidence(0, 1, 2, 2000).share() > 0.2
+
+
+def test_known_things_of_one_kind_keep_the_published_vector():
+    vectors = 3 + torch.randn(300, 2000)
+    both = torch.stack([vectors, vectors + 0.5 * torch.randn(300, 2000)], dim=1)
+    assert confusion(both) == pytest.approx(0.5**2 / 2, abs=0.01)
+    assert Evidence(familiarity(vectors, both), confusion(both), 1, 2000).share() > 0.9
+
+
+def test_views_at_a_small_size_weaken_what_they_change():
+    published = torch.randn(1000, 1, 4)
+    small = 7 * published.repeat(1, 2, 1)
+    small[:, 1, 0] = 7 * torch.randn(1000)
+    lengths = joined(torch.randn(1000, 2), published, 0.5, 6, small).weight[2:].norm(dim=1)
+    assert lengths[0] < 0.5 * lengths[1:].min()
+
+
+def test_a_handful_of_images_keep_the_cosines_of_the_published_vectors():
+    seen, new = 0.7 + torch.randn(2, 10, 44)
+    head = joined(seen[:, :4], seen[:, None, 4:], 1.0, 256)
+    torch.testing.assert_close(cosines(head(new)), cosines(new[:, 4:]), atol=0.02, rtol=0)
 
 
 def test_labels_choose_the_share():

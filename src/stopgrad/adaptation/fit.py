@@ -99,7 +99,7 @@ def sample_of(features: Features, traits: rule.Traits) -> Sample:
         blocks = features.blocks("train", features.pool, rows, views)
         for place, block in zip(held.split(cached.BLOCK), blocks, strict=True):
             place.copy_(block)
-    return Sample(features.sources, held, rows, settings.seed, traits.alignment)
+    return Sample(features.sources, held, rows, settings.seed, traits.alignment, traits.side)
 
 
 def _labelled(features: Features, sample: Sample) -> Labelled | None:
@@ -160,7 +160,9 @@ def _solved(
         raise UsageError("--data: the images have nothing in common with their views; ignore less")
     both = reduced.head.then(solution).beside(sample.unchanged())
     published = sample.features[:, : len(features.published_views), sample.own]
-    join = partial(joined, solution(reduced.features[:, 0]), published, width=settings.width)
+    join = partial(
+        joined, solution(reduced.features[:, 0]), published, width=settings.width, small=sample.small
+    )
     share = settings.published_share
     if share is None:
         share = sample.published_share(bool(settings.ignore)) if settings.rule > 1 else 0.0

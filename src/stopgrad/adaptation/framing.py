@@ -21,6 +21,8 @@ from stopgrad.resize import NO_BORDER, Border, Resize, resize_square, trimmed
 
 LOOKED_AT, SIDE = 256, 256
 """Number of images from which a folder is judged, and their side in pixels when content is searched."""
+MEASURED = 32
+"""Number of images from which their size is judged."""
 MOST_CHECKED = 50_000
 """A border is trimmed only if every image was checked, so larger folders keep theirs."""
 SPARE = 2
@@ -61,6 +63,14 @@ class Framing(NamedTuple):
     def within(self, version: Version) -> Version:
         """Return a version of `squares` that is made from their windows."""
         return lambda squares, rows: version([inside(square, self.margins) for square in squares], rows)
+
+    def side_in(self, part: Part) -> float:
+        """Return the upper quartile of the window's side, in the images' own pixels; less for huge ones."""
+        side, (top, bottom, left, right) = self.side or 1, self.margins
+        shown = (side - top - bottom) * (side - left - right) / side**2
+        images = _images(part, MEASURED, self.resize.before_trim(round(2 * SIDE / shown**0.5)))
+        areas = torch.tensor([shown * trimmed(image, self.resize.trim)[0].numel() for image in images])
+        return float(areas.sqrt().quantile(0.75))
 
     def enough(self, size: int) -> int:
         """Return a size for `read` that keeps the details of `window`."""

@@ -13,7 +13,8 @@ from torch import Tensor
 from torch.nn.functional import normalize
 
 from stopgrad.adaptation.features import Strength, is_mild
-from stopgrad.adaptation.rule import Mixture, familiarity, published_share, recognition, weight_of
+from stopgrad.adaptation.rule import Mixture, weight_of
+from stopgrad.adaptation.share import DETAILED, Evidence, confusion, familiarity, recognition
 from stopgrad.networks.adapted import Adapted, Source
 from stopgrad.parts.predictors.fixed_point import PairMoments, Solution, leading_axes
 
@@ -76,7 +77,7 @@ class Head(NamedTuple):
 class Sample:
     """The features (N, 1 + V, D) of the training images ``rows`` and of their views.
 
-    Columns after those of the ``sources`` are the published vector. ``alignment`` is that of `rule.Traits`.
+    Columns after those of the ``sources`` are the published vector. The last two fields are `rule.Traits`.
     """
 
     sources: Sequence[Source]
@@ -84,6 +85,7 @@ class Sample:
     rows: Tensor
     seed: int
     alignment: float = 0.0
+    side: float = 0.0
 
     @cached_property
     def centre(self) -> Tensor:
@@ -120,10 +122,17 @@ class Sample:
         weight[self.own] = torch.eye(len(mean))
         return Head(self.centre, weight, mean)
 
+    @property
+    def small(self) -> Tensor:
+        """The first source's own vectors (N, 2, *) of each image and its first view."""
+        return self.features[:, :2, self.layers[0][2]]
+
     @cached_property
-    def familiarity(self) -> float:
-        """How well the first network knows the images, see `rule.familiarity`."""
-        return familiarity(self.features[:, 0, self.own], self.features[:, :2, self.layers[0][2]])
+    def evidence(self) -> Evidence:
+        """What speaks for the columns `own`."""
+        detail = self.side / self.sources[0].name.size if self.side else DETAILED[1]
+        familiar = familiarity(self.features[:, 0, self.own], self.small)
+        return Evidence(familiar, confusion(self.small), detail, len(self.rows))
 
     def published_share(self, ignoring: bool = False) -> float:
         """Return the share of the variance that the rule gives to the columns `own`.
@@ -133,7 +142,7 @@ class Sample:
         if self.sources[0].family == "patches":
             return 0.0
         wanted = recognition(self.features[:, :2, self.own]) if ignoring else 1.0
-        return published_share(self.familiarity, len(self.rows), wanted)
+        return self.evidence.share(wanted)
 
     def reduced(self, candidate: Candidate, rank: int = RANK) -> "Reduced":
         """Weight the layers as a candidate does, and keep their leading principal components."""

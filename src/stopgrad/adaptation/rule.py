@@ -56,10 +56,6 @@ SHAPES = (0.02, 0.18), (0.1, 0.8)
 """By the alignment: the share of `shapes` in the rest of the mixed layers."""
 TURNED, MIRRORED = ((0.012, 0.036), (1.0, 0.0)), ((0.004, 0.012), (1.0, 0.0))
 """By the asymmetries: the share of the strong views that ignore them."""
-PUBLISHED = (0.37, 0.53), (0.2, 0.93)
-"""By the `familiarity`: the share of the published vector."""
-HALF_TRUSTED = 200
-"""Number of images with which the solved vectors get half the share that they get with very many."""
 
 
 class Traits(NamedTuple):
@@ -71,12 +67,14 @@ class Traits(NamedTuple):
         alignment: how much they agree in where their edges are; 0 if no place is special, at most 1.
         flip, rotation: how much they agree in how their features change when they are mirrored, or turned by
             90 degrees. This is 0 if the changed images could be from the same set, and at most 1.
+        side: the side in pixels that a quarter of them reach, inside their window; 0 if it is not known.
     """
 
     variety: float = 0.0
     alignment: float = 0.0
     flip: float = 1.0
     rotation: float = 1.0
+    side: float = 0.0
 
     @property
     def layers(self) -> Layers:
@@ -96,34 +94,6 @@ class Traits(NamedTuple):
         # things that lie in any direction can mostly lie on either side
         shares = {"rotation": rotation, "flip": max(rotation, float(np.interp(self.flip, *MIRRORED)))}
         return {name: share for name, share in shares.items() if share}
-
-
-def familiarity(published: Tensor, small: Tensor) -> float:
-    """Return how well a network knows images, from about 0 to 1. The number of classes hardly changes it.
-
-    It spreads the things that it knows widely, and recognises each of them in a view.
-
-    Args:
-        published: its vectors (N, D) of the images.
-        small: its vectors (N, 2, D) of the same images and of a view of each, at any size.
-    """
-    return (1 - float(cosines(published).mean())) * recognition(small)
-
-
-def recognition(vectors: Tensor) -> float:
-    """Return the mean cosine between the centred vectors (N, 2, D) of an image and its view; at least 0."""
-    images, views = normalize(vectors - vectors.mean(0), dim=2).unbind(1)
-    return max(0.0, float((images * views).sum(1).mean()))
-
-
-def published_share(known: float, images: int, wanted: float = 1.0) -> float:
-    """Return the published vector's share of the variance, for a `familiarity` and a number of images.
-
-    ``wanted`` is its `recognition` of views that change what the user has told to ignore.
-    """
-    solved = (1 - float(np.interp(known, *PUBLISHED))) * images / (images + HALF_TRUSTED)
-    published = (1 - solved) * wanted**2
-    return published / (published + solved)
 
 
 def weight_of(layers: Mixture, source: int, family: Family, layer: str, alignment: float = 0.0) -> float:

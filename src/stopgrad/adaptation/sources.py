@@ -167,7 +167,7 @@ def look(
     source.name = name
     variety = 0.0 if source.family == "patches" else rule.variety(vectors[:, 0])
     flip, rotation = (agreement(maps[:, 0] - maps[:, changed]) for changed in (1, 2))
-    return rule.Traits(variety, alignment(images), flip, rotation)
+    return rule.Traits(variety, alignment(images), flip, rotation, framing.side_in(part))
 
 
 def _normalise(source: Source, mean: Tensor, std: Tensor) -> None:

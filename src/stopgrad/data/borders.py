@@ -15,7 +15,7 @@ NOISE, NOISE_SHARE = 8, 1 / 16
 of the image's largest difference. The second bound keeps the content of dim images."""
 BLANK: Border = (99, 99, 99, 99)
 """The `empty_border` of an image without content."""
-TAIL, ROOM = 0.1, 1.5
+TAIL, ROOM = 0.1, 0.75
 """Share of the content on each side that is not its core, and the room around it in widths of that core."""
 WORTHWHILE = 0.7
 """A border counts only if it leaves less than this share of the area."""
