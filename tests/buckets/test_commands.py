@@ -127,6 +127,16 @@ def test_scenes(bucket, run, check, tmp_path, monkeypatch):
     assert bucket.reads(".tif") == []
 
 
+def test_the_map_of_a_key_with_two_slashes_stays_in_its_folder(bucket, run, tmp_path):
+    below = tmp_path.relative_to(tmp_path.anchor).as_posix()
+    for i, name in enumerate(("a.tif", "b.tif")):
+        tifffile.imwrite(name, np.random.default_rng(i).integers(0, 255, (64, 96, 3), np.uint8))
+        bucket.put(f"scenes//{below}/{name}", Path(name).read_bytes())
+    Path("labels.csv").write_text("file,label\na.tif,p\nb.tif,q\n", encoding="utf-8")
+    sg.classify(run, "c.csv", f"{bucket.url}/scenes", labels="labels.csv", tile=32)
+    assert sorted(Path().rglob("*.svg")) == [Path("c-maps", below, f"{name}.tif.svg") for name in "ab"]
+
+
 @pytest.mark.ci
 def test_adapt_continues_after_a_stop_and_gives_the_run_of_the_folder(bucket, photos, adapt, monkeypatch):
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")

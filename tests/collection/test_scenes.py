@@ -14,9 +14,11 @@ import tifffile
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.collection.labelling import Labelling, suggest
 from stopgrad.collection.tables import write_rows
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.sources.tiles.scene import Scene
+from stopgrad.errors import UsageError
 from stopgrad.run import Run
 
 from .conftest import KINDS, adapt, rows_of
@@ -95,6 +97,19 @@ def test_a_mosaic_of_digits_is_classified_as_they_are(run):
     assert of_tiles == of_files
     assert np.mean(np.equal(of_tiles, labels)[140:]) > 0.3
     assert not Path("files-maps").exists()
+
+
+def test_label_only_reads_a_table_of_pixels(run, scenes):
+    rows = [("north.tif", *corner(number), KINDS[number % 3]) for number in range(9)]
+    write_rows(path := Path("points.csv"), [("id", "x", "y", "label"), *rows])
+    before, data = path.read_bytes(), {"name": str(scenes), "tile": SIDE}
+    work = Labelling.open(run, data, path, "cpu")
+    assert np.flatnonzero(work.labels().known).tolist() == list(range(9))
+    assert work.file.path != path
+    with pytest.raises(UsageError, match="name scenes"):
+        suggest(run, 2, path, data, labels=path, quiet=True)
+    assert path.read_bytes() == before
+    assert Labelling.open(run, data, table(KINDS), "cpu").file.path == Path("labels.csv")
 
 
 def painted(picture):

@@ -65,7 +65,8 @@ def draw_scenes(
             continue
         overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], overviews)
         picture = "\n".join(_picture(tiles, rows[own], kinds[own].tolist(), legend, overview))
-        with whole_output(folder / f"{tiles.files.paths[scene]}.svg") as temporary:
+        below = tiles.files.paths[scene].lstrip("/")  # a key in a bucket may have two slashes in a row
+        with whole_output(folder / f"{below}.svg") as temporary:
             temporary.write_text(picture, encoding="utf-8")
         drawn = str(folder)
     return drawn

@@ -25,6 +25,7 @@ from stopgrad.data.sources.labels.spreadsheet import clean, read_text
 from stopgrad.data.sources.labels.table_columns import heading, meanings, same
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.storage import Place
+from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.errors import UsageError, first_line
 from stopgrad.files import write_text
 from stopgrad.stored.formats import CONFIRMED, KEY
@@ -60,6 +61,17 @@ def columns_of(path: Path) -> list[str]:
         return _header(read_text(path, ())[0]).headings
     except UsageError:
         return []
+
+
+def names_scenes(path: Path) -> bool:
+    """Whether a user's own table has an ``id`` that is no tile's. `LabelFile` would leave such rows out."""
+    if not (headings := columns_of(path)) or "asked" in headings:
+        return False
+    sheet = _header(text := read_text(path, ())[0])
+    with suppress(csv.Error, UsageError):  # `LabelFile` reports these
+        sheet.cells = list(_reader(text, sheet.separator))
+        return any(name and label and not parsed(name) for name, label, _ in _body(sheet).values())
+    return False
 
 
 def record_of(table: Path) -> Path:

@@ -13,7 +13,7 @@ from stopgrad.answers import choice, trust
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Entry, Labels, lots_of
 from stopgrad.collection.images import Collection, Source
-from stopgrad.collection.label_file import COLUMNS, LabelFile, class_name, columns_of, record_of
+from stopgrad.collection.label_file import COLUMNS, LabelFile, class_name, columns_of, names_scenes, record_of
 from stopgrad.collection.tables import check_table, write_table
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.label_kinds import are_measurements
@@ -39,7 +39,9 @@ class Labelling:
         if table is not None and (is_new or columns_of(table)):
             if is_new and table.suffix.lower() != ".csv":
                 raise UsageError(f"--labels {table}: no such file; the name of a new one must end in .csv")
-            return cls(Source.find(run, data, device).embedded(), table, {})
+            source = Source.find(run, data, device)
+            if not (source.settings.tile and names_scenes(table)):
+                return cls(source.embedded(), table, {})
         collection = Source.find(run, data, device, labels=labels).embedded()
         source = collection.source
         if labels is None and (last := source.page_table) and last != source.default_table:
@@ -145,6 +147,8 @@ def suggest(
     with display(not quiet):
         work = Labelling.open(run, data, labels, device)
         collection, known, notes = work.collection, work.labels(), work.file.read().notes
+        if collection.source.settings.tile and names_scenes(path):
+            raise UsageError(f"--out {path}: its rows name scenes, not tiles; choose another name")
         if labels is None and known.known.all():
             known = Labels.of({}, len(collection.ids))
             notes.append("every image has a label already; these were chosen as if none had")

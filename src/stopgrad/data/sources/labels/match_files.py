@@ -63,6 +63,13 @@ class FileNames:
         """Whether a cell names any image."""
         return self._find(name)[0] != MISSING
 
+    def completed(self, name: str) -> str:
+        """Return a cell that names one image with the whole name of its file. Its folders stay."""
+        row, _ = self._find(name)
+        if row < 0:
+            return name
+        return re.sub(r"[^/\\]*$", "", name) + posixpath.basename(self._paths[row])
+
     def is_ambiguous(self, name: str) -> bool:
         """Whether a cell fits several images."""
         return self._find(name)[0] == SEVERAL

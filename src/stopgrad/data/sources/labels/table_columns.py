@@ -14,6 +14,7 @@ from stopgrad.data.sources.tiles.grid import parsed, tile_name
 from stopgrad.errors import UsageError
 
 _SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$|\.(jp2|j2[kc]|nii\.gz)$")
+_THOUSANDS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
 HEADINGS = {
     "image": (
         "filepath", "imagepath", "imgpath", "path", "filename", "filenames", "file", "files", "fname",
@@ -84,8 +85,11 @@ def _tile_at(scene: str, x: str, y: str, size: int, files: FileNames, line: int)
     """Return the name of the tile that has a pixel as its corner, or else of the one that holds it."""
     if parsed(scene) or not (x or y):
         return scene
+    if unclear := next(filter(_THOUSANDS.fullmatch, (x, y)), None):
+        raise UsageError(f"line {line}: '{unclear}' is ambiguous; write x and y without points or commas")
     if not (_mark(x).isdecimal() and _mark(y).isdecimal()):
         raise UsageError(f"line {line}: x and y must be whole pixels of the scene; rename other such columns")
+    scene = files.completed(scene)
     left, top = int(_mark(x)), int(_mark(y))
     if files.knows(exact := tile_name(scene, left, top, size)):
         return exact
