@@ -14,7 +14,7 @@ import pytest
 import torch
 
 import stopgrad as sg
-from stopgrad.adaptation import features, plan, stream
+from stopgrad.adaptation import features, plan, results, stream
 from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.run import Run
@@ -193,3 +193,23 @@ def test_the_stream_saves_by_time_and_stops_at_the_deadline(
     assert sg.embed(run, run / "v.npz", stripes, quiet=True)["reused"] == 90 - 14
     reused = torch.from_numpy(embedding(run / "v.npz")["vectors"])
     torch.testing.assert_close(reused, vectors(run, stripes), atol=1e-3, rtol=0)
+
+
+def test_an_image_that_only_another_process_has_replaced_keeps_no_vector(
+    before_the_stream, stripes, monkeypatch
+):
+    run, replaced = before_the_stream, [torch.tensor([[5]])]
+    monkeypatch.setattr(results, "to_first", lambda _, own: [own, replaced.pop() if replaced else own])
+    assert len(sg.adapt(out=run, resume=True)["skipped"]) == 1
+    assert sg.embed(run, run / "v.npz", stripes, quiet=True)["reused"] == 90 - 1
+
+
+@pytest.mark.parametrize(("in_order", "wanted"), [(False, [1, 5, 7]), (True, [6, 8])])
+def test_a_faster_process_goes_back_only_if_images_can_be_read_in_any_order(in_order, wanted, monkeypatch):
+    monkeypatch.setattr(stream, "is_stream", lambda _: in_order)
+    first = SimpleNamespace(
+        _fabric=SimpleNamespace(global_rank=0, world_size=2),
+        _features=SimpleNamespace(pool=None),
+        _done=torch.tensor([number in (0, 2, 4) for number in range(9)]),
+    )
+    assert stream.Stream._own_blocks(first).tolist() == wanted

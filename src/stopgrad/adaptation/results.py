@@ -17,7 +17,7 @@ from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.plan import REPORT, held_out
 from stopgrad.config.adapt import AdaptSettings, checkpoint_settings
 from stopgrad.data.sample import Sample
-from stopgrad.data.sources import ArrayPart, Dataset
+from stopgrad.data.sources import ArrayPart, Dataset, FilePart
 from stopgrad.diagnostics import quality
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.embedding.known import keep_vectors
@@ -78,6 +78,8 @@ def _note_damaged(features: Features) -> None:
         for rows in to_first(features.cache.fabric, damaged.nonzero())[1:]:
             for row in rows:
                 read(part, row, None)
+            if isinstance(part, FilePart):  # even if its own copies are whole, the vectors are of stand-ins
+                part.mark_damaged(rows)
 
 
 def _write(

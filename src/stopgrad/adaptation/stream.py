@@ -17,7 +17,7 @@ from stopgrad.adaptation.head import Head, Pairing, Reduced
 from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.adaptation.plan import most_kept
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.passes import drawn
+from stopgrad.evaluation.passes import drawn, is_stream
 from stopgrad.parts.predictors.fixed_point import PairMoments
 from stopgrad.progress import advance, phase
 from stopgrad.runs.processes import of_all, on_first, to_first
@@ -122,9 +122,9 @@ class Stream:
 
     def _work(self, stops: list[int]) -> Round:
         """Do this process's part of a round."""
-        fabric, end = self._fabric, time.monotonic() + SECONDS
+        end = time.monotonic() + SECONDS
         done, late, failure = [], False, None
-        for number in (~self._done).nonzero()[fabric.global_rank :: fabric.world_size, 0].tolist():
+        for number in self._own_blocks().tolist():
             began = time.monotonic()
             if late := began + self._block_seconds > self._features.deadline:
                 break
@@ -141,6 +141,12 @@ class Stream:
             if stops or time.monotonic() >= end:
                 break
         return Round(done, late, failure, stops)
+
+    def _own_blocks(self) -> Tensor:
+        rank, world, left = self._fabric.global_rank, self._fabric.world_size, (~self._done).nonzero()[:, 0]
+        if is_stream(self._features.pool):  # to help a slower process, it would read from the start again
+            return left[left % world == rank]
+        return left[rank::world]
 
     def _compute(self, number: int) -> Tensor:
         (places, views), features = self._blocks[number], self._features

@@ -298,6 +298,10 @@ class FilePart:
         """Indices of the images that were not replaced by another because of damage, int64."""
         return torch.nonzero(~self._bad[self._rows])[:, 0]
 
+    def mark_damaged(self, images: Tensor) -> None:
+        """Record that another process has replaced these images."""
+        self._bad[self._rows[images]] = True
+
     def take(self, rows: Tensor) -> "FilePart":
         """Return a part with only the images ``rows`` (int64), in that order."""
         labels = None if self.labels is None else self.labels[rows]

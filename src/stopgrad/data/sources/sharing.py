@@ -59,10 +59,8 @@ class Team:
         results: list[Any] = [None] * self.size
         try:
             own = _alone(work, shares[0], title, workers)
-        except UsageError:
-            dist.gather_object(
-                None, results, dst=0, group=self._group
-            )  # the others must listen for the error
+        except Exception:  # the caller may go on, so the others must listen again
+            dist.gather_object(None, results, dst=0, group=self._group)
             raise
         dist.gather_object(own, results, dst=0, group=self._group)
         for share, done in zip(shares, results, strict=True):

@@ -124,10 +124,8 @@ class Checks:
         results = shared_map(announced(partial(_look, store), store, ends), rows, title, workers)
         try:
             for row, found in zip(rows, results, strict=True):
-                # the file may be missing only on the machine that has checked it
-                self._record(
-                    row, _look(store, row) if found in (_GONE, _FORBIDDEN) and is_helped() else found
-                )
+                # the file may be missing or incomplete only on the machine that has checked it
+                self._record(row, _look(store, row) if isinstance(found, str) and is_helped() else found)
                 if (began := time.monotonic()) > due:
                     save()
                     due = began + max(_SECONDS, (time.monotonic() - began) / _SAVING)

@@ -1,0 +1,26 @@
+"""The first process and its helpers may see different files."""
+
+from unittest.mock import Mock
+
+import pytest
+from PIL import Image
+
+from stopgrad.data.sources import sharing
+from stopgrad.data.sources.caches.file_checks import Checks
+from stopgrad.data.sources.parts import Files
+
+
+def test_the_helpers_are_heard_after_any_error_of_the_first_process(monkeypatch, tmp_path):
+    monkeypatch.setattr(sharing, "dist", dist := Mock(get_world_size=lambda group: 2))
+    with sharing.helped_by(sharing.Team(None)), pytest.raises(FileNotFoundError):
+        list(sharing.shared_map(open, [tmp_path / "a", tmp_path / "b"], "Opening"))
+    assert dist.broadcast_object_list.call_count == dist.gather_object.call_count == 1
+
+
+def test_a_file_that_is_damaged_only_for_a_helper_is_not_cached_as_damaged(tmp_path):
+    Image.new("RGB", (8, 8)).save(tmp_path / "whole.png")
+    (tmp_path / "empty.png").touch()
+    checks = Checks.none(2)
+    with sharing.helped_by(Mock(size=2, map=lambda *_: ["empty file"] * 2)):
+        checks.complete(Files(tmp_path, ["whole.png", "empty.png"]), "Checking", 0, lambda: None)
+    assert checks.readable.tolist() == [0]
