@@ -174,6 +174,7 @@ class _Trial:
             "views": plan.SAMPLE // (IMAGES // 2) + 1,
             "ignore": (),
             "choose_by": "rule",
+            "published_share": 0.3,  # with so few images, the rule would hide the solved vectors
             "device": device,
         }
         adaptation.run(validate_adapt(given), folder := RunFolder(self.place / name), None)

@@ -174,6 +174,7 @@ def accelerator():
     with (
         mock.patch.object(SingleDeviceStrategy, "root_device", DEVICE),
         mock.patch.object(CPUAccelerator, "setup_device"),
+        mock.patch("stopgrad.evaluation.passes.MOST_THREADS", 1),  # the two modes hold in this thread only
         Computing(),
         FromPython(),
     ):
