@@ -22,9 +22,9 @@ Choice = set[tuple[int, str]]
 def needed(share: float) -> float:
     """Return the share of the variance that must be predicted, for a share of the published vector.
 
-    Half is enough where the rest is mostly noise. What a network knows about familiar things is no noise.
+    40 % is enough where the rest is mostly noise. What a network knows about familiar things is no noise.
     """
-    return max(0.5, share)
+    return max(0.4, share)
 
 
 def cheapest(sample: Sample, full: Head, share: float) -> tuple[Head, list[dict[str, Any]]]:
