@@ -160,9 +160,8 @@ def _solved(
         raise UsageError("--data: the images have nothing in common with their views; ignore less")
     both = reduced.head.then(solution).beside(sample.unchanged())
     published = sample.features[:, : len(features.published_views), sample.own]
-    join = partial(
-        joined, solution(reduced.features[:, 0]), published, width=settings.width, small=sample.small
-    )
+    small = None if best.views == "mild" else sample.small  # most of its views are strong
+    join = partial(joined, solution(reduced.features[:, 0]), published, width=settings.width, small=small)
     share = settings.published_share
     if share is None:
         share = sample.published_share(bool(settings.ignore)) if settings.rule > 1 else 0.0
