@@ -165,7 +165,7 @@ def test_runs_on_photographs_are_short_and_follow_the_papers():
         epochs = PHOTOGRAPHS.base(experiment.paper)["epochs"]
         for arm, settings in settings_of(experiment, "photographs").items():
             arms = (*experiment.arms, *experiment.arms_at.get("photographs", ()))
-            asked = next(a.changes.get("epochs", EPOCHS) for a in arms if a.name == arm)
+            asked = next(a.changes.get("epochs", EPOCHS) for a in reversed(arms) if a.name == arm)
             assert settings.epochs == max(1, round(asked * epochs / EPOCHS))
             assert (settings.device, settings.precision, settings.threads) == ("auto", "fp32", 1)
     # 0.03 and 4e-4 with four times our loss, at a constant rate, from a target of its own

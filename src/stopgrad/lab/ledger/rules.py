@@ -378,7 +378,8 @@ class Tuned(DecisionRule):
     """A check of methods, each at the best of several settings.
 
     ``candidates`` gives the arms for each name that ``check`` reads. The arm with the highest mean of
-    ``measure`` is chosen, so this measure must come from other images than those of the check.
+    ``measure`` is chosen, so this measure must come from other images than those of the check. The mean is
+    over the seeds that all candidates have.
     """
 
     candidates: Mapping[str, tuple[str, ...]]
@@ -394,14 +395,16 @@ class Tuned(DecisionRule):
         return tuple((arm, measure) for name, measure in read for arm in self.candidates[name])
 
     def _decide(self, numbers: Numbers) -> Verdict:
-        def score(arm: str) -> float:
-            return fmean(_values(numbers, arm, self.measure).values())
-
-        chosen = {name: max(arms, key=score) for name, arms in self.candidates.items()}
+        chosen = {name: self._best(numbers, arms) for name, arms in self.candidates.items()}
         verdict = self.check.judge({name: numbers[arm] for name, arm in chosen.items()})
         named = ", ".join(f'"{arm}"' for arm in chosen.values())
         why = f"{self.measure} chose {named}; {verdict.why}"
         return replace(verdict, why=why, statistics=verdict.statistics | {"chosen": chosen})
+
+    def _best(self, numbers: Numbers, arms: tuple[str, ...]) -> str:
+        scores = {arm: _values(numbers, arm, self.measure) for arm in arms}
+        shared = min(scores.values(), key=len).keys()
+        return max(arms, key=lambda arm: fmean(scores[arm][seed] for seed in shared))
 
 
 @dataclass(frozen=True)
@@ -535,10 +538,11 @@ def _enough(seeds: Mapping[int | None, float]) -> None:
 
 def _difference(numbers: Numbers, a: str, b: str, measure: str) -> Estimate:
     first, second = _values(numbers, a, measure), _values(numbers, b, measure)
-    if first.keys() != second.keys():
+    fewer, more = sorted((first, second), key=len)
+    if not fewer.keys() <= more.keys():
         raise LookupError(f"arms '{a}' and '{b}': seeds {list(first)} and {list(second)} are no pairs")
-    _enough(first)
-    return estimate([value - second[seed] for seed, value in first.items()])
+    _enough(fewer)
+    return estimate([first[seed] - second[seed] for seed in fewer])
 
 
 def _range(low: float, high: float) -> str:

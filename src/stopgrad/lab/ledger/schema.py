@@ -4,7 +4,7 @@ If a reading of the paper shows later that an experiment did not test its claim,
 (`Experiment.corrected`).
 
 An `Experiment` has base settings, one change per `Arm`, a claim, and the `DecisionRule` that decides the
-claim. Each arm is run once per seed. All arms have the same seeds, so that they can be compared in pairs. One
+claim. Each arm is run once per seed. The arms share their seeds, so that they can be compared in pairs. One
 run is a `Trial`.
 """
 
@@ -175,11 +175,13 @@ class Arm:
         changes: changes to the experiment's base settings.
         at_scale: more changes at a `Scale` with runs as long as the paper's, merged over ``changes``: the
             paper's own values for settings that are adapted to the short runs on digits.
+        seeds: the arm has only this many of the experiment's seeds, unless the user asks for a number.
     """
 
     name: str
     changes: Mapping[str, Any] = field(default_factory=dict)
     at_scale: Mapping[str, Any] = field(default_factory=dict)
+    seeds: int | None = None
 
 
 @dataclass(frozen=True)
@@ -213,7 +215,7 @@ class Experiment:
             tried. It is written after the run, and decides nothing.
         compared: how our runs on photographs differ from those on digits, and why. It is written after the
             run too.
-        arms_at: name of a scale -> further arms there.
+        arms_at: name of a scale -> further arms there. One with the name of another replaces it.
         scale: name of the scale, see `at`.
         images: see `Trial`.
         seeds_at: name of a scale -> the number of seeds there, if it is not the scale's.
@@ -306,14 +308,17 @@ class Experiment:
         rule, base = self.rule_at.get(scale.name, self.rule), scale.base(self.paper, self.id)
         if self.id in scale.without:
             rule = Unreachable(f"it needs more than the scale {scale.name} has; use --scale photographs")
-        arms = (*self.arms, *self.arms_at.get(scale.name, ()))
+        by_name = {arm.name: arm for arm in (*self.arms, *self.arms_at.get(scale.name, ()))}
+        arms = tuple(by_name.values())
         if scale.short:
             arms = tuple(arm for arm in arms if arm.name in rule.arms())
         names, protocol = {arm.name for arm in arms}, scale.protocols.get(self.paper)
         return replace(
             self,
             rule=rule,
-            arms=tuple(Arm(arm.name, self._changes_at(arm, base, scale.short)) for arm in arms),
+            arms=tuple(
+                Arm(arm.name, self._changes_at(arm, base, scale.short), seeds=arm.seeds) for arm in arms
+            ),
             base=base if self.function is None else {**self.base, "changes": {}},
             seeds=tuple(range(1, self.seeds_at.get(scale.name, 0) + 1)) or self.seeds[: scale.seeds],
             paper_numbers={arm: own for arm, own in self.paper_numbers.items() if arm in names},
@@ -344,7 +349,11 @@ class Experiment:
         """
         make = self._training if self.kind == "training" else self._exact
         chosen = self.chosen_seeds(seeds, quick)
-        return {arm.name: {seed: make(arm, seed, quick) for seed in chosen} for arm in self.arms}
+        trials = {}
+        for arm in self.arms:
+            own = chosen[: arm.seeds] if seeds is None else chosen
+            trials[arm.name] = {seed: make(arm, seed, quick) for seed in own}
+        return trials
 
     def measures(self, arm: str) -> set[str]:
         """Return the stored measures that the rule reads of an arm."""

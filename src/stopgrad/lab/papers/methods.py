@@ -1,8 +1,9 @@
 """Our own claim, which is in no paper: the default recipes learn, and they collapse where they should."""
 
 from stopgrad.lab.ledger.control import STILL
-from stopgrad.lab.ledger.rules import All, Collapses, Greater, Pooled
-from stopgrad.lab.ledger.schema import FULL_SCALES, Arm, Trained
+from stopgrad.lab.ledger.rules import After, All, Collapses, Greater, Pooled
+from stopgrad.lab.ledger.schema import EPOCHS, FULL_SCALES, Arm, Trained
+from stopgrad.lab.papers.raft2021.common import CROWDING_STEPS
 
 PROBE = "linear_probe"
 LEARNING = ("directpred", "simsiam", "byol")
@@ -11,8 +12,13 @@ COLLAPSE = (
     *(Collapses(method) for method in COLLAPSING),
     *(Greater("untrained", method, PROBE) for method in COLLAPSING),
 )
-OTHER_IMAGES = ("photographs", "features", *FULL_SCALES)
-"""The rule's accuracies are for digits. At these scales a method only has to beat the untrained encoder."""
+LEARN = tuple(Greater(method, "untrained", PROBE) for method in LEARNING)
+"""The rule's accuracies are for digits. On other images a method only has to beat the untrained encoder."""
+
+WITHOUT_EMA = ("simsiam", "simsiam-np", "simsiam-nosg", "byol-nosg")
+SHORT = tuple(Arm(method, {"method": method, "epochs": EPOCHS // 4}) for method in WITHOUT_EMA)
+"""Two epochs on photographs. Only a slow target delays a collapse."""
+ON_PHOTOGRAPHS = All(*LEARN, *(After(CROWDING_STEPS, check) for check in COLLAPSE))
 
 METHODS = Trained(
     id="stopgrad-methods",
@@ -31,8 +37,10 @@ METHODS = Trained(
         Pooled(("untrained",), PROBE, low=0.535, high=0.595),
         *COLLAPSE,
     ),
-    rule_at=dict.fromkeys(
-        OTHER_IMAGES, All(*(Greater(method, "untrained", PROBE) for method in LEARNING), *COLLAPSE)
-    ),
+    arms_at={"photographs": SHORT},
+    rule_at={
+        "photographs": ON_PHOTOGRAPHS,
+        **dict.fromkeys(("features", *FULL_SCALES), All(*LEARN, *COLLAPSE)),
+    },
     corrected="at first, the gaps to the untrained encoder were judged by their means, without intervals",
 )

@@ -30,7 +30,9 @@ CLAIM = All(
 RATES = (0.1, 0.4)
 """Learning rates on photographs beside the scale's 0.025. DirectPred's own recipe has a constant 0.12."""
 FASTER = {
-    arm.name: [Arm(f"{arm.name}, rate {lr}", {**arm.changes, "optimizer": {"lr": lr}}) for lr in RATES]
+    arm.name: [
+        Arm(f"{arm.name}, rate {lr}", {**arm.changes, "optimizer": {"lr": lr}}, seeds=1) for lr in RATES
+    ]
     for arm in ARMS
 }
 CANDIDATES = {name: (name, *(arm.name for arm in arms)) for name, arms in FASTER.items()}

@@ -1,5 +1,7 @@
 """Table 9 of Tian et al. 2021: DirectPred on ImageNet, tested on `digits`."""
 
+from dataclasses import replace
+
 from stopgrad.lab.ledger.rules import NARROWED, All, Greater, HoldsIf, Unreachable
 from stopgrad.lab.ledger.schema import Trained
 from stopgrad.lab.papers.tian2021.arms import DIRECTPRED, LEARNED, PROBE, TWO_LAYERS
@@ -37,5 +39,6 @@ TBL9 = Trained(
     # In the first three seeds, DirectPred minus two layers had a standard deviation of 1.2 points. If the
     # true gap is the paper's 0.1, 16 seeds show with a probability of 80 % that it is below 1.
     seeds_at={"photographs": 16},
+    arms_at={"photographs": (replace(LEARNED, seeds=3),)},  # it is 6 points behind
     rule_at={"imagenet": All(*_LEADS, _AS_GOOD)},
 )
