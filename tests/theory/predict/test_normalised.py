@@ -60,10 +60,8 @@ def test_a_step_has_the_mean_and_the_variance_of_sgd():
         assert np.linalg.norm(theory - sgd.numpy()) < 4 / N * sgd.norm(), name
 
 
-@pytest.mark.parametrize(
-    ("eta", "batch_size", "alpha_p", "tau"), [(0.005, 32, 2, 0), (0.06, 64, 0.3, 0.9), (0.06, 8, 1, 0)]
-)
-def test_a_run_ends_with_the_rank_and_the_variance_of_sgd(eta, batch_size, alpha_p, tau, request):
+def beside_sgd(eta, batch_size, alpha_p=1, tau=0):
+    """The forecast rank and variance of z, each divided by that after a run of SGD."""
     lr, steps = 0.4, 800
     W, W_p = (torch.nn.Linear(N, N).weight.detach() for _ in range(2))
     W_a = W
@@ -74,11 +72,19 @@ def test_a_run_ends_with_the_rank_and_the_variance_of_sgd(eta, batch_size, alpha
     variances = torch.linalg.svdvals(W * torch.tensor(L_S).sqrt()) ** 2
     method = METHOD.but(target=Ema(tau=tau)) if tau else METHOD
     found = predict_rank(method, DATA, lr=lr, steps=steps, batch_size=batch_size, alpha_p=alpha_p, eta=eta)
-    assert sum(found.variances) == pytest.approx(float(variances.sum()), rel=0.25)
-    if batch_size == 8:
-        reason = "With strong noise, the equations overestimate the rank by about a quarter."
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=False))
-    assert found.rank == pytest.approx(float(rank_of(variances)), rel=0.25)
+    return found.rank / float(rank_of(variances)), sum(found.variances) / float(variances.sum())
+
+
+@pytest.mark.parametrize(("eta", "batch_size", "alpha_p", "tau"), [(0.005, 32, 2, 0), (0.06, 64, 0.3, 0.9)])
+def test_a_run_ends_with_the_rank_and_the_variance_of_sgd(eta, batch_size, alpha_p, tau):
+    assert beside_sgd(eta, batch_size, alpha_p, tau) == pytest.approx((1, 1), rel=0.25)
+
+
+def test_with_strong_noise_the_rank_is_too_high():
+    """A known limit of the equations. In 24 such runs, the rank was too high by 21 to 47 %."""
+    rank, variance = beside_sgd(0.06, 8)
+    assert 1.1 < rank < 1.6
+    assert variance == pytest.approx(1, rel=0.25)
 
 
 def test_the_mean_gradient_is_orthogonal_to_the_weights():
