@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 
+from stopgrad.config.facts import Machine
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.scale import SCALES
@@ -12,6 +13,8 @@ from stopgrad.lab.ledger.schema import DIGITS, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.method import SiameseLearner
+from stopgrad.run import RunFolder
+from stopgrad.stored.checkpoint import load_checkpoint
 
 pytestmark = pytest.mark.ci
 
@@ -52,6 +55,33 @@ def test_a_stopped_function_repeats_one_stage_and_gives_the_same_numbers(
         run_trial(replace(trial, folder=tmp_path))
     assert run_trial(replace(trial, folder=tmp_path)) == whole
     assert next(steps) - 1 == 2 * control + 6 + 2
+
+
+@pytest.mark.parametrize("claim", [None, "zhang2022-fig8"])
+def test_a_trial_keeps_its_precision_when_it_resumes_on_other_hardware(
+    claim, tmp_path, monkeypatch, quick_probes
+):
+    changes = {**TINY, "precision": "auto"}
+    if claim is None:
+        trial = Trial("training", {**changes, "method": "byol"}, folder=tmp_path)
+    else:
+        arguments = {**ARGUMENTS[claim], "seed": 1, "changes": changes}
+        trial = Trial("exact", arguments, EXPERIMENTS[claim].function, folder=tmp_path)
+    steps, after_step = count(1), SiameseLearner.after_step
+
+    def stop_once(*given):
+        if next(steps) == 5:
+            raise RuntimeError("power cut")
+        after_step(*given)
+
+    monkeypatch.setattr(SiameseLearner, "after_step", stop_once)
+    monkeypatch.setattr("stopgrad.config.machine.inspect_machine", lambda _: Machine("cpu", False, 1))
+    with pytest.raises(RuntimeError, match="power cut"):
+        run_trial(trial)
+    monkeypatch.setattr("stopgrad.config.machine.inspect_machine", lambda _: Machine("cpu", True, 1))
+    run_trial(trial)
+    end = load_checkpoint(RunFolder(tmp_path).checkpoint)
+    assert (end["step"], end["settings"]["precision"], next(steps) - 1) == (6, "fp32", 5 + 2)
 
 
 def test_the_encoder_of_a_function_can_be_used(tmp_path, stopgrad):

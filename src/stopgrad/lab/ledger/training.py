@@ -24,6 +24,7 @@ from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.ledger.features.encoder import on_features
 from stopgrad.lab.ledger.features.training import FeatureTraining
 from stopgrad.lab.ledger.stages import Stages
+from stopgrad.lab.ledger.trials import as_begun, kept_folder
 from stopgrad.lab.ledger.vectors import Vectors
 from stopgrad.method import Learner, Nodes
 from stopgrad.parts.precision import threads_of_an_operation
@@ -66,7 +67,7 @@ class Training:
     @classmethod
     def start(cls, settings: RunSettings) -> "Training":
         """Prepare a training on images with these settings."""
-        settings = complete(settings)
+        settings = complete(as_begun(settings, kept_folder.get()))
         session = Session.open(settings, launch(settings))
         return cls(session, build_trainer(session, None, None))
 

@@ -7,13 +7,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from filelock import FileLock, Timeout
 
 from stopgrad.diagnostics.diagnosis import COLLAPSES
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.schema import Function, Result, Trial
+
+if TYPE_CHECKING:
+    from stopgrad.config.schema import RunSettings
 
 NO_RESULTS = ("seed", "epochs", "images_per_second", "first_bad_step", "learned")
 NODES = ("z", "p", "z_train", "p_train")
@@ -50,7 +53,7 @@ def train(
     from stopgrad.run import Run
     from stopgrad.training.pretrain import run
 
-    settings = resolve(arguments)
+    settings = as_begun(resolve(arguments), kept)
     if on_features(settings):
         summary, epochs = FeatureTraining(settings).run()
         return Result(numbers_of(summary), series_of(epochs))
@@ -64,6 +67,22 @@ def train(
                 top1, top5 = evaluate(Protocol(**linear), settings, folder)
                 numbers |= {"linear_probe": top1, "linear_probe_top5": top5}
         return Result(numbers, series_of(Run(folder).epochs))
+
+
+def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
+    """Replace "auto" in precision and threads by the values of the stopped run in ``kept``, if there is one.
+
+    A trial may resume on another kind of GPU, which would choose other values.
+    """
+    from stopgrad.config.parse import read_yaml
+    from stopgrad.config.schema import validate
+    from stopgrad.run import RunFolder
+
+    automatic = [name for name in ("precision", "threads") if getattr(settings, name) == "auto"]
+    if not automatic or kept is None or not RunFolder(kept).config.exists():
+        return settings
+    before = validate(read_yaml(RunFolder(kept).config))
+    return settings.but(**{name: getattr(before, name) for name in automatic})
 
 
 def numbers_of(summary: Mapping[str, Any]) -> dict[str, float]:
