@@ -1,11 +1,11 @@
 """The commands for the papers' main tables, with their real networks, on a few images."""
 
+import json
 import os
 import re
 import shutil
 import signal
 import time
-from dataclasses import replace
 from pathlib import Path
 
 import psutil
@@ -15,7 +15,7 @@ from filelock import FileLock
 from threadpoolctl import threadpool_limits
 
 from stopgrad.lab.ledger import runner
-from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.scale import SCALES, listing
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.papers import EXPERIMENTS
@@ -164,13 +164,52 @@ def test_the_plan_measures_real_steps_and_names_what_cannot_start(reproduce, ran
 @pytest.mark.parametrize("earlier", [False, True])
 def test_stored_trials_give_the_table_also_with_the_probe_of_earlier_releases(earlier, reproduce, ran):
     layouts.cifar10(Path())
-    scale = replace(SCALES["cifar10"], protocols={}) if earlier else SCALES["cifar10"]
+    scale = SCALES["cifar10"].former() if earlier else SCALES["cifar10"]
     store = TrialStore(DEFAULT)
     for job in runner.plan([EXPERIMENTS["tian2021-tbl9"].at(scale)], 3).values():
         store.put(job.trial, Result({"linear_probe": 0.1 * job.trial.arguments["seed"]}), 1.0)
     status, out, err = reproduce("tian2021", "--scale=cifar10", "--data-dir=.", "--seeds=3")
     assert (status, ran, "our linear probe" in err) == (0, [], earlier)
     assert bool(re.search(r"directpred\W+3\W+20.0 ± 10.0\W+72.4", out)) != earlier
+
+
+@pytest.mark.parametrize(
+    ("name", "claim", "write", "folder"),
+    [
+        ("cifar100", "zhang2022-tbl4", layouts.cifar100, "data"),
+        ("tiny-imagenet", "halvagal2023-isoloss", layouts.tiny_imagenet, "data"),
+        ("imagenet", "tian2021-tbl9", layouts.imagenet, "data"),
+        ("imagenet-classes", "zhang2022-fig4", layouts.imagenet, "data/train"),
+    ],
+)
+def test_a_trial_of_version_0_3_is_not_trained_again(name, claim, write, folder, reproduce, monkeypatch):
+    """Commit abccd364 wrote these specs, for the first arm of each claim."""
+    monkeypatch.setattr("stopgrad.lab.ledger.timing.seconds_of", lambda *_: {})
+    Path("data").mkdir()
+    write(Path("data"))
+    spec = json.loads(Path(__file__).with_name("full_scale_specs.json").read_text())[name]
+    if "images" in spec:  # the sizes of the files depend on the JPEG library
+        spec["images"] = "{} images, 3 classes, {}".format(*listing(Path(folder)))
+    numbers = {measure: 0.0 for _, measure in EXPERIMENTS[claim].rule.reads()}
+    path = TrialStore(DEFAULT).put(Trial("training", {"method": "byol"}), Result(numbers), 1.0)
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"spec": spec, "format": 2}))
+    flags = ("--scale", name.removesuffix("-classes"), "--data-dir", folder, "--seeds=1", "--plan", "--json")
+
+    ended = reproduce(claim, *flags)
+    assert (ended.json["reused"], "settings of version 0.3" in ended.err) == (1, True)
+    assert ("do not compare" in ended.err) == name.startswith("imagenet")
+    assert reproduce(claim, *flags, "--set=linear.epochs=2").json["reused"] == 0
+    assert reproduce("tian2021-tbl9-60", *flags).json["reused"] == 0
+
+
+def test_one_merged_trial_does_not_hide_the_finished_table_of_version_0_3(reproduce, ran):
+    layouts.cifar10(Path())
+    claim, scale, store = EXPERIMENTS["tian2021-tbl9"], SCALES["cifar10"], TrialStore(DEFAULT)
+    former = [job.trial for job in runner.plan([claim.at(scale.former())], 1).values()]
+    for trial in (*former, claim.at(scale).trials()["learned"][1]):
+        store.put(trial, Result({"linear_probe": 0.5}), 1.0)
+    said = reproduce("tian2021", "--scale=cifar10", "--data-dir=.", "--seeds=1", "--plan", "--json").json
+    assert said["to_run"] == []
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,5 @@
 """The reproduce command, which tests the papers' claims."""
 
-from dataclasses import replace
 from functools import reduce
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -142,7 +141,7 @@ def reproduce(
     with display(not quiet):
         if there is not None and any(experiment.trains for experiment in chosen):
             found = there.found(download)
-            chosen = [_at(experiment, found, results) for experiment in chosen]
+            chosen = [e.at(found) if changes else _continued(e, found, results, seeds) for e in chosen]
         trials = runner.plan(chosen, seeds, quick)
         at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values()))
         if plan:
@@ -172,15 +171,20 @@ def reproduce(
         raise typer.Exit(1)
 
 
-def _at(experiment: "Experiment", scale: "Scale", store: "TrialStore") -> "Experiment":
-    """Return an experiment at a scale. If the store began it with our own linear probe, it keeps that."""
+def _continued(
+    experiment: "Experiment", scale: "Scale", store: "TrialStore", seeds: int | None
+) -> "Experiment":
+    """Return an experiment at a scale, or at `Scale.former` if the store has more of its trials there."""
     from stopgrad.progress import warn
 
-    own, earlier = experiment.at(scale), experiment.at(replace(scale, protocols={}))
-    if not scale.protocols or own == earlier or store.has_any(own) or not store.has_any(earlier):
+    own, former = experiment.at(scale), experiment.at(scale.former())
+    if own == former or store.count(own, seeds) >= store.count(former, seeds):
         return own
-    warn(f"{experiment.id}: continuing with our linear probe; for the paper's, use another --store")
-    return earlier
+    warn(
+        f"{experiment.id}: continuing the stored trials, with the settings of version 0.3 and our linear "
+        "probe; for the paper's protocol, use another --store"
+    )
+    return former
 
 
 def _merge(folders: list[Path], store: Path | None, as_json: bool) -> None:

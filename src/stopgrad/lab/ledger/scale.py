@@ -30,6 +30,7 @@ from stopgrad.data.sources.standard.stl10 import STL10
 from stopgrad.data.sources.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
 from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, Protocol
+from stopgrad.progress import warn
 
 FOLDER = "folder"
 DIGEST = 12
@@ -56,6 +57,7 @@ class Scale:
         without: the claims that cannot be run at this scale.
         protocols: for each paper, its linear evaluation. Without one, our own probe decides.
         changes: the user's changes to all ``bases``, see `changed`.
+        corrections: for each paper, the changes to its ``bases`` since version 0.3, see `former`.
     """
 
     name: str
@@ -70,6 +72,7 @@ class Scale:
     without: tuple[str, ...] = ()
     protocols: Mapping[str, Protocol] = field(default_factory=dict)
     changes: Mapping[str, Any] = field(default_factory=dict)
+    corrections: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
 
     def base(self, paper: str, claim: str = "") -> dict[str, Any]:
         """Return the settings that all arms of a paper's experiments share, or those of one claim."""
@@ -78,9 +81,20 @@ class Scale:
         rules = {"rules": SPLIT_RULES} if self.data == FOLDER else {}
         base = {"data": {"name": self.data, "dir": place, **rules}, **COMMON}
         base = merge(base, self.bases.get(claim, self.bases[paper]))
+        base = merge(base, self.corrections.get(paper, {}))
         if (protocol := self.protocols.get(paper)) and protocol.fit == "online":
             base = merge(base, {"evaluation": {"online_lr": protocol.lr}})
         return merge(base, self.changes)
+
+    def former(self) -> "Scale":
+        """Return the scale of version 0.3, to find and complete the trials that it has stored.
+
+        It used our own linear probe, and read ImageNet like any folder.
+        """
+        scale = replace(self, protocols={}, corrections={})
+        if self.data != ILSVRC:
+            return scale
+        return replace(scale, data=FOLDER, dir=None if self.dir is None else images_in(self.dir))
 
     def changed(self, changes: Mapping[str, Any]) -> "Scale":
         """Return the scale with other settings of its runs. Those below ``linear`` change its protocols.
@@ -122,13 +136,16 @@ class Scale:
             except UsageError:
                 if not folder:
                     raise
-        if self.data != ILSVRC:
+        if self.data != ILSVRC or _lacks_validation(self.dir):
             settings = settings.but(name=FOLDER, rules=SPLIT_RULES)
         classes = survey(settings).classes
         assert self.dir is not None
         if classes is None:
             raise UsageError(f"--data-dir {self.dir}: needs a subfolder of images for each class")
-        count, digest = listing(images_in(self.dir) if self.data == ILSVRC else self.dir)
+        if self.data == ILSVRC and (settings.name, len(classes)) != (ILSVRC, self.classes):
+            lack = f"{len(classes)} classes" if settings.name == ILSVRC else "no val/"
+            warn(f"--data-dir {self.dir}: has {lack}, so accuracies do not compare with those on ImageNet")
+        count, digest = listing(images_in(self.dir) if settings.name == ILSVRC else self.dir)
         return replace(self, data=settings.name, images=f"{count} images, {len(classes)} classes, {digest}")
 
 
@@ -139,6 +156,11 @@ def listing(folder: Path) -> tuple[int, str]:
     for path in paths:
         digest.update(f"{path}\0{os.path.getsize(folder / path)}\0".encode(errors="surrogateescape"))
     return len(paths), digest.hexdigest()[:DIGEST]
+
+
+def _lacks_validation(place: Path | None) -> bool:
+    """Return whether a folder has subfolders for classes, but not the part ``val/`` of ImageNet."""
+    return place is not None and _classes(place) > 1 and not (images_in(place) / "val").is_dir()
 
 
 def _classes(place: Path | None) -> int:
@@ -173,9 +195,9 @@ CIFAR = _bases("simclr-32", 32, raft2021=ENLARGED)
 # full colour jitter
 STRONG = {"views": "simclr-96-strong"}
 STL = _bases("simclr-96", 96, halvagal2023=STRONG, tian2021=STRONG)
+TINY = _bases("simclr-96", 64, raft2021=ENLARGED, halvagal2023={"views": "simclr-32"})
 # Their Table 3: Tiny ImageNet gets a 3x3 convolution, and keeps the pooling
-POOLED = {"views": "simclr-32", "encoder": {"stem": "cifar-pooled"}}
-TINY = _bases("simclr-96", 64, raft2021=ENLARGED, halvagal2023=POOLED)
+POOLED = {"halvagal2023": {"encoder": {"stem": "cifar-pooled"}}}
 # ImageNet: ResNet-50 at 224 pixels. Of the four papers, only Tian et al. 2021 trained on it (section 4, Table
 # 9), with BYOL's recipe for 300 epochs. To fit one GPU, a batch of 4096 is split into 16 parts of 256; batch
 # normalisation uses the statistics of each part. zhang2022 uses the SimSiam recipe of Chen and He 2021. The
@@ -189,10 +211,13 @@ IMAGENET = _bases(
 IMAGENET["tian2021-tbl9-60"] = {"recipe": "directpred-60"}
 IMAGENET["tian2021-symmetric"] = {"recipe": "simsiam"}
 for _base in IMAGENET.values():
+    _base["encoder"] = {"name": "resnet50"}
+IMAGENET_EVALUATION: dict[str, Any] = {
     # test images are resized to 256 pixels, and their middle is used
-    _base["encoder"] = {"name": "resnet50", "resize": {"interpolation": "bicubic", "crop": 0.875}}
+    "encoder": {"resize": {"interpolation": "bicubic", "crop": 0.875}},
     # our own kNN and probes keep their features in memory
-    _base["evaluation"] = {"labelled": 100_000, "raw": False}
+    "evaluation": {"labelled": 100_000, "raw": False},
+}
 
 # Short runs on one core. The encoder is convnet-s: the claims are about how training goes on, and it makes
 # five times as many steps as resnet-s in the same time. After four minutes of a core on CIFAR-10, the linear
@@ -257,8 +282,17 @@ SCALES: dict[str, Scale] = {
         Scale("cifar100", "cifar100", CIFAR, 100, CIFAR100, protocols=OF_PAPER),
         # its pretraining has no labels for an online classifier
         Scale("stl10", "stl10", STL, 10, STL10, protocols=OF_PAPER | {"zhang2022": HALVAGAL}),
-        Scale("tiny-imagenet", "tiny-imagenet", TINY, 200, TINY_IMAGENET, protocols=OF_PAPER),
-        Scale("imagenet", ILSVRC, IMAGENET, 1000, protocols=dict.fromkeys(OF_PAPER, BYOL)),
+        Scale(
+            "tiny-imagenet", "tiny-imagenet", TINY, 200, TINY_IMAGENET, protocols=OF_PAPER, corrections=POOLED
+        ),
+        Scale(
+            "imagenet",
+            ILSVRC,
+            IMAGENET,
+            1000,
+            protocols=dict.fromkeys(OF_PAPER, BYOL),
+            corrections=dict.fromkeys(OF_PAPER, IMAGENET_EVALUATION),
+        ),
     )
 }
 

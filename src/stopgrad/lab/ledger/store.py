@@ -114,9 +114,10 @@ class TrialStore:
         ]
         return found[-1] if found else None
 
-    def has_any(self, experiment: Experiment) -> bool:
-        """Return whether a trial of the experiment is finished."""
-        return any(self.get(trial) for own in experiment.trials().values() for trial in own.values())
+    def count(self, experiment: Experiment, seeds: int | None = None) -> int:
+        """Return how many of the `Experiment.trials` are finished."""
+        trials = [trial for own in experiment.trials(seeds).values() for trial in own.values()]
+        return sum(self.get(trial) is not None for trial in trials)
 
     def is_current(self, trial: Trial, record: Record) -> bool:
         """Return whether a record of a trial was made by this source code, in this environment."""
