@@ -4,7 +4,7 @@ import pytest
 from PIL import Image
 
 from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.rules import FAILS, HOLDS
+from stopgrad.lab.ledger.rules import FAILS, HOLDS, UNDECIDED, Greater, Tuned
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.page import markdown
@@ -26,8 +26,8 @@ def test_one_command_plans_all_of_them(reproduce, tmp_path):
 
 def test_raft_trains_for_long_and_its_control_has_the_same_encoder():
     runs = [own[1].spec["settings"] for own in THERE["raft2021-collapse"].trials(1).values()]
-    assert [s["epochs"] * (s["data"]["limit"] // s["batch_size"]) for s in runs] == [351, 16_848, 16_848]
-    assert {s["encoder"]["name"] for s in runs} == {"convnet-s"}
+    assert [s["epochs"] * (s["data"]["limit"] // s["batch_size"]) for s in runs] == [1406, 8436, 8436]
+    assert {(s["encoder"]["name"], s["view_size"]) for s in runs} == {("convnet-s", 16)}
 
 
 @pytest.mark.parametrize(("best_on_validation", "outcome"), [(0.025, HOLDS), (0.1, FAILS)])
@@ -44,3 +44,30 @@ def test_learning_rates_are_chosen_on_validation_images(store, best_on_validatio
     row = read_row(claim, store, seeds=2)
     assert row.verdict.outcome == outcome
     assert ('chose "DirectPred, rate 0.1"' in markdown.render([row])) == (best_on_validation == 0.1)
+
+
+def test_an_arm_with_fewer_seeds_gets_all_that_the_user_asks_for():
+    claim = THERE["tian2021-tbl9"]
+    assert [len(own) for own in claim.trials().values()] == [16, 3, 16]
+    assert [len(own) for own in claim.trials(5).values()] == [5, 5, 5]
+
+
+def test_arms_are_compared_and_chosen_on_the_seeds_that_they_share():
+    values = {"long": [0.5, 0.7, 9.0], "short": [0.4, 0.6], "single": [0.6]}
+    numbers = {arm: {seed: {"m": m} for seed, m in enumerate(own)} for arm, own in values.items()}
+    for a, b, gap in (("long", "short", 0.1), ("short", "long", -0.1)):
+        found = Greater(a, b, "m").judge(numbers).statistics
+        assert (found["n"], found["mean"]) == (2, pytest.approx(gap))
+    tuned = Tuned({"a": ("long", "single"), "b": ("short",)}, "m", Greater("a", "b", "m")).judge(numbers)
+    assert (tuned.statistics["chosen"]["a"], tuned.outcome) == ("single", UNDECIDED)
+
+
+@pytest.mark.parametrize("name", ["stopgrad-methods", "zhang2022-tbl2"])
+def test_short_runs_cannot_refute_a_collapse(name):
+    healthy = {"steps": 702, "z.healthy": 1, "z.collapsed": 0, "p.collapsed": 0}
+    numbers = {
+        arm: dict.fromkeys(seeds, healthy | {"linear_probe": 0.3 if arm == "untrained" else 0.5})
+        for arm, seeds in THERE[name].trials().items()
+    }
+    verdict = THERE[name].rule.judge(numbers)
+    assert (verdict.outcome, verdict.too_short) == (UNDECIDED, True)

@@ -8,9 +8,12 @@ from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
 
 ARMS = (UNTRAINED, Arm("RAFT, MLP", settings("RAFT", "MLP")), Arm("BYOL, none", settings("BYOL", "none")))
 
-LONG = {"encoder": {"name": "convnet-s"}, "data": {"limit": 45_000}, "epochs": 6 * EPOCHS}
-"""On photographs this gives 48 epochs, or 16,848 steps: twice as many as the collapse takes in the paper.
-The encoder is faster than resnet-s, and it does collapse on digits."""
+LONG = {
+    "encoder": {"name": "convnet-s"}, "data": {"limit": 45_000}, "view_size": 16, "batch_size": 32,
+    "epochs": EPOCHS * 3 // 4,
+}  # fmt: skip
+"""On photographs this gives 6 epochs, or 8,436 steps: more than the collapse takes in the paper. Small views
+and batches make the steps cheap. One run of BYOL with seed 0 showed that its validation kNN falls."""
 LONG_ARMS = tuple(Arm(f"{arm.name}, convnet-s", merge(LONG, arm.changes)) for arm in ARMS)
 
 
