@@ -74,7 +74,8 @@ def test_bad_input_in_a_worker_stays_one_line():
 SIGNALLED = """
 import multiprocessing, os, signal, sys, threading, time
 from stopgrad.data.loaders import Loader
-from stopgrad.data.sources.parts import FilePart, Held
+from stopgrad.data.sources.parts import FilePart
+from stopgrad.data.sources.stores import Held
 
 def disturb():
     while True:
@@ -118,7 +119,8 @@ def test_workers_outlive_signals_from_their_start_but_not_their_parent(method, t
 
 def test_a_program_ends_quietly_with_a_loader_left_open():
     program = (
-        "from stopgrad.data.loaders import Loader; from stopgrad.data.sources.parts import FilePart, Held;"
+        "from stopgrad.data.loaders import Loader; from stopgrad.data.sources.parts import FilePart;"
+        "from stopgrad.data.sources.stores import Held;"
         "left = Loader(abs, FilePart(Held('', ['a'], [b'']), None, 3), 1)(range(-9, 0)); print(next(left))"
     )
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=200)

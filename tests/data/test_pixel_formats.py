@@ -23,7 +23,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image, 
 from stopgrad.data.sources.decoding.formats import raster
 from stopgrad.data.sources.decoding.formats import tiff as tiff_format
 from stopgrad.data.sources.decoding.reading import TYPES, Reading
-from stopgrad.data.sources.parts import Held
+from stopgrad.data.sources.stores import Held
 from stopgrad.resize import Resize, resize_square
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*stored as RGB")

@@ -23,7 +23,7 @@ from stopgrad.data.batches import Batch, Batches, evaluation_batches
 from stopgrad.data.sources import DataSettings, FilePart, is_data_set, load_dataset
 from stopgrad.data.sources.blobs import Blobs, Texts
 from stopgrad.data.sources.finding import huggingface
-from stopgrad.data.sources.parts import Files
+from stopgrad.data.sources.stores import Files
 from stopgrad.data.views import Views
 from stopgrad.errors import MissingExtra
 

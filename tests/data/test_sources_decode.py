@@ -21,7 +21,8 @@ from stopgrad.data.sources.decoding.decode import (
     read_image,
     shrink_to,
 )
-from stopgrad.data.sources.parts import FilePart, Files
+from stopgrad.data.sources.parts import FilePart
+from stopgrad.data.sources.stores import Files
 from stopgrad.data.views import preset
 from stopgrad.resize import resize_square
 

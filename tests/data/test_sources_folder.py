@@ -25,7 +25,8 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches import file_checks
 from stopgrad.data.sources.finding import folder_files, folder_index
-from stopgrad.data.sources.parts import fixed_permutation, held_out_count, summarise
+from stopgrad.data.sources.parts import fixed_permutation, held_out_count
+from stopgrad.data.sources.skipped import summarise
 from stopgrad.errors import UsageError, install
 
 

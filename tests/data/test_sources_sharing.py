@@ -7,7 +7,7 @@ from PIL import Image
 
 from stopgrad.data.sources import sharing
 from stopgrad.data.sources.caches.file_checks import Checks
-from stopgrad.data.sources.parts import Files
+from stopgrad.data.sources.stores import Files
 
 
 def test_the_helpers_are_heard_after_any_error_of_the_first_process(monkeypatch, tmp_path):

@@ -12,7 +12,7 @@ from PIL import Image
 from stopgrad.data.sources import DataSettings, load_all, load_dataset
 from stopgrad.data.sources.decoding.decode import read_image
 from stopgrad.data.sources.decoding.formats import raster, tiff
-from stopgrad.data.sources.parts import summarise
+from stopgrad.data.sources.skipped import summarise
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
 from stopgrad.data.sources.tiles import cutting, recent, scan, scene, windows
 from stopgrad.data.sources.tiles.grid import file_of, parsed

@@ -4,7 +4,6 @@ import errno
 import os
 import shutil
 import signal
-import sys
 import tarfile
 import time
 from pathlib import Path
@@ -23,71 +22,12 @@ from stopgrad.data.sources.finding.webdataset import Shards
 from stopgrad.embedding import compute, pipeline
 from stopgrad.embedding.known import keep_vectors
 from stopgrad.errors import UsageError
-from stopgrad.evaluation import vector_files
-from stopgrad.networks.encoders import Encoder
 from stopgrad.run import RunFolder
 from stopgrad.runs.loading import load_run
 
+from .conftest import pack, posix
+
 both_formats = pytest.mark.parametrize("out", ["v.parquet", "v.npz"])
-posix = pytest.mark.skipif(sys.platform == "win32", reason="needs fork and ctime")
-
-
-@pytest.fixture(scope="module")
-def run(tmp_path_factory, quick_probes):
-    folder = tmp_path_factory.mktemp("embedding") / "run"
-    data = {"name": "digits", "limit": 64}
-    sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", epochs=1, batch_size=16, quiet=True)
-    return folder
-
-
-@pytest.fixture(autouse=True)
-def photos(draw, tmp_path, monkeypatch):
-    """20 files of the same length, in batches of 3 and blocks of 7."""
-    for i in range(20):
-        (folder := tmp_path / "photos" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
-        Image.fromarray(draw(20, 24, i)).save(folder / f"{i:02}.bmp")
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(compute, "batch_size", lambda _: 3)
-    monkeypatch.setattr(vector_files, "BLOCK_ROWS", 7)
-    return folder.parent
-
-
-@pytest.fixture
-def check(run, photos, embedding):
-    """Compares a file with what the exported encoder gives for each image of the folder."""
-    encoder = sg.load_encoder(run)
-
-    def compare(out):
-        file, paths = embedding(photos.parent / out), sorted(photos.rglob("*.bmp"))
-        assert list(file["ids"]) == [path.relative_to(photos).as_posix() for path in paths]
-        assert list(file["classes"][file["labels"]]) == [path.parent.name for path in paths]
-        with torch.no_grad():
-            wanted = encoder(torch.stack([encoder.transform(path) for path in paths]))
-        assert torch.pdist(wanted).min() > 1e-3
-        np.testing.assert_allclose(file["vectors"], wanted, atol=1e-5)
-
-    return compare
-
-
-@pytest.fixture
-def embed(run):
-    """Embeds, and returns how many images the network saw. ``before`` is called before each batch."""
-
-    def call(out="v.parquet", before=lambda done, images: None, run=run, data="photos", **options):
-        sizes, forward = [], Encoder.forward
-
-        def counted(encoder, images):
-            before(sum(sizes), images)
-            sizes.append(len(images))
-            return forward(encoder, images)
-
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(Encoder, "forward", counted)
-            result = sg.embed(run, out, data, quiet=True, **options)
-        assert result["images"] - result["reused"] == sum(sizes)
-        return sum(sizes)
-
-    return call
 
 
 @posix
@@ -382,76 +322,6 @@ def test_a_run_keeps_no_vectors_that_embed_would_not_give(computed, embed, caplo
     assert embed(run=folder.path) == 20
 
 
-DYING = """
-import os, sys
-from stopgrad import cli
-from stopgrad.embedding import compute
-
-compute.batch_size, compute.SECONDS = lambda _: 2, float(os.environ["ROUND"])
-embed, seen = compute.Rounds._embed, []
-
-def dying(rounds, pixels):
-    seen.append(len(pixels))
-    os.write(2, b"<%s>" % os.environ.get("RANK", "0").encode() * len(pixels))
-    if len(seen) == 3:
-        os.kill(os.getpid(), int(os.environ["SIGNAL"]))
-    return embed(rounds, pixels)
-
-compute.Rounds._embed = dying
-cli.main()
-"""
-
-
-@posix
-def test_processes_share_what_a_kill_and_a_signal_have_left(forks, run, check, tmp_path):
-    (script := tmp_path / "dying.py").write_text(DYING, encoding="utf-8")
-    command = (script, "embed", run, "--data", "photos", "--out", "v.parquet")
-    assert forks.start(*command, SIGNAL="9", ROUND="0").wait()[0] == -9
-    status, _, err = forks.start(*command, launcher="torchrun", world=2, SIGNAL="15", ROUND="99").wait()
-    assert (status, err.count("stopped after 16 of 20")) == (-15, 1), err
-    status, out, err = forks.start(*command, launcher="torchrun", world=3, SIGNAL="0", ROUND="0").wait()
-    assert (status, [err.count(f"<{rank}>") for rank in range(3)]) == (0, [2, 1, 1]), err
-    assert out.count("16 were computed before, 4 now") == 1
-    check("v.parquet")
-
-
-SCRIPT = """
-import os, sys, pytest
-import stopgrad as sg
-
-run, rank = sys.argv[1], int(os.environ["RANK"])
-if rank == 0:
-    sg.embed(run, "first.npz", "photos")
-assert sg.embed(run, f"{rank}.npz", "photos/" + "ab"[rank], distributed=True)["images"] == 10
-print(sg.embed(run, "both.npz", "photos")["reused"], flush=True)
-with pytest.raises(ValueError, match="different images"):
-    sg.embed(run, "mixed.npz", "photos/" + "ab"[rank], distributed=True)
-"""
-
-
-@posix
-def test_processes_that_do_not_share_a_task_do_not_disturb_each_other(forks, run, check, tmp_path):
-    (script := tmp_path / "script.py").write_text(SCRIPT, encoding="utf-8")
-    status, out, err = forks.start(script, run, launcher="torchrun", world=2).wait()
-    assert (status, sorted(out.split())) == (0, ["0", "20"]), err
-    check("first.npz")
-    check("both.npz")
-
-
-def pack(kind):
-    """Write the photos as shards, or as a data set of Hugging Face; return its name."""
-    if kind == "hf":
-        library = pytest.importorskip("datasets")
-        images = {"image": [file.read_bytes() for file in sorted(Path("photos").glob("*/*"))]}
-        library.Dataset.from_dict(images).cast_column("image", library.Image()).save_to_disk("packed")
-    else:
-        os.makedirs("packed", exist_ok=True)
-        for name in "ab":
-            with tarfile.open(f"packed/{name}.tar", "w") as shard:
-                shard.add(f"photos/{name}")
-    return f"{kind}:packed"
-
-
 @posix
 @pytest.mark.parametrize(("kind", "store"), [("webdataset", Shards), ("hf", Splits)])
 def test_packed_images_are_read_only_after_a_change(kind, store, embed, photos, draw, monkeypatch):
@@ -462,48 +332,3 @@ def test_packed_images_are_read_only_after_a_change(kind, store, embed, photos, 
     assert embed("v.npz", data=data, part="all") == 0
     embed("files.npz")
     np.testing.assert_allclose(np.load("v.npz")["vectors"], np.load("files.npz")["vectors"], atol=1e-5)
-
-
-COUNTING = """
-import functools, os
-from stopgrad import cli
-from stopgrad.data.sources import FilePart, assemble, sharing
-from stopgrad.data.sources.caches import file_checks
-from stopgrad.embedding import keys
-from stopgrad.errors import ReadFailure
-
-def count(owner, name):
-    @functools.wraps(real := getattr(owner, name))
-    def counted(*given):
-        if (call := f"<{name} {os.environ['SLURM_PROCID']}>") == os.environ["FAILING"]:
-            raise ReadFailure("the disk is gone")
-        os.write(2, call.encode())
-        return real(*given)
-    setattr(owner, name, counted)
-
-sharing.AT_ONCE = 4
-for step in ((assemble.Found, "settled"), (file_checks, "_look"), (keys, "_key"), (FilePart, "decode")):
-    count(*step)
-cli.main()
-"""
-
-
-@posix
-@pytest.mark.parametrize(("shards", "failing"), [(False, ""), (True, ""), (False, "<_key 1>")])
-def test_under_srun_one_task_lists_and_all_share_the_rest(shards, failing, forks, run, embed, tmp_path):
-    (script := tmp_path / "counting.py").write_text(COUNTING, encoding="utf-8")
-    data = pack("webdataset") if shards else "photos"
-    command = (script, "embed", run, "--data", data, "--part", "all", "--out", "v.npz")
-    status, _, err = forks.start(*command, launcher="srun", world=2, FAILING=failing).wait()
-    assert status == 0, err
-    wanted = {
-        "settled": [1, 0],
-        "_look": [10, 10],
-        "_key": [20, 0] if failing else [10, 10],
-        "decode": [10, 10],
-    }
-    assert {name: [err.count(f"<{name} {rank}>") for rank in (0, 1)] for name in wanted} == wanted
-    embed("alone.npz")
-    np.testing.assert_allclose(np.load("v.npz")["vectors"], np.load("alone.npz")["vectors"], atol=1e-5)
-    status, _, err = forks.start(*command, launcher="srun", world=2, FAILING="<_key 0>").wait()
-    assert (status, "the disk is gone" in err, "Traceback" in err) == (2, True, False), err

@@ -9,9 +9,9 @@ import pytest
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.sources.assemble import Found
 from stopgrad.data.sources.caches.file_checks import Checks
-from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.splits.holdout import divide
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
+from stopgrad.data.sources.stores import Files
 from stopgrad.errors import UsageError
 
 from .trees import at, clips, fill, read, write

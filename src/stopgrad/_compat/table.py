@@ -47,6 +47,11 @@ NAMES: dict[str, dict[str, str]] = {
     "data.sources.label_table": {"data.sources.labels.label_table": "*"},
     "data.sources.layout": {"data.sources.labels.folder_layout": "*"},
     "data.sources.partition": {"data.sources.splits.partition": "*"},
+    "data.sources.parts": {
+        "data.sources.dataset": "Dataset Loaded",
+        "data.sources.skipped": "summarise",
+        "data.sources.stores": "Files Held",
+    },
     "data.sources.places": {"data.sources.finding.data_names": "*"},
     "data.sources.ranges": {"data.sources.decoding.ranges": "*"},
     "data.sources.reading": {"data.sources.decoding.reading": "*"},
@@ -236,7 +241,7 @@ def _without_settings(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
 
 CALLS = {
     "data.batches:Batches.__init__": Call("data:batches", "each", "map_views"),
-    "data.sources.parts:Dataset.__init__": Call(
+    "data.sources.dataset:Dataset.__init__": Call(
         "data:dataset",
         "skipped",
         "probe_rows and left_out",

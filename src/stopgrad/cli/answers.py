@@ -41,27 +41,18 @@ def label(
     tile: Tile = None,
 ) -> None:
     """Label a few well-chosen images in the browser."""
+    images = with_sets(data, sets, tile)
     if suggest is None and out is None and not random:
         from stopgrad.explorer.serve import label as serve
 
-        serve(
-            run,
-            with_sets(data, sets, tile),
-            labels=labels,
-            port=port,
-            browser=browser,
-            device=device,
-            as_json=as_json,
-        )
+        serve(run, images, labels=labels, port=port, browser=browser, device=device, as_json=as_json)
         return
     if suggest is None or out is None:
         raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
     with at_work():
         from stopgrad.collection import labelling
 
-        result = labelling.suggest(
-            run, suggest, out, with_sets(data, sets, tile), labels=labels, random=random, device=device
-        )
+        result = labelling.suggest(run, suggest, out, images, labels=labels, random=random, device=device)
     lines = [
         f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
         "Fill in its column 'label', and give it to stopgrad classify with --labels.",
@@ -93,15 +84,8 @@ def classify(
     with at_work():
         from stopgrad.collection.classify import classify as job
 
-        result = job(
-            run,
-            out,
-            with_sets(data, sets, tile),
-            labels=labels,
-            classifier=classifier,
-            onnx=onnx,
-            device=device,
-        )
+        images = with_sets(data, sets, tile)
+        result = job(run, out, images, labels=labels, classifier=classifier, onnx=onnx, device=device)
     show(result, as_json, _classified(result) + _remarks(result))
 
 
@@ -183,7 +167,7 @@ def _interval(ends: dict[str, float]) -> str:
 
 
 def _remarks(result: dict[str, Any]) -> list[str]:
-    from stopgrad.data.sources.parts import Skipped, summarise
+    from stopgrad.data.sources.skipped import Skipped, summarise
 
     skipped = summarise(Skipped(**file) for file in result["skipped"])
     return [f"skipped: {skipped}"] * bool(skipped) + [f"note: {note}" for note in result["notes"]]

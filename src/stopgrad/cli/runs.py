@@ -179,7 +179,7 @@ def probe(
     """
     with at_work() as jobs:
         from stopgrad.data.sources.describe import describe
-        from stopgrad.data.sources.parts import Skipped
+        from stopgrad.data.sources.skipped import Skipped
         from stopgrad.report.accuracies import ACCURACIES
         from stopgrad.report.cautions import cautions
 
@@ -310,7 +310,7 @@ def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: lis
 def summary_lines(summary: dict[str, Any]) -> list[str]:
     """Return the first screen of the report as text: how good the encoder is, and what to do next."""
     from stopgrad import run
-    from stopgrad.data.sources.parts import Skipped, summarise
+    from stopgrad.data.sources.skipped import Skipped, summarise
     from stopgrad.report.answer import accuracies, answer, next_steps
     from stopgrad.report.published import comparison
 

@@ -19,9 +19,9 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.failures import raise_if_machine
 from stopgrad.data.sources.decoding.formats.raster import Raster
-from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import absolute, open_file, stamp_of
+from stopgrad.data.sources.stores import Files
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.version import VERSION
 

@@ -21,9 +21,9 @@ from stopgrad.data.sources import (
     load_all,
     load_dataset,
 )
+from stopgrad.data.sources.dataset import ENOUGH
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import data_name, folder_of, is_own
-from stopgrad.data.sources.parts import ENOUGH
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.views import preset

@@ -14,6 +14,7 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
+from stopgrad.data.sources.dataset import Dataset, Loaded
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.decoding.formats.raster import luma
 from stopgrad.data.sources.decoding.reading import Reading
@@ -21,8 +22,9 @@ from stopgrad.data.sources.finding.folder import find_folder
 from stopgrad.data.sources.finding.folder_index import has_images, listed_once, within_command
 from stopgrad.data.sources.finding.huggingface import find_huggingface
 from stopgrad.data.sources.finding.webdataset import find_webdataset
-from stopgrad.data.sources.parts import ArrayPart, Dataset, FilePart, Loaded, Part, Skipped
+from stopgrad.data.sources.parts import ArrayPart, FilePart, Part
 from stopgrad.data.sources.settings import NONE, TABLE_RULES, DataSettings
+from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.holdout import divide, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, Partition

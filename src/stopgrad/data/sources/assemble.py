@@ -11,14 +11,9 @@ from numpy.typing import NDArray
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, Store
 from stopgrad.data.sources.caches.resized_images import OnDisk, Shrunk, limit
 from stopgrad.data.sources.decoding.choose_reading import Contents, settle
-from stopgrad.data.sources.parts import (
-    FilePart,
-    Part,
-    Skipped,
-    loaded_side,
-    summarise,
-)
+from stopgrad.data.sources.parts import FilePart, Part, loaded_side
 from stopgrad.data.sources.settings import DataSettings, fit_of
+from stopgrad.data.sources.skipped import Skipped, summarise
 from stopgrad.data.sources.tiles.recent import readers
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError

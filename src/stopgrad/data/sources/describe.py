@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from stopgrad.data.sources.labels.usual_names import counted, some
-from stopgrad.data.sources.parts import Skipped, summarise
+from stopgrad.data.sources.skipped import Skipped, summarise
 from stopgrad.files import JsonObject
 from stopgrad.resize import Fit
 

@@ -1,33 +1,26 @@
-"""Data sets and their parts: train, validation and test.
+"""A part of a data set: images in memory, or decoded on access.
 
 Shapes: N images, C channels, H W pixels.
 """
 
 import copy
-import io
 import logging
-import os
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import IO, Any
 
 import numpy as np
 import torch
 from torch import Tensor
 
 from stopgrad.data.sources.ahead import Announced, Result, is_remote, read_ahead
-from stopgrad.data.sources.blobs import Blobs, Texts
-from stopgrad.data.sources.buckets.listing import Listing
 from stopgrad.data.sources.caches.file_checks import Store
 from stopgrad.data.sources.caches.resized_images import Shrunk
 from stopgrad.data.sources.decoding.decode import (
     Pixels,
     Shrink,
     UnreadableImage,
-    printable,
     read_image,
     reading_of,
     shrink_to,
@@ -38,8 +31,7 @@ from stopgrad.data.sources.decoding.failures import (
 from stopgrad.data.sources.decoding.range_losses import RangeLosses
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.splits.partition import Partition
-from stopgrad.data.sources.storage import Place, Url
+from stopgrad.data.sources.skipped import Skipped
 from stopgrad.errors import UsageError
 from stopgrad.resize import Fit, Resize, legacy_square, resize_square
 
@@ -51,8 +43,6 @@ MOST_GONE = 0.01
 """Once this share of the images has been replaced, a deleted file is an error."""
 LARGEST_SQUARE = 1024
 """Largest side in pixels of a padded or squeezed image, unless a size is set."""
-ENOUGH = 256
-"""Number of images that are enough to measure the spread and the quality of their vectors."""
 
 
 def fixed_permutation(count: int) -> Tensor:
@@ -70,44 +60,6 @@ def held_out_count(count: int, capped: bool = True) -> int:
     [2, 5, 20, 2500]
     """
     return max(1, min(8, count // 4), min(HELD if capped else count, count // 10))
-
-
-@dataclass(frozen=True)
-class Skipped:
-    """A file that was left out, and why. With ``count``, that many files of a kind, such as ``*.mov``."""
-
-    path: str
-    reason: str
-    count: int | None = None
-
-
-NO_IMAGES = "no images"
-_INTACT = re.compile(
-    "data.(bands|decoder|channel_files)|exceeds limit|an array|not (installed|accessible)|without an image"
-)
-"""Words in the reasons for skipping a file that is not damaged."""
-
-
-def summarise(skipped: Iterable[Skipped]) -> str:
-    """Describe the skipped files in a few words.
-
-    >>> summarise([Skipped("*.mov", NO_IMAGES, 12), Skipped("a.jpg", "empty file")])
-    '12 .mov, 1 damaged: a.jpg'
-    """
-    kinds: list[str] = []
-    single: dict[str, list[str]] = {}
-    for file in skipped:
-        if file.count is None:
-            single.setdefault("unsuitable" if _INTACT.search(file.reason) else "damaged", []).append(
-                file.path
-            )
-        else:
-            hint = "" if file.reason == NO_IMAGES else f" ({file.reason})"
-            kinds.append(f"{file.count} {file.path.removeprefix('*') or 'without a suffix'}{hint}")
-    for word, paths in single.items():
-        more = ", ..." if len(paths) > 3 else ""
-        kinds.append(f"{len(paths)} {word}: {', '.join(paths[:3])}{more}")
-    return ", ".join(kinds)
 
 
 @dataclass(frozen=True, eq=False)
@@ -161,67 +113,6 @@ def hold_out(part: ArrayPart, capped: bool = True) -> tuple[ArrayPart, ArrayPart
     """Set images aside for validation, a fixed choice. Return the others, and then these."""
     order, count = fixed_permutation(len(part)), held_out_count(len(part), capped)
     return part.take(order[count:].sort().values), part.take(order[:count].sort().values)
-
-
-class Held:
-    """Store of encoded images in memory. ``place`` says where they are from."""
-
-    near = None
-
-    def __init__(self, place: str, names: Iterable[str], images: Iterable[bytes]) -> None:
-        self.place, self._names, self._images = place, Texts(names), Blobs(images)
-
-    def __len__(self) -> int:
-        return len(self._images)
-
-    def name(self, row: int) -> str:
-        """Name by which users can find the image."""
-        return self._names[row]
-
-    def open(self, row: int) -> IO[bytes]:
-        """The image's bytes."""
-        return io.BytesIO(self._images[row])
-
-
-class Files:
-    """Store of the image files below the folder ``root``. ``reading`` is given if an image has several.
-
-    ``listing`` is given for a folder in a bucket.
-    """
-
-    near = None
-
-    def __init__(
-        self,
-        root: Place,
-        paths: Iterable[str],
-        reading: Reading | None = None,
-        listing: Listing | None = None,
-    ) -> None:
-        self.root, self.place, self.reading, self.listing = root, str(root), reading, listing
-        self.paths = paths if isinstance(paths, Texts) else Texts(paths)
-
-    def __len__(self) -> int:
-        return len(self.paths)
-
-    def name(self, row: int) -> str:
-        """The path relative to the root."""
-        return printable(self.paths[row])
-
-    def open(self, row: int) -> str:
-        """The full path or URL."""
-        if isinstance(self.root, Url):
-            return str(self.root / self.paths[row])
-        return os.path.join(self.root, self.paths[row])
-
-    def location(self, row: int) -> tuple[str, int]:
-        """Return the file of an image, and where it begins in there."""
-        return self.open(row), 0
-
-    def extents(self, row: int) -> list[tuple[str, int, int | None]]:
-        """Return each file of an image, where it begins in there, and its bytes; None for all."""
-        path = self.open(row)
-        return [(file, 0, None) for file in (self.reading.files_of(path) if self.reading else [path])]
 
 
 def loaded_side(height: int, width: int, size: int | None, fit: Fit) -> int | None:
@@ -432,78 +323,3 @@ class FilePart:
 
 
 Part = ArrayPart | FilePart
-
-
-@dataclass(frozen=True)
-class Loaded:
-    """The result of a loader; ``load_dataset`` makes a ``Dataset`` from it.
-
-    ``statistics`` are the per-channel (mean, std) in common use for this data set, None if there are none.
-    """
-
-    train: Part
-    val: Part
-    test: Part
-    classes: tuple[str, ...] | None = None
-    skipped: tuple[Skipped, ...] = ()
-    probe: Part | None = None
-    statistics: tuple[tuple[float, ...], tuple[float, ...]] | None = None
-
-
-@dataclass(frozen=True, eq=False)
-class Dataset:
-    """A data set in three parts.
-
-    ``mean`` and ``std`` are per channel, of images in [0, 1]. ``probe`` is the labelled part on which probes
-    and kNN classifiers are fitted. It is the train part, unless pretraining also uses unlabelled images
-    (STL-10). ``probe_rows`` (int64) are the rows of its images in the train part, or None if it is a part of
-    its own. ``left_out`` lists files that are not images, or are truncated, as found before decoding.
-
-    If only some images have a label, the others have -1. They are all in ``train``, and none is in ``probe``.
-    ``partition`` says how the images were divided; it is None for data sets with fixed parts.
-    """
-
-    name: str
-    classes: tuple[str, ...] | None
-    channels: int
-    mean: tuple[float, ...]
-    std: tuple[float, ...]
-    train: Part
-    val: Part
-    test: Part
-    probe: Part
-    probe_rows: Tensor | None
-    left_out: tuple[Skipped, ...] = ()
-    partition: Partition | None = None
-    decided: dict[str, Any] = field(default_factory=dict)
-    """The values that were chosen for open settings, such as ``range``. A run must store them."""
-
-    def without_labels(self, part: Part) -> Part:
-        """Return the images for measures that need no labels: a held-out part, unless it is too small.
-
-        Only labelled images are held out. Where these are few, training images without a label stand in.
-        """
-        if self.train.labels is None or len(part) >= ENOUGH:
-            return part
-        rows = torch.nonzero(self.train.labels < 0)[:ENOUGH, 0]
-        return self.train.take(rows) if len(rows) > 2 * len(part) else part
-
-    def fill_cache(self) -> None:
-        """Shrink images that are not in memory into the cache on disk. Call it in all processes at once."""
-        if isinstance(self.train, FilePart):
-            self.train.fill_cache()
-
-    def with_labelled(self, most: int | None) -> "Dataset":
-        """Return the data set with at most ``most`` images in ``probe``, a fixed choice. None keeps all."""
-        if most is None or most >= len(self.probe):
-            return self
-        kept = fixed_permutation(len(self.probe))[:most]
-        rows = None if self.probe_rows is None else self.probe_rows[kept]
-        return replace(self, probe=self.probe.take(kept), probe_rows=rows)
-
-    @property
-    def skipped(self) -> tuple[Skipped, ...]:
-        """All files that are not used, including those found damaged later, sorted by path."""
-        parts = (self.train, self.val, self.test, self.probe)
-        damaged = {file.path: file for part in parts for file in part.damaged}
-        return tuple(sorted([*self.left_out, *damaged.values()], key=lambda file: file.path))

@@ -12,8 +12,9 @@ from stopgrad.data.sources.decoding.formats.raster import Form
 from stopgrad.data.sources.finding.folder_index import Index
 from stopgrad.data.sources.labels.folder_layout import Tree
 from stopgrad.data.sources.labels.usual_names import some
-from stopgrad.data.sources.parts import Files, Skipped
 from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.skipped import Skipped
+from stopgrad.data.sources.stores import Files
 from stopgrad.errors import UsageError
 
 _COLOURS = ("red", "green", "blue", "yellow", "nir")

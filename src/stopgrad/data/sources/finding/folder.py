@@ -30,8 +30,8 @@ from stopgrad.data.sources.labels.folder_layout import (
 from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
 from stopgrad.data.sources.labels.tile_labels import table_for_tiles
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
-from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import NONE, RULES, TABLE_RULES, DataSettings
+from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.data.sources.storage import exists, place_of

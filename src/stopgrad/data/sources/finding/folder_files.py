@@ -25,8 +25,9 @@ from stopgrad.data.sources.decoding.failures import (
 )
 from stopgrad.data.sources.labels import workbook
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.parts import NO_IMAGES, Files, Skipped
+from stopgrad.data.sources.skipped import NO_IMAGES, Skipped
 from stopgrad.data.sources.storage import Url
+from stopgrad.data.sources.stores import Files
 from stopgrad.errors import UsageError, install
 
 #: suffixes of images that need pillow-heif

@@ -20,8 +20,9 @@ from stopgrad.data.sources.caches.downloads import downloads
 from stopgrad.data.sources.caches.file_checks import Checks, read_cache, write_cache
 from stopgrad.data.sources.decoding.decode import printable
 from stopgrad.data.sources.finding.folder_files import FileList, list_files, list_objects, unchanged
-from stopgrad.data.sources.parts import Files, Skipped
+from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.storage import Place, resolved
+from stopgrad.data.sources.stores import Files
 from stopgrad.errors import UsageError
 
 

@@ -26,13 +26,16 @@ import torch
 
 from stopgrad.data.sources.assemble import FEWEST, PART_NAMES, Found, grouped, skipped_rows
 from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
+from stopgrad.data.sources.dataset import Loaded
 from stopgrad.data.sources.decoding.choose_reading import settle
 from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image
 from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
-from stopgrad.data.sources.parts import FilePart, Held, Loaded, Skipped, held_out_count
+from stopgrad.data.sources.parts import FilePart, held_out_count
 from stopgrad.data.sources.settings import DataSettings, fit_of
+from stopgrad.data.sources.skipped import Skipped
+from stopgrad.data.sources.stores import Held
 from stopgrad.errors import UsageError, require, unknown
 
 log = logging.getLogger(__name__)

@@ -39,9 +39,9 @@ from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
 from stopgrad.data.sources.finding.bucket_shards import find_bucket_shards
-from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.data.sources.sharing import shared_map
+from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.storage import Url, absolute, open_file, place_of, resolved, stamp_of
 from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError, require
 

@@ -20,9 +20,10 @@ from stopgrad.data.sources.assemble import FEWEST, Found
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import printable
 from stopgrad.data.sources.labels.usual_names import counted, some
-from stopgrad.data.sources.parts import HELD, Files, fixed_permutation, held_out_count
+from stopgrad.data.sources.parts import HELD, fixed_permutation, held_out_count
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition, split_by_row
+from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 

@@ -12,11 +12,13 @@ from stopgrad.data.sources.caches.file_checks import read_cache, write_cache
 from stopgrad.data.sources.decoding.decode import UnreadableImage, printable, read_image
 from stopgrad.data.sources.finding.folder_index import Index
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.parts import Files, Skipped, held_out_count
+from stopgrad.data.sources.parts import held_out_count
 from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits.holdout import by_permutation, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, UNUSED, Partition
 from stopgrad.data.sources.storage import resolved, stamp_of
+from stopgrad.data.sources.stores import Files
 
 _FIRST = {".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp"}
 _SUFFIXES = {1: _FIRST, 2: _FIRST | {".avif", ".gif", ".heic", ".heif", ".hif"}}

@@ -22,11 +22,11 @@ from stopgrad.data.sources.decoding.failures import (
 )
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
-from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.splits.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, Partition, split_by_row
 from stopgrad.data.sources.storage import Place, in_bucket, open_file
+from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.sources.tiles.scan import digest_at
 from stopgrad.data.sources.tiles.store import Tiles

@@ -9,7 +9,8 @@ from typing import Any
 import numpy as np
 import torch
 
-from stopgrad.data.sources.parts import ArrayPart, Loaded, hold_out
+from stopgrad.data.sources.dataset import Loaded
+from stopgrad.data.sources.parts import ArrayPart, hold_out
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.standard.archives import Official, damage_is_usage, locate, members
 from stopgrad.data.sources.standard.safe_pickle import load_pickle

@@ -13,7 +13,8 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.data.sources.parts import ArrayPart, Loaded
+from stopgrad.data.sources.dataset import Loaded
+from stopgrad.data.sources.parts import ArrayPart
 from stopgrad.data.sources.settings import DataSettings
 
 SIDE = 16

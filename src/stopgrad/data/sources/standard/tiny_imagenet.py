@@ -8,9 +8,11 @@ from collections.abc import Callable
 
 import torch
 
-from stopgrad.data.sources.parts import ArrayPart, FilePart, Held, Loaded, fixed_permutation, held_out_count
+from stopgrad.data.sources.dataset import Loaded
+from stopgrad.data.sources.parts import ArrayPart, FilePart, fixed_permutation, held_out_count
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.standard.archives import Official, damage_is_usage, locate, open_files
+from stopgrad.data.sources.stores import Held
 from stopgrad.errors import UsageError
 
 TINY_IMAGENET = Official(

@@ -11,8 +11,8 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage, suffix_of
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR
 from stopgrad.data.sources.finding.folder_index import Index
 from stopgrad.data.sources.labels.usual_names import counted, some
-from stopgrad.data.sources.parts import Skipped
 from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.tiles.scan import scan_scenes
 from stopgrad.data.sources.tiles.scene import version_of, windows_of
 from stopgrad.data.sources.tiles.store import Tiles

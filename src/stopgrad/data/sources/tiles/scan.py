@@ -13,9 +13,9 @@ from stopgrad.data.sources.caches.file_checks import Ints, read_cache, write_cac
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.formats.raster import TRANSPARENT, Raster, Values, with_gaps
 from stopgrad.data.sources.parallel import own_processors
-from stopgrad.data.sources.parts import Files
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import exists, resolved
+from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles.grid import corners
 from stopgrad.data.sources.tiles.recent import RECENT, readers
 from stopgrad.data.sources.tiles.scene import Scene, version_of

@@ -8,7 +8,8 @@ from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.formats.raster import Form, Raster
-from stopgrad.data.sources.parts import FilePart, Files, Part
+from stopgrad.data.sources.parts import FilePart, Part
+from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles import recent
 from stopgrad.data.sources.tiles.grid import corners, tile_name
 from stopgrad.data.sources.tiles.scan import Scan, digest_at, paths_of

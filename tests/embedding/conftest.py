@@ -1,0 +1,90 @@
+"""A small run, a folder of photos, and the vectors that they should get."""
+
+import os
+import sys
+import tarfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.embedding import compute
+from stopgrad.evaluation import vector_files
+from stopgrad.networks.encoders import Encoder
+
+posix = pytest.mark.skipif(sys.platform == "win32", reason="needs fork and ctime")
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory, quick_probes):
+    folder = tmp_path_factory.mktemp("embedding") / "run"
+    data = {"name": "digits", "limit": 64}
+    sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", epochs=1, batch_size=16, quiet=True)
+    return folder
+
+
+@pytest.fixture(autouse=True)
+def photos(draw, tmp_path, monkeypatch):
+    """20 files of the same length, in batches of 3 and blocks of 7."""
+    for i in range(20):
+        (folder := tmp_path / "photos" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
+        Image.fromarray(draw(20, 24, i)).save(folder / f"{i:02}.bmp")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(compute, "batch_size", lambda _: 3)
+    monkeypatch.setattr(vector_files, "BLOCK_ROWS", 7)
+    return folder.parent
+
+
+@pytest.fixture
+def check(run, photos, embedding):
+    """Compares a file with what the exported encoder gives for each image of the folder."""
+    encoder = sg.load_encoder(run)
+
+    def compare(out):
+        file, paths = embedding(photos.parent / out), sorted(photos.rglob("*.bmp"))
+        assert list(file["ids"]) == [path.relative_to(photos).as_posix() for path in paths]
+        assert list(file["classes"][file["labels"]]) == [path.parent.name for path in paths]
+        with torch.no_grad():
+            wanted = encoder(torch.stack([encoder.transform(path) for path in paths]))
+        assert torch.pdist(wanted).min() > 1e-3
+        np.testing.assert_allclose(file["vectors"], wanted, atol=1e-5)
+
+    return compare
+
+
+@pytest.fixture
+def embed(run):
+    """Embeds, and returns how many images the network saw. ``before`` is called before each batch."""
+
+    def call(out="v.parquet", before=lambda done, images: None, run=run, data="photos", **options):
+        sizes, forward = [], Encoder.forward
+
+        def counted(encoder, images):
+            before(sum(sizes), images)
+            sizes.append(len(images))
+            return forward(encoder, images)
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Encoder, "forward", counted)
+            result = sg.embed(run, out, data, quiet=True, **options)
+        assert result["images"] - result["reused"] == sum(sizes)
+        return sum(sizes)
+
+    return call
+
+
+def pack(kind):
+    """Write the photos as shards, or as a data set of Hugging Face; return its name."""
+    if kind == "hf":
+        library = pytest.importorskip("datasets")
+        images = {"image": [file.read_bytes() for file in sorted(Path("photos").glob("*/*"))]}
+        library.Dataset.from_dict(images).cast_column("image", library.Image()).save_to_disk("packed")
+    else:
+        os.makedirs("packed", exist_ok=True)
+        for name in "ab":
+            with tarfile.open(f"packed/{name}.tar", "w") as shard:
+                shard.add(f"photos/{name}")
+    return f"{kind}:packed"
