@@ -116,3 +116,10 @@ def test_the_plan_counts_the_work_outside_the_networks():
 
 def test_without_a_limit_the_speed_decides_nothing():
     assert planned(None).settings == planned(None, pace=1).settings
+
+
+def test_a_plan_says_which_time_allows_the_images_that_were_set():
+    short = planned(300, images=20_000)
+    (line,) = (line for line in short.lines() if f"{short.images:,} of the 20,000" in line)
+    enough = planned(60 * int(line.split()[-1].removesuffix("m.")), images=20_000)
+    assert (short.required, enough.required, enough.shortfall) == (0, 20_000, [])

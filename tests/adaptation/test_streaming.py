@@ -16,6 +16,8 @@ import torch
 import stopgrad as sg
 from stopgrad.adaptation import features, plan, results, stream
 from stopgrad.adaptation.pair_sums import PairSums
+from stopgrad.data.sources import FilePart
+from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.run import Run
 
@@ -195,13 +197,46 @@ def test_the_stream_saves_by_time_and_stops_at_the_deadline(
     torch.testing.assert_close(reused, vectors(run, stripes), atol=1e-3, rtol=0)
 
 
-def test_an_image_that_only_another_process_has_replaced_keeps_no_vector(
-    before_the_stream, stripes, monkeypatch
-):
-    run, replaced = before_the_stream, [torch.tensor([[5]])]
-    monkeypatch.setattr(results, "to_first", lambda _, own: [own, replaced.pop() if replaced else own])
+@pytest.mark.parametrize(("given", "left_out"), [({"views": 2}, 22 * 2), ({"views": 2, "images": 74}, 0)])
+def test_the_deadline_spares_what_the_user_has_set(given, left_out, stripes, sources, tmp_path, monkeypatch):
+    monkeypatch.setattr(stream, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 7200))
+    monkeypatch.setattr(stream, "SECONDS", 0)
+    summary = sg.adapt(stripes, tmp_path, sources=sources[::2], width=12, ignore="none", time="1h", **given)
+    assert summary["adapted"]["views_left_out"] == left_out
+
+
+def stop_before_the_results(run, patch):
+    patch.setattr(results, "_embed_parts", lambda *_: signal.default_int_handler(signal.SIGINT, None))
+    with pytest.raises(KeyboardInterrupt):
+        sg.adapt(out=run, resume=True)
+
+
+def test_an_image_that_only_another_process_has_replaced_keeps_no_vector(before_the_stream, stripes):
+    run = before_the_stream
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(features, "to_first", lambda _, own: [own, {"pool": torch.tensor([5])}])
+        stop_before_the_results(run, patch)
     assert len(sg.adapt(out=run, resume=True)["skipped"]) == 1
     assert sg.embed(run, run / "v.npz", stripes, quiet=True)["reused"] == 90 - 1
+
+
+def test_a_stand_in_of_the_sample_is_remembered_after_a_stop(alone, stripes, tmp_path, embedding):
+    run = shutil.copytree(alone, tmp_path / "run", ignore=shutil.ignore_patterns("summary.json", "train-1-*"))
+    decode, damaged = FilePart.decode, {}
+
+    def failing(part, i, shrink=None):
+        if damaged.setdefault("first", part.ids[i]) == part.ids[i]:
+            raise UnreadableImage("damaged")
+        return decode(part, i, shrink)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FilePart, "decode", failing)
+        stop_before_the_results(run, patch)
+    skipped = sg.adapt(out=run, resume=True)["skipped"]
+    assert sg.embed(run, run / "v.npz", stripes, quiet=True)["reused"] == 90 - 1
+    assert [file["path"] for file in skipped] == [damaged["first"]]
+    found = torch.from_numpy(embedding(run / "v.npz")["vectors"])
+    torch.testing.assert_close(found, vectors(run, stripes), atol=1e-3, rtol=0)
 
 
 @pytest.mark.parametrize(("in_order", "wanted"), [(False, [1, 5, 7]), (True, [6, 8])])

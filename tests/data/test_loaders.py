@@ -21,10 +21,11 @@ from stopgrad.data import loaders
 from stopgrad.data.batches import regrouped
 from stopgrad.data.loaders import Loader, read_once, workers_for
 from stopgrad.data.sources import FilePart, parts, processes
+from stopgrad.data.sources.stores import Held
 from stopgrad.devices import send
 from stopgrad.errors import UsageError
 
-PART = FilePart(parts.Held("nowhere", map(str, range(300)), [b""] * 300), None, 3)
+PART = FilePart(Held("nowhere", map(str, range(300)), [b""] * 300), None, 3)
 forking = pytest.mark.skipif(not processes.forks(), reason="a new interpreter cannot import this file")
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")
 

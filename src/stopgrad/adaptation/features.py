@@ -26,7 +26,7 @@ from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined, Source
 from stopgrad.resize import NO_BORDER
 from stopgrad.runs.fabric import Fabric
-from stopgrad.runs.processes import on_first
+from stopgrad.runs.processes import on_first, to_first
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import CACHE
 
@@ -90,7 +90,8 @@ class Features:
     """Computes the features of all layers of the ``sources``, followed by any ``published`` vector.
 
     ``guessed`` says what a share of the strong views ignores in addition. At the ``deadline``, a value of
-    `time.monotonic`, no more images and views are added to the sample.
+    `time.monotonic`, no more images and views are added to the sample, except for the first ``required``
+    images.
     """
 
     sources: list[Source]
@@ -101,6 +102,7 @@ class Features:
     passes: Passes
     cache: Cache
     deadline: float = math.inf
+    required: int = 0
 
     @cached_property
     def pool(self) -> Part:
@@ -160,9 +162,40 @@ class Features:
                 if len(own):
                     made = self.of(part, own, range(1 + views), "both", published).flatten(1)
                 features = shares.gather(made, len(rows), batch).unflatten(1, (1 + views, -1))
+                self.save_damaged()
                 self.cache.write(name, features)
             progress.advance((len(rows) - len(own)) * (1 + views))
             yield features
+
+    def save_damaged(self) -> None:
+        """Tell the first process which images any has replaced by others, and save this.
+
+        All processes must call it together, before features are saved. Those of a stand-in could otherwise
+        be taken for the image's own.
+        """
+        for replaced in to_first(self.cache.fabric, self._replaced()):
+            self._mark(replaced)
+        if replaced := self._replaced():
+            self.cache.write("damaged", replaced)
+
+    def restore_damaged(self) -> None:
+        """Take over what `save_damaged` has saved. All processes must call it together."""
+        self._mark(self.cache.read("damaged") or {})
+
+    @property
+    def _files(self) -> dict[str, FilePart]:
+        parts = {"pool": self.pool, "val": self.dataset.val, "test": self.dataset.test}
+        return {name: part for name, part in parts.items() if isinstance(part, FilePart)}
+
+    def _replaced(self) -> dict[str, Tensor]:
+        return {name: rows for name, part in self._files.items() if len(rows := part.replaced)}
+
+    def _mark(self, replaced: Mapping[str, Tensor]) -> None:
+        for name, rows in replaced.items():
+            self._files[name].mark_damaged(rows)
+        if "pool" in replaced and self.pool is not self.dataset.train:  # it ends with the validation part
+            in_val = replaced["pool"] - len(self.dataset.train)
+            self._files["val"].mark_damaged(in_val[in_val >= 0])
 
     def _view(self, view: int, strength: Strength, size: int) -> Version:
         own = self.settings

@@ -136,7 +136,9 @@ class Inputs:
             )
         guessed = traits.ignored(settings.rule) if settings.ignore is None else {}
         published = self._published(settings)
-        return Features(sources, published, self.dataset, settings, guessed, self.passes, cache), traits
+        features = Features(sources, published, self.dataset, settings, guessed, self.passes, cache)
+        features.restore_damaged()
+        return features, traits
 
     def _published(self, settings: AdaptSettings) -> Source | None:
         """Load the first network for its own vector.

@@ -74,13 +74,16 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
         began = cache.once("began", time.time)
         features, traits = inputs.features(settings, cache)
         finishing = cache.once("finishing", lambda: REST if resumed else planned.finishing)
+        required = cache.once("required", lambda: (settings.images or 0) if resumed else planned.required)
+        shortfall = cache.once("shortfall", lambda: [] if resumed else planned.shortfall)
         if seconds is not None:
             left = on_first(fabric, lambda: started + seconds - finishing - time.monotonic())
-            features = replace(features, deadline=time.monotonic() + left)
+            features = replace(features, deadline=time.monotonic() + left, required=required)
         try:
             fitted = fit(features, traits)
             left_out = views_left_out(features)
-            notes = [*inputs.notes, *risks(settings, inputs.found[0]), *_deadline_notes(settings, left_out)]
+            notes = [*inputs.notes, *risks(settings, inputs.found[0]), *shortfall]
+            notes += _deadline_notes(settings, left_out)
             fitted.about.update(traits=traits._asdict(), notes=notes, views_left_out=left_out)
             first = inputs.found[0]
             published = None if first.is_patches else first.published

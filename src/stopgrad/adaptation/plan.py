@@ -160,6 +160,29 @@ class Plan:
         return (val + test + 2 * viewed) * self.each + self.comparison + writing
 
     @property
+    def required(self) -> int:
+        """The number of images that get all their views even if the time runs out, as the settings ask."""
+        if self.images == self._asked:
+            return self.images
+        return min(self.images, SAMPLE) if self.given.views else 0  # later images get all views or none
+
+    @property
+    def shortfall(self) -> list[str]:
+        """A line if the time allows fewer images than the settings do."""
+        if self.images >= self._asked:
+            return []
+        whole = replace(self, images=self._asked, share=HALF, hurried=False, limit=math.inf)
+        needed = math.ceil(whole.seconds / TARGET / 60)
+        return [
+            f"The time allows {self.images:,} of the {self._asked:,} images that you set; for all, start a "
+            f"new run without --time, or with about --time {needed}m."
+        ]
+
+    @property
+    def _asked(self) -> int:
+        return min(self.train, self.given.images or 0)
+
+    @property
     def _kept(self) -> int:
         return min(self.images, max(SAMPLE, most_kept(self.given)))
 
@@ -203,6 +226,7 @@ class Plan:
             lines.append(
                 f"joined with the vector of {self.sources[0].settings.weights} at {size}x{size} pixels"
             )
+        lines += self.shortfall
         lines += risks(self.settings, self.sources[0])
         lines += describe_framing(self.settings)
         if self.traits is None:

@@ -17,12 +17,12 @@ from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.plan import REPORT, held_out
 from stopgrad.config.adapt import AdaptSettings, checkpoint_settings
 from stopgrad.data.sample import Sample
-from stopgrad.data.sources import ArrayPart, Dataset, FilePart
+from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.embedding.known import keep_vectors
 from stopgrad.evaluation.measures import measure
-from stopgrad.evaluation.passes import drawn, is_stream, read
+from stopgrad.evaluation.passes import drawn, is_stream
 from stopgrad.evaluation.probes import Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published
 from stopgrad.files import to_json, write_text
@@ -32,7 +32,7 @@ from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
-from stopgrad.runs.processes import on_first, to_first
+from stopgrad.runs.processes import on_first
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import without_few_labels
 from stopgrad.runs.time_limit import comparison_time
@@ -65,21 +65,9 @@ def finish(
     ``began`` is `time.time` before the first features were computed.
     """
     fabric, parts = features.cache.fabric, _embed_parts(features, fitted)
-    _note_damaged(features)
     write = partial(_write, features, fitted, parts, published, folder, started, limit, began)
     summary: dict[str, Any] = on_first(fabric, write)
     return summary if fabric.is_global_zero else {}
-
-
-def _note_damaged(features: Features) -> None:
-    """Let the first process try the images that others could not decode, so that it reports them."""
-    for part in (features.pool, features.dataset.val, features.dataset.test):
-        damaged = torch.ones(len(part), dtype=torch.bool).index_fill_(0, part.readable, False)
-        for rows in to_first(features.cache.fabric, damaged.nonzero())[1:]:
-            for row in rows:
-                read(part, row, None)
-            if isinstance(part, FilePart):  # even if its own copies are whole, the vectors are of stand-ins
-                part.mark_damaged(rows)
 
 
 def _write(

@@ -78,6 +78,8 @@ class Stream:
         self._blocks = _blocks(len(self._rows), settings.views or 1, *sample.features.shape[:2])
         self._sizes = torch.tensor([len(places) * len(views) for places, views in self._blocks])
         self._done = torch.zeros(len(self._blocks), dtype=torch.bool)
+        required = [int(places[0]) < features.required for places, _ in self._blocks]
+        self._required = torch.tensor(required, dtype=torch.bool)
         self._reduce = Head(*(part.to(self._fabric.device) for part in sample.head))
         self._pairing = Pairing(sample, strength)
         self._sums = PairSums(self._pairing.images, self._fabric.device)
@@ -106,7 +108,7 @@ class Stream:
                     obey(stops[0])
                 if failures := [one.failure for one in rounds if one.failure]:
                     raise failures[0]
-                if any(one.late for one in rounds):
+                if any(one.late for one in rounds) and self._done[self._required].all():
                     break
 
     def result(self) -> dict[str, Any]:
@@ -126,7 +128,8 @@ class Stream:
         done, late, failure = [], False, None
         for number in self._own_blocks().tolist():
             began = time.monotonic()
-            if late := began + self._block_seconds > self._features.deadline:
+            late = began + self._block_seconds > self._features.deadline
+            if late and not self._required[number]:
                 break
             try:
                 with interruptible(stops):
@@ -170,6 +173,7 @@ class Stream:
             self._done[one.done] = True
             if rank != self._fabric.global_rank:
                 advance(int(self._sizes[one.done].sum()))
+        self._features.save_damaged()
         for unsaved in to_first(self._fabric, self._unsaved):
             for name, value in unsaved.items():
                 self._cache.write(name, value)

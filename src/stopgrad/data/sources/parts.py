@@ -189,6 +189,11 @@ class FilePart:
         """Indices of the images that were not replaced by another because of damage, int64."""
         return torch.nonzero(~self._bad[self._rows])[:, 0]
 
+    @property
+    def replaced(self) -> Tensor:
+        """Indices of the images that are not `readable`, int64."""
+        return torch.nonzero(self._bad[self._rows])[:, 0] if self._bad.any() else torch.arange(0)
+
     def mark_damaged(self, images: Tensor) -> None:
         """Record that another process has replaced these images."""
         self._bad[self._rows[images]] = True
