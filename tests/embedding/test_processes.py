@@ -1,5 +1,7 @@
 """`stopgrad embed` under torchrun and srun."""
 
+import shutil
+
 import numpy as np
 import pytest
 
@@ -104,3 +106,35 @@ def test_under_srun_one_task_lists_and_all_share_the_rest(shards, failing, forks
     np.testing.assert_allclose(np.load("v.npz")["vectors"], np.load("alone.npz")["vectors"], atol=1e-5)
     status, _, err = forks.start(*command, launcher="srun", world=2, FAILING="<_key 0>").wait()
     assert (status, "the disk is gone" in err, "Traceback" in err) == (2, True, False), err
+
+
+COPIES = """
+import os, sys, pytest
+import stopgrad as sg
+
+(run, out, data, file), rank = sys.argv[1:], int(os.environ["RANK"])
+os.chdir([".", "second"][rank])
+for reused in (0, 20):
+    result = sg.embed(run, out, data, part="all", distributed=True)
+    assert rank or result["reused"] == reused
+    os.utime(file)
+if rank:
+    with open(file, "r+b") as changed:
+        changed.seek(changed.read().index(b"BM") + 100)
+        changed.write(b"other pixels")
+with pytest.raises(ValueError, match=file + " of process 1"):
+    sg.embed(run, out, data, part="all", distributed=True)
+with pytest.raises(ValueError, match=file + " of process 1"):
+    sg.adapt(data, out + "-run", weights="patches")
+"""
+
+
+@posix
+@pytest.mark.parametrize("file", ["photos/a/02.bmp", "packed/a.tar"])
+def test_nodes_may_have_copies_but_no_different_ones(file, forks, run, tmp_path):
+    (script := tmp_path / "copies.py").write_text(COPIES, encoding="utf-8")
+    data, folder = pack("webdataset") if file.endswith(".tar") else "photos", file.partition("/")[0]
+    shutil.copytree(folder, f"second/{folder}")
+    given = run, tmp_path / "v.npz", data, file
+    status, _, err = forks.start(script, *given, launcher="torchrun", world=2).wait()
+    assert status == 0, err

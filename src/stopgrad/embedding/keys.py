@@ -3,6 +3,9 @@
 The *key* of a file comes from its path, size and times, so it is known without reading the file. If no vector
 has that key, the file is read, and its *content key* may still find one. Images that share a file get
 these keys from the methods ``stamp`` and ``content`` of their store.
+
+Copies on several nodes have different times. A file that another node looks at next time is therefore read
+again, but not embedded again.
 """
 
 import hashlib

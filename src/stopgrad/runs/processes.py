@@ -18,6 +18,7 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources.node_copies import compare_copies
 from stopgrad.data.sources.sharing import Team, helped_by
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.runs.fabric import DDPStrategy, Fabric, environments
@@ -234,7 +235,7 @@ def found_once(fabric: Fabric, find: Callable[[], T], part_of: Callable[[T], Par
     """Let the first process list the images, and send the result of ``find`` to the others.
 
     The others call it themselves afterwards if the images are in memory, or unless ``find`` is a
-    `functools.partial` with the same arguments in all.
+    `functools.partial` with the same arguments in all. `UsageError` if they have different files.
     """
     if fabric.world_size == 1:
         return find()
@@ -251,7 +252,10 @@ def found_once(fabric: Fabric, find: Callable[[], T], part_of: Callable[[T], Par
     if sent is not None and not found:
         with suppress(OSError):  # a data set of the hub may lie in a cache that only the first machine has
             found.append(pickle.loads(sent))
-    return found[0] if found else find()
+    own = found[0] if found else find()
+    store = part.store if isinstance(part := part_of(own), FilePart) else None
+    compare_copies(store, fabric.global_rank, partial(of_all, fabric))
+    return own
 
 
 def to_first(fabric: Fabric, own: T) -> list[T]:

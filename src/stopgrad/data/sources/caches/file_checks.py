@@ -10,6 +10,7 @@ import logging
 import os
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
 from importlib.metadata import distributions
@@ -43,13 +44,15 @@ _GONE, _FORBIDDEN = "not accessible: no such file", "not accessible: permission 
 """Reasons that can end while the file stays the same. Such files are checked every time."""
 
 Ints = NDArray[np.int64]
+_shared: set[tuple[str, str]] = set()
 
 
 class Store(Protocol):
     """Encoded images by row. Any number of processes may read them, and get the store by pickle.
 
     Two optional methods return bytes by which `embed` knows an image: ``stamp(row)`` changes with the image
-    and does not read it; ``content(row)`` stays the same when it moves.
+    and does not read it; ``content(row)`` stays the same when it moves. If images share files, the
+    attribute ``archives`` lists these.
     """
 
     @property
@@ -206,8 +209,17 @@ def read_cache(kind: str, key: str) -> Columns:
 
 def write_cache(kind: str, key: str, columns: Columns) -> None:
     """Write columns to the cache, if possible."""
+    if is_helped():
+        _shared.add((kind, key))
     try:
         with whole_file(cache_file(kind, key)) as temporary:
             np.savez(temporary, allow_pickle=False, stamp=np.array(decoders()), **columns)
     except (OSError, RuntimeError) as error:
         log.info("the index of %s could not be kept (%s): the next run makes it again", key, error)
+
+
+def forget_shared() -> None:
+    """Delete what this process has cached with the help of others, because they had different files."""
+    for kind, key in _shared:
+        with suppress(OSError, RuntimeError):
+            cache_file(kind, key).unlink()

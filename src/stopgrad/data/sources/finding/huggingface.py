@@ -159,6 +159,8 @@ class Splits:
         self._names = list(splits)
         self._starts = np.cumsum([0, *(len(data) for data in only)])
         self._stamp = _stamp_of(list(splits.values()), column)
+        files = [file["filename"] for data in splits.values() for file in data.cache_files]
+        self.archives = files if self._stamp else []
 
     def __len__(self) -> int:
         return int(self._starts[-1])

@@ -133,8 +133,8 @@ class Shards:
 
     def __init__(self, place: str, shards: Sequence[_Shard], listing: Listing | None = None) -> None:
         self.place, self.listing = place, listing
-        self._paths = [shard.path for shard in shards]
-        self._called = _below_all(self._paths)
+        self.archives = [shard.path for shard in shards]
+        self._called = _below_all(self.archives)
         self._names = [shard.names for shard in shards]
         self._stamps = [shard.stamp for shard in shards]
         self._starts = [0, *accumulate(map(len, self._names))]
@@ -159,7 +159,7 @@ class Shards:
         """The image's bytes; `UnreadableImage` if the sample has none, or `ReadFailure`."""
         if self._offset[row] < 0:
             raise UnreadableImage("a sample without an image")
-        path = self._paths[self._find(row)[0]]
+        path = self.archives[self._find(row)[0]]
         try:
             with open_file(path) as file:
                 file.seek(int(self._offset[row]))
@@ -175,7 +175,7 @@ class Shards:
 
     def location(self, row: int) -> tuple[str, int]:
         """Return the shard of an image, and where it begins in there."""
-        return self._paths[self._find(row)[0]], int(self._offset[row])
+        return self.archives[self._find(row)[0]], int(self._offset[row])
 
     def stamp(self, row: int) -> bytes:
         """Return what changes with the image, without reading it."""
