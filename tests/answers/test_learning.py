@@ -156,3 +156,38 @@ def test_a_regression_knows_its_error():
     assert error["r2"] > 0.85
     assert np.abs(value - truth[120:]).mean() == pytest.approx(error["mean_absolute"], rel=0.25)
     assert 0.9 < np.mean((low < truth[120:]) & (truth[120:] < high)) < 1
+
+
+@pytest.mark.parametrize("support", [16, 100])
+def test_a_fold_is_predicted_as_if_it_had_no_labels(support, monkeypatch):
+    monkeypatch.setattr(ridge, "SUPPORT", support)
+    space, rows = Space(clusters(30, 30)[0]), torch.arange(60)
+    targets = rows[:, None].sin()
+    without = ridge.solve(space, rows[:40], targets[:40], 0.3)
+    torch.testing.assert_close(
+        ridge.from_other_folds(space, rows, targets, 0.3, rows // 20)[40:],
+        space.kernel(rows[40:], without.support) @ without.weights,
+    )
+
+
+def test_labels_that_only_follow_the_group_promise_nothing_for_new_groups():
+    vectors, group = clusters(*[20] * 16)
+    space, groups, labels = Space(vectors), torch.from_numpy(group), labelled(group % 2, range(240))
+    fit = fit_classes(space, labels, groups=groups)
+    leaking, told = (
+        trust.assess(labels, fit.left_out, np.ones(320, bool), by)["cross_validated"]
+        for by in (None, fit.by_groups)
+    )
+    assert leaking["low"] > 0.95
+    assert told["value"] < 0.6
+    assert told["high"] - told["low"] > 0.2  # 240 independent images would give 0.13 at most
+    assert fit.model.predict(vectors[240:])["confidence"].mean() < 0.6
+    values = np.where(labels.known, group % 2, np.nan)
+    assert fit_values(space, values, groups)[1]["r2"] < 0.1 < 0.9 < fit_values(space, values)[1]["r2"]
+
+
+def test_groups_that_are_all_right_count_once_each():
+    vectors, truth = clusters(60, 60)
+    fit = fit_classes(Space(vectors), labels := labelled(truth, range(120)), groups=torch.arange(120) // 10)
+    told = trust.assess(labels, fit.left_out, np.ones(120, bool), fit.by_groups)["cross_validated"]
+    assert (told["value"], told["low"]) == pytest.approx((1, binomtest(12, 12).proportion_ci().low))

@@ -95,6 +95,8 @@ def test_an_output_that_is_denied_fails_before_the_work(bucket, run, photos, mon
     monkeypatch.setattr("stopgrad.embedding.compute.Rounds.next", None)
     with pytest.raises(UsageError, match=r"cannot write .*AccessDenied"):
         sg.embed(run, f"{bucket.url}/v.npz", photos)
+    with pytest.raises(UsageError, match=r"cannot write .*AccessDenied"):
+        sg.classify(run, f"{bucket.url}/c.csv", photos)
 
 
 def test_classes_are_those_of_the_folder_and_an_edited_table_is_kept(bucket, run, photos):
@@ -125,6 +127,9 @@ def test_scenes(bucket, run, check, tmp_path, monkeypatch):
     sg.classify(run, f"{bucket.url}/c.parquet", url, tile=32)
     assert b"<svg" in bucket.get("c-maps/a/0.tif.svg")
     assert bucket.reads(".tif") == []
+    bucket.put("c-maps/a/0.tif.svg", b"edited")
+    sg.classify(run, f"{bucket.url}/c.parquet", url, tile=0)
+    assert [bucket.get(key) for key in bucket.objects if "c-maps" in key] == [b"edited"]
 
 
 def test_the_map_of_a_key_with_two_slashes_stays_in_its_folder(bucket, run, tmp_path):

@@ -195,3 +195,43 @@ def test_pretrain_and_probe_on_tiles(scenes, stopgrad, tmp_path, monkeypatch):
     read = stopgrad("pretrain", *data, *short, "--out", "run", "--json").json["read"]
     assert (sum(read["splits"].values()), read["groups"]) == (COUNT, 35)
     assert sg.probe("run")["read"]["splits"] == read["splits"]
+
+
+def test_old_maps_go_and_the_users_files_stay(run, scenes):
+    Path("few").mkdir()
+    for name in "abcde":
+        tifffile.imwrite(f"few/{name}.tif", tifffile.imread(scenes / "north.tif")[:40, :120])
+    options = {"labels": table("pq", lambda at: f"a.tif/x{40 * at}_y0_s40"), "tile": SIDE, "quiet": True}
+    maps = Path(sg.classify(run, "c.csv", "few", **options)["maps"])
+    shutil.copy(maps / "a.tif.svg", maps / "copy.svg")
+    for file in (maps / "b.tif.svg", maps / "c.tif.svg"):
+        file.write_bytes(file.read_bytes().replace(b"white", b"ivory"))
+    edited = (maps / "b.tif.svg").read_bytes()
+    for name in "cd":
+        Path(f"few/{name}.tif").unlink()
+    notes = sg.classify(run, "c.csv", "few", **options)["notes"]
+    wanted = {"copy.svg", "b.tif.svg.bak", *(f"{name}.tif.svg" for name in "abce")}
+    assert {file.name for file in maps.iterdir()} == wanted
+    assert (maps / "b.tif.svg.bak").read_bytes() == edited != (maps / "b.tif.svg").read_bytes()
+    assert any(note.endswith("c.tif.svg, copy.svg") for note in notes)
+
+
+@pytest.mark.parametrize("out", ["c.csv", "c-maps/below/d.csv"])
+def test_a_place_that_cannot_be_written_fails_before_the_work(out, run, scenes, monkeypatch):
+    Path("c-maps").touch()
+    monkeypatch.delattr("stopgrad.collection.images.Source.embedded")
+    with pytest.raises(UsageError, match=r"cannot write into .*c-maps"):
+        sg.classify(run, out, scenes, labels=table(KINDS), tile=SIDE)
+
+
+def test_cross_validation_holds_out_whole_scenes(run, photos):
+    Path("many").mkdir()
+    for number in range(12):
+        tile = np.asarray(Image.open(photos / f"{number:03}.png"))
+        tifffile.imwrite(f"many/s{number}.tif", np.tile(tile, (2, 3, 1)))
+    labels = table("p" * 6 + "q" * 6, "s{}.tif".format)  # each kind has both
+    leaking, told = (
+        sg.classify(run, "c.csv", data, labels=labels, tile=SIDE, quiet=True)["cross_validated"]["value"]
+        for data in ({"name": "many", "group": "none"}, "many")
+    )
+    assert told < 0.7 < 0.95 < leaking

@@ -11,8 +11,9 @@ from torch.nn.functional import one_hot
 
 from stopgrad.answers.labels import Ints, Labels, Mask
 from stopgrad.answers.model import Model, lead
-from stopgrad.answers.ridge import Solution, in_turns, solve
+from stopgrad.answers.ridge import Solution, from_other_folds, group_folds, in_turns, solve
 from stopgrad.answers.space import Space
+from stopgrad.answers.trust import ByGroups
 from stopgrad.errors import UsageError
 
 RIDGE, RIDGES = 0.04, (0.2, 1.0)
@@ -40,16 +41,27 @@ class Fit(NamedTuple):
     doubtful: Mask
     against: NDArray[np.float64]
     """The confidence in another class, for doubtful labels; otherwise 0."""
+    by_groups: ByGroups | None = None
 
 
 def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
     """Fit a score for each class to the labels of ``rows``."""
+    return solve(space, rows, *_targets_and_ridge(labels, rows))
+
+
+def _targets_and_ridge(labels: Labels, rows: Tensor) -> tuple[Tensor, float]:
     ridge = float(np.clip(RIDGE * len(rows) / len(labels.classes), *RIDGES))
-    return solve(space, rows, one_hot(torch.from_numpy(labels.index)[rows], len(labels.classes)), ridge)
+    return one_hot(torch.from_numpy(labels.index)[rows], len(labels.classes)), ridge
 
 
-def fit_classes(space: Space, labels: Labels, unseen: Mask | None = None) -> Fit:
-    """Fit all labels. Only those that are ``unseen`` by the encoder calibrate; `UsageError` for one class."""
+def fit_classes(
+    space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None
+) -> Fit:
+    """Fit all labels. Only those that are ``unseen`` by the encoder calibrate; `UsageError` for one class.
+
+    ``groups`` (N,) numbers the scenes or patients. The confidence is that for new groups, unless most images
+    without a label share their group with one that has a label.
+    """
     if len(labels.classes) < 2:
         raise UsageError(
             f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
@@ -71,13 +83,19 @@ def fit_classes(space: Space, labels: Labels, unseen: Mask | None = None) -> Fit
     left_out, doubt = np.full(len(labels.index), -1), np.zeros(len(labels.index))
     left_out[rows] = scores.argmax(1).numpy()
     doubt[rows] = ((1 - (SHARPNESS * scores).softmax(1)[own]) * testable).numpy()
-    return Fit(
-        Model.of(space, solution, labels.classes, (slope, intercept)),
-        left_out,
-        doubt,
-        doubtful,
-        against * doubtful,
-    )
+
+    by_groups = None
+    if groups is not None and (fold := group_folds(truth, groups[rows])) is not None:
+        scores = from_other_folds(space, rows, *_targets_and_ridge(labels, rows), fold)
+        by_groups = ByGroups(np.full(len(labels.index), -1), groups)
+        by_groups.predicted[rows] = scores.argmax(1).numpy()
+        beside_a_label = torch.isin(groups, groups[rows]).numpy()[~labels.known]
+        if 2 * beside_a_label.sum() <= len(beside_a_label):
+            folds_of_class = torch.cat([truth[fold == one].unique() for one in fold.unique()]).bincount()
+            fair = fair & (folds_of_class[truth] > 1)
+            slope, intercept = _calibration(lead(scores)[fair], (scores.argmax(1) == truth)[fair])
+    model = Model.of(space, solution, labels.classes, (slope, intercept))
+    return Fit(model, left_out, doubt, doubtful, against * doubtful, by_groups)
 
 
 def _calibration(leads: Tensor, right: Tensor) -> tuple[float, float]:

@@ -5,9 +5,10 @@ import math
 import numpy as np
 import torch
 from numpy.typing import NDArray
+from torch import Tensor
 
 from stopgrad.answers.model import Model
-from stopgrad.answers.ridge import SUPPORT, in_turns, solve
+from stopgrad.answers.ridge import SUPPORT, from_other_folds, group_folds, in_turns, solve
 from stopgrad.answers.space import Space
 from stopgrad.answers.trust import FEWEST
 from stopgrad.errors import UsageError
@@ -15,10 +16,13 @@ from stopgrad.errors import UsageError
 RIDGES = (0.03, 0.3, 3.0)
 
 
-def fit_values(space: Space, values: NDArray[np.float64]) -> tuple[Model, dict[str, float] | None]:
+def fit_values(
+    space: Space, values: NDArray[np.float64], groups: Tensor | None = None
+) -> tuple[Model, dict[str, float] | None]:
     """Fit ``values`` (N,), NaN where there is none; also return the leave-one-out error.
 
     The model's intervals hold 95 % of these errors. Below `FEWEST` values there are neither.
+    With ``groups`` (N,), such as scenes or patients, whole groups are left out.
     """
     rows = in_turns(np.where(np.isfinite(values), 0, -1))
     known = torch.from_numpy(values)[rows]
@@ -31,10 +35,13 @@ def fit_values(space: Space, values: NDArray[np.float64]) -> tuple[Model, dict[s
         left_out = solve(space, rows[:SUPPORT], targets[:SUPPORT], ridge).left_out
         return float((left_out - targets[:SUPPORT]).square().mean())
 
-    solution = solve(space, rows, targets, min(RIDGES, key=loss))
+    solution = solve(space, rows, targets, ridge := min(RIDGES, key=loss))
     if len(rows) < FEWEST:
         return Model.of(space, solution, (), (scale, mean, math.inf)), None
-    errors = (solution.left_out - targets)[:, 0].abs()
+    predicted = solution.left_out
+    if groups is not None and (fold := group_folds(torch.zeros_like(rows), groups[rows])) is not None:
+        predicted = from_other_folds(space, rows, targets, ridge, fold)
+    errors = (predicted - targets)[:, 0].abs()
     half = scale * float(errors.kthvalue(math.ceil(0.95 * (len(rows) + 1))).values)
     error = {"mean_absolute": scale * float(errors.mean()), "r2": 1 - float(errors.square().mean())}
     return Model.of(space, solution, (), (scale, mean, half)), error

@@ -11,6 +11,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.answers.space import Space
+from stopgrad.evaluation.cross_validation import folds
 
 SUPPORT = 2000
 """Most supporting images. More labels than these still count, at a cost that grows linearly."""
@@ -33,20 +34,53 @@ def solve(space: Space, rows: Tensor, targets: Tensor, ridge: float) -> Solution
         weights = inverse @ targets
         return Solution(support, weights.float(), (targets - weights / inverse.diag()[:, None]).float())
 
-    moments = ridge * (kernel + 1e-2 * identity)  # copies would make it singular
-    products = targets.new_zeros(len(support), targets.shape[1])
-    batches = list(zip(rows.split(SUPPORT), targets.split(SUPPORT), strict=True))
-    for some, wanted in batches:
-        features = space.kernel(some, support).double()
-        moments += features.T @ features
-        products += features.T @ wanted
-    factor = torch.linalg.cholesky(moments)
+    moments, products = _sums(space, rows, targets, support)
+    factor = torch.linalg.cholesky(moments + _penalty(kernel, ridge))
     weights, left_out = torch.cholesky_solve(products, factor), []
-    for some, wanted in batches:
+    for some, wanted in zip(rows.split(SUPPORT), targets.split(SUPPORT), strict=True):
         features = space.kernel(some, support).double()
         leverage = torch.linalg.solve_triangular(factor, features.T, upper=False).square().sum(0)
         left_out.append(wanted - (wanted - features @ weights) / (1 - leverage[:, None]))
     return Solution(support, weights.float(), torch.cat(left_out).float())
+
+
+def group_folds(classes: Tensor, groups: Tensor) -> Tensor | None:
+    """Return folds (L,) that keep each group together; None for one group, or if each has one label."""
+    return folds(classes, groups) if 1 < len(groups.unique()) < len(groups) else None
+
+
+def from_other_folds(space: Space, rows: Tensor, targets: Tensor, ridge: float, fold: Tensor) -> Tensor:
+    """Return the prediction (L, T) of each target from those outside its ``fold`` (L,), as by `solve`."""
+    held = [fold == number for number in fold.unique()]
+    if len(rows) <= SUPPORT:
+        solutions = [solve(space, rows[~own], targets[~own], ridge)[:2] for own in held]
+    else:  # one pass gives the sums for all folds; the support is used without its labels
+        support, solutions = rows[:SUPPORT], []
+        sums = [_sums(space, rows[own], targets[own].double(), support) for own in held]
+        moments = _penalty(space.kernel(support, support).double(), ridge) + sum(one for one, _ in sums)
+        products = sum(one for _, one in sums)
+        for own_moments, own_products in sums:
+            solutions.append((support, torch.linalg.solve(moments - own_moments, products - own_products)))
+    predicted = torch.empty(targets.shape)
+    for own, (support, weights) in zip(held, solutions, strict=True):
+        batches = rows[own].split(SUPPORT)
+        predicted[own] = torch.cat([space.kernel(some, support) @ weights.float() for some in batches])
+    return predicted
+
+
+def _penalty(kernel: Tensor, ridge: float) -> Tensor:
+    return ridge * (kernel + 1e-2 * torch.eye(len(kernel)))  # copies would make it singular
+
+
+def _sums(space: Space, rows: Tensor, targets: Tensor, support: Tensor) -> tuple[Tensor, Tensor]:
+    """Return both sides of the normal equations, (S, S) and (S, T), without the penalty."""
+    moments = targets.new_zeros(len(support), len(support))
+    products = targets.new_zeros(len(support), targets.shape[1])
+    for some, wanted in zip(rows.split(SUPPORT), targets.split(SUPPORT), strict=True):
+        features = space.kernel(some, support).double()
+        moments += features.T @ features
+        products += features.T @ wanted
+    return moments, products
 
 
 def in_turns(index: np.ndarray) -> Tensor:

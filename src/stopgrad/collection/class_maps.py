@@ -21,7 +21,6 @@ from stopgrad.answers.labels import Ints
 from stopgrad.collection.images import Collection
 from stopgrad.data.sources import FilePart
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.storage import Place, whole_output
 from stopgrad.data.sources.tiles.grid import own_start
 from stopgrad.data.sources.tiles.store import Tiles, tiles_of
 from stopgrad.data.thumbnails import as_picture
@@ -46,18 +45,17 @@ Legend = list[tuple[str, str]]
 
 
 def draw_scenes(
-    collection: Collection, answers: Sequence[Any], classes: Sequence[str], table: Place
-) -> str | None:
-    """Write a picture of each scene into a folder beside the ``table``; return it, or None without scenes.
+    collection: Collection, answers: Sequence[Any], classes: Sequence[str]
+) -> Iterator[tuple[str, str]]:
+    """Yield the path of each scene, if there are any, with its picture.
 
     ``answers`` has each tile's class, or its value if there are no ``classes``.
     """
     part = collection.part
     if not isinstance(part, FilePart) or (tiles := tiles_of(part)) is None:
-        return None
+        return
     legend, kinds = _by_class(answers, sorted(classes)) if classes else _by_value(np.array(answers, float))
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
-    folder, drawn = table.with_name(f"{table.stem}-maps"), None
     overviews = collection.source.loaded.folder.path / "vectors" / "scenes"
     for own in np.split(np.arange(len(rows)), np.flatnonzero(np.diff(tiles.scene[rows])) + 1):
         scene = int(tiles.scene[rows[own[0]]])
@@ -65,11 +63,7 @@ def draw_scenes(
             continue
         overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], overviews)
         picture = "\n".join(_picture(tiles, rows[own], kinds[own].tolist(), legend, overview))
-        below = tiles.files.paths[scene].lstrip("/")  # a key in a bucket may have two slashes in a row
-        with whole_output(folder / f"{below}.svg") as temporary:
-            temporary.write_text(picture, encoding="utf-8")
-        drawn = str(folder)
-    return drawn
+        yield tiles.files.paths[scene], picture
 
 
 def _by_class(answers: Sequence[str], classes: Sequence[str]) -> tuple[Legend, Ints]:

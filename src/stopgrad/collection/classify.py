@@ -18,10 +18,11 @@ from stopgrad.collection.class_maps import draw_scenes
 from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.label_file import columns_of, record_of
 from stopgrad.collection.labelling import Labelling
+from stopgrad.collection.map_folder import MapFolder
 from stopgrad.collection.model_files import FILE, export_onnx, load_model, save_model
 from stopgrad.collection.tables import check_result, write_result
 from stopgrad.data.sources.labels.usual_names import counted
-from stopgrad.data.sources.storage import Place, local_copy, place_of, resolved
+from stopgrad.data.sources.storage import Place, check_writable, local_copy, place_of, resolved
 from stopgrad.errors import UsageError, local_input, local_output, names_checked, require
 from stopgrad.jobs import Data
 from stopgrad.progress import display, phase
@@ -77,6 +78,9 @@ def classify(
         changes = {}
     with display(not quiet):
         source = Source.find(run, data, device, tile=tile, **changes)
+        map_folder = MapFolder(path)
+        if source.settings.tile:
+            map_folder.check()
         saved = Path(classifier or source.loaded.folder.path)
         saved, notes = saved / FILE if saved.is_dir() else saved, list[str]()
         if classifier is not None or not (labels not in (None, "none") or _has_labels(source)):
@@ -100,9 +104,9 @@ def classify(
             notes += _set_aside(saved, answers.model, source.loaded)
             save_model(answers.model, saved, source.loaded)
         classes = answers.model.classes
-        maps = draw_scenes(collection, answers.columns["class" if classes else "value"], classes, path)
-        if maps and any(answers.figures.get(key) for key in ("accuracy", "cross_validated", "error")):
-            notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
+        pictures = draw_scenes(collection, answers.columns["class" if classes else "value"], classes)
+        maps = map_folder.replace(pictures)
+        notes += [*map_folder.notes, *_group_notes(collection, answers, has_scenes=bool(maps))]
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))
@@ -135,6 +139,7 @@ def _check(out: Place, labels: str | Path | None, classifier: object, onnx: str 
         require("onnx", "onnx")
         if Path(onnx).suffix.lower() != ".onnx" or Path(onnx).is_dir():
             raise UsageError(f"--onnx {onnx}: choose the name of a file that ends in .onnx")
+        check_writable(Path(onnx))
 
 
 def _own_table(labels: str | Path | None, data: Data) -> Path | None:
@@ -191,7 +196,7 @@ def _classes(collection: Collection, labels: Labels) -> Answers:
     if not labels.classes:
         raise _no_labels(collection.source)
     with phase("Classifying", kept=False):
-        fit = fit_classes(collection.space, labels, collection.unseen)
+        fit = fit_classes(collection.space, labels, collection.unseen, collection.part.groups)
         columns = _columns(fit.model, collection)
     for row in np.flatnonzero(labels.known):
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
@@ -200,13 +205,14 @@ def _classes(collection: Collection, labels: Labels) -> Answers:
         doubtful = fit.doubtful[row]
         columns["flag"][row] = DOUBTFUL if doubtful else None
         columns["instead"][row] = labels.classes[fit.left_out[row]] if doubtful else None
-    figures, sizes = trust.assess(labels, fit.left_out, collection.unseen), Counter(columns["class"])
+    figures = trust.assess(labels, fit.left_out, collection.unseen, fit.by_groups)
+    sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
     return Answers(fit.model, columns, figures)
 
 
 def _values(collection: Collection, values: NDArray[np.float64]) -> Answers:
-    model, error = fit_values(collection.space, values)
+    model, error = fit_values(collection.space, values, collection.part.groups)
     columns = _columns(model, collection)
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
     verdict = "There are too few labels to tell the error."
@@ -216,6 +222,21 @@ def _values(collection: Collection, values: NDArray[np.float64]) -> Answers:
             f"average (R2 {error['r2']:.2f}). This holds for the rest only if they were picked at random."
         )
     return Answers(model, columns, {"error": error, "verdict": verdict})
+
+
+def _group_notes(collection: Collection, answers: Answers, has_scenes: bool) -> list[str]:
+    """Say what groups and scenes mean for the figures."""
+    figures, groups, notes = answers.figures, collection.part.groups, []
+    crossed = figures.get("cross_validated") or figures.get("error")
+    if crossed and groups is not None:
+        labelled = [label is not None for label in answers.columns["label"]]
+        if (count := len(np.unique(groups.numpy()[labelled]))) > 1:
+            notes.append(f"cross-validation holds out whole groups, of which {count:,} have labels")
+        else:
+            notes.append("all labels are in one group, so the figures say nothing about other groups")
+    if has_scenes and (crossed or figures.get("accuracy")):
+        notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
+    return notes
 
 
 def _applied(model: Model, collection: Collection) -> Answers:

@@ -70,8 +70,11 @@ class Labelling:
     def assess(self, labels: Labels) -> dict[str, Any]:
         """Return `trust.assess`, without a classifier as long as there is no accuracy to tell."""
         measurable = len(labels.classes) > 1 and labels.labelled_as(RANDOM).sum() >= trust.FEWEST
-        left_out = fit_classes(self.collection.space, labels).left_out if measurable else None
-        return trust.assess(labels, left_out, self.collection.unseen)
+        collection = self.collection
+        if not measurable:
+            return trust.assess(labels, None, collection.unseen)
+        fit = fit_classes(collection.space, labels, groups=collection.part.groups)
+        return trust.assess(labels, fit.left_out, collection.unseen, fit.by_groups)
 
     def save(self, changes: Mapping[int, Entry], before: Mapping[int, str]) -> dict[int, Entry]:
         """Save a person's answers, see `LabelFile.write`. Return them with the classes' usual spelling."""

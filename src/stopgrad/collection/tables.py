@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from stopgrad.data.sources.storage import Place, back_up, open_raw, stamp_of, whole_output
+from stopgrad.data.sources.storage import Place, back_up, check_writable, open_raw, stamp_of, whole_output
 from stopgrad.errors import UsageError, local_output, require
 from stopgrad.files import whole_file, write_text
 
@@ -46,6 +46,7 @@ def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet")) ->
         raise UsageError(f"--out {path}: choose the name of a file that ends in {' or '.join(suffixes)}")
     if path.suffix.lower() == ".parquet":
         require("pyarrow", "data")
+    check_writable(path)
 
 
 def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[str]:

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from stopgrad.data.sources.buckets.clients import Object
-from stopgrad.data.sources.storage import Place, Url, back_up, whole_output
+from stopgrad.data.sources.storage import Place, Url, back_up, check_writable
 from stopgrad.embedding.pieces import Records
 from stopgrad.embedding.saved import AGAIN, Saved
 from stopgrad.errors import FileGone, ReadFailure
@@ -30,9 +30,7 @@ class Uploaded(Saved):
     def locked(self) -> Iterator[None]:
         """While open, other commands with this cache wait. `ReadFailure` if the bucket cannot be written."""
         with super().locked():
-            with whole_output(self._beside / "writable") as empty:  # fails now, and not after hours
-                empty.touch()
-            self._delete("writable")
+            check_writable(self.url)
             try:
                 with self._writing():
                     self._download()

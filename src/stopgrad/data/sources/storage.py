@@ -10,16 +10,16 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, TemporaryFile
 from typing import IO, NamedTuple, cast
 
 from stopgrad.data.sources.buckets.clients import LIBRARIES, Object
 from stopgrad.data.sources.buckets.listing import listed
 from stopgrad.data.sources.buckets.reading import ObjectFile
 from stopgrad.data.sources.buckets.url import Url
-from stopgrad.errors import UsageError, is_url, refuse_credentials
+from stopgrad.errors import ReadFailure, UsageError, is_url, refuse_credentials
 from stopgrad.files import whole_file
 
 Place = Path | Url
@@ -121,6 +121,21 @@ def whole_output(place: Place) -> Iterator[Path]:
     with TemporaryDirectory() as folder:
         yield (temporary := Path(folder, f"new{place.suffix}"))
         place.upload(temporary)
+
+
+def check_writable(file: Place) -> None:
+    """Raise `UsageError` now, and not after hours of work, if no file can be written beside this one."""
+    if isinstance(file, Url):
+        with whole_output(probe := file.with_name(f".{file.name}.writable")) as empty:
+            empty.touch()
+        with suppress(ReadFailure):  # many users may write, but not delete
+            probe.unlink()
+        return
+    folder = next(filter(os.path.lexists, file.absolute().parents), file.parent)
+    try:
+        TemporaryFile(dir=folder).close()
+    except OSError as error:
+        raise UsageError(f"cannot write into {folder}: {error.strerror}; choose another place") from error
 
 
 def back_up(place: Place) -> str:
