@@ -3,12 +3,14 @@
 import os
 import pickle
 import tracemalloc
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import tifffile
 from PIL import Image
 
+import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all, load_dataset
 from stopgrad.data.sources.decoding.decode import read_image
 from stopgrad.data.sources.decoding.formats import raster, tiff
@@ -296,6 +298,9 @@ def test_one_scene_is_split_by_blocks_that_share_no_pixel(folder):
         ("id,file,x,y,class\na.tif/x36_y0_s24,a.tif,36,0,p\nb.tif/x0_y0_s24,b.tif,0,0,q", "--pq--"),
         ("id,file,class\na.tif/x36_y0_s24,a.tif,p\nb.tif/x0_y0_s24,b.tif,q", "--pq--"),
         ("file,x,y,label\na,30,23,p\nB,36,0,q", "-p---q"),
+        ("file,x,y,label\na.tif,60,0,p\na.tif,0,0,q\nb.tif,59,23,p", "q----p"),
+        ("file,x (px),y (px),label\na.tif,30,23,p\nb.tif,59,5,q", "-p---q"),
+        ("file,Centroid Y px,Centroid X px,X µm,Y µm,label\na.tif,23,30,1,1,p\nb.tif,5,59,1,1,q", "-p---q"),
         ("file;x;y;label\na.tif;1.000;0;p\nb.tif;30;0;q", None),
         ("file;x;y;label\na.tif;0;2,000;p\nb.tif;30;0;q", None),
         ("id,label\na.tif/x0_y0_s32,p\nb.tif/x0_y0_s32,q", None),
@@ -312,3 +317,37 @@ def test_a_table_names_scenes_tiles_or_pixels(folder, tmp_path, table, expected)
     else:
         found = tiles(folder, labels=path)
         assert "".join([*found.classes, "-"][label] for label in found.images.labels) == expected
+
+
+@pytest.mark.parametrize(
+    ("table", "message"),
+    [
+        ("x,y,label\n3,4,p\n30,4,q", "add a column 'file'"),
+        ("id,x,y,kind\n1,3,4,p\n2,30,4,q", "add a column 'file'"),
+        ("file,x (µm),y (µm),label\na.tif,3,4,p", "not in pixels"),
+        ("file,x %,y %,label\na.tif,3,4,p", "not in pixels"),
+        ("file,x,y,label\na.tif,3,20,p", "a.tif has no tile at x=3 y=20"),
+    ],
+)
+def test_positions_that_name_no_tile_are_explained(folder, tmp_path, table, message):
+    tifffile.imwrite(folder / "a.tif", noise(20, 60))
+    (path := tmp_path / "labels.csv").write_text(table, encoding="utf-8")
+    with pytest.raises(UsageError, match=message):
+        tiles(folder, labels=path)
+
+
+@pytest.mark.parametrize(("job", "more"), [("adapt", {"weights": "patches"}), ("pretrain", {})])
+@pytest.mark.parametrize("limit", [{"time": "1m"}, {"plan": True}])
+def test_the_search_for_empty_tiles_stops_in_time_and_continues(
+    job, more, limit, folder, tmp_path, monkeypatch
+):
+    for name in "abcd":
+        tifffile.imwrite(folder / f"{name}.tif", noise(24, 72))
+    look_at, seen = scan.look_at, []
+    monkeypatch.setattr(scan, "look_at", lambda *given: seen.append(given) or look_at(*given))
+    monkeypatch.setattr(scan, "time", SimpleNamespace(time=lambda: 20 * len(seen)))
+    monkeypatch.setattr(scan, "_PIXELS", 1)
+    with pytest.raises(UsageError, match=r"1 of 4 are done and kept, .* about 3:00"):
+        getattr(sg, job)(folder, out=tmp_path / "run", tile=24, **limit, **more)
+    assert len(seen) == 4
+    assert (len(tiles(folder).images), len(seen)) == (12, 4 + 9)

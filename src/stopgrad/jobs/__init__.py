@@ -20,6 +20,7 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import (
     listed_once,
 )
+from stopgrad.data.sources.tiles.scan import scans_limited
 from stopgrad.embedding.images import PartName
 from stopgrad.errors import MissingExtra, UsageError, local_output, names_checked
 from stopgrad.jobs.arguments import Data, changes_of, data_settings
@@ -112,7 +113,7 @@ def adapt(
     resume, seconds = _resumes(resume, out), None if time is None else seconds_of(time)
     file, place = (None if path is None else Path(path) for path in (config, out))
     given = settings_for(changes, file, None if plan and not resume else place, resume)
-    with display(not quiet), listed_once():
+    with display(not quiet), listed_once(), scans_limited(seconds, plan):
         if plan:
             return PlanSummary(adaptation.plan(given, seconds))
         folder = RunFolder(place or _new_folder(given.data.name, given.method, given.seed))
@@ -219,7 +220,7 @@ def pretrain(
     def again(more: Mapping[str, Any]) -> RunSettings:
         return resolve(merge(given, more), facts)
 
-    with display(not quiet), listed_once():
+    with display(not quiet), listed_once(), scans_limited(seconds, plan):
         with phase("Looking at the images", kept=False):
             facts = inspect(given)
         complete = resolve(given, facts)

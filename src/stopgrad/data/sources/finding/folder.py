@@ -12,7 +12,7 @@ import numpy as np
 
 from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches.file_checks import Store
+from stopgrad.data.sources.caches.file_checks import Ints, Store
 from stopgrad.data.sources.decoding.channel_names import without_channel
 from stopgrad.data.sources.decoding.decode import ADDED_SUFFIXES, printable, suffix_of
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
@@ -206,8 +206,8 @@ def _table(index: Index, rows: list[int], settings: DataSettings, tiles: Tiles |
         )
         paths, rows = Texts(names), np.repeat(rows, len(channels) + 1).tolist()
 
-    def read(names: Texts, owners: Sequence[int]) -> LabelTable:
-        return read_tables(files, root, names, settings, owners)
+    def read(names: Texts, owners: Sequence[int], ends: Ints | None = None) -> LabelTable:
+        return read_tables(files, root, names, settings, owners, ends)
 
     return read(paths, rows) if tiles is None else table_for_tiles(read, tiles, paths, rows)
 

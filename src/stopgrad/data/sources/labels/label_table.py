@@ -11,6 +11,7 @@ from itertools import chain, islice
 from pathlib import Path
 
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import SUFFIXES, printable
 from stopgrad.data.sources.labels.label_kinds import (
     are_many_numbers,
@@ -26,6 +27,7 @@ from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.labels.workbook import read_sheets
 from stopgrad.data.sources.settings import RULES, DataSettings
 from stopgrad.data.sources.storage import Place, exists, relative
+from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import ReadFailure, UsageError
 
 FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
@@ -60,13 +62,14 @@ def read_tables(
     paths: Texts,
     settings: DataSettings,
     owners: Sequence[int] | None = None,
+    ends: Ints | None = None,
 ) -> LabelTable:
-    """Read what some tables say about the images ``paths`` below ``root``, which ``owners`` may number.
+    """Read what some tables say about the images ``paths`` below ``root``, see `FileNames`.
 
     Raises:
         UsageError: if a table cannot be read, is ambiguous or contradicts itself; the line is named.
     """
-    table, names = LabelTable(), FileNames(root, paths, owners)
+    table, names = LabelTable(), FileNames(root, paths, owners, ends)
     for file in files:
         below = relative(file.parent, root) or ""
         reader = _Reader(root, paths, owners or range(len(paths)), names.seen_from(below), settings)
@@ -193,7 +196,7 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
             if "\n" in cell or "\r" in cell:
                 raise UsageError(f"line {line}: the {role} has a line break; is a quotation mark missing?")
             values[role].append(cell if role == "image" else sys.intern(cell))
-    values = {role: cells for role, cells in values.items() if role not in ("x", "y")}  # now in the names
+    pixels = zip(values.pop("x", []), values.pop("y", []), strict=True)
     names, folders = values.pop("image"), values.pop("folder", [])
     if folders and (
         (columns.names_folders and settings.rules >= RULES) or any(map(files.is_ambiguous, names))
@@ -203,6 +206,9 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
         images = files.rows(names, lines)
     except UsageError as error:
         raise _Ambiguous(str(error)) from None
+    for at, (x, y) in enumerate(pixels):
+        if x and not files.reaches(images[at], int(x), int(y)):
+            images[at], names[at] = MISSING, f"{file_of(names[at])} has no tile at x={x} y={y}"
     lost = [f"{name} (line {n})" for name, n, row in zip(names, lines, images, strict=True) if row == MISSING]
     if len(lost) == len(names):
         raise _NoMatch(f"no row names an image of the folder: {some(lost) or 'there are no rows'}")

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.labels.label_studio import as_uploaded, local_path, uploaded_name
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import Place, absolute
@@ -44,9 +45,13 @@ class FileNames:
 
     A name may have backslashes and another letter case. It may lack leading folders or the suffix, and may
     have leading folders of another machine. If an image has several paths, ``owners`` gives their images.
+    If the first N images are tiles, ``ends`` (N, 2) has the x and y at which each ends.
     """
 
-    def __init__(self, root: Place, paths: Texts, owners: Sequence[int] | None = None) -> None:
+    def __init__(
+        self, root: Place, paths: Texts, owners: Sequence[int] | None = None, ends: Ints | None = None
+    ) -> None:
+        self._ends = ends
         self._paths, self._below, self._owners = paths, "", owners
         self._top = _key(os.path.basename(absolute(root)))
         self._exact = _Positions(paths)
@@ -69,6 +74,13 @@ class FileNames:
         if row < 0:
             return name
         return re.sub(r"[^/\\]*$", "", name) + posixpath.basename(self._paths[row])
+
+    def reaches(self, image: int, x: int, y: int) -> bool:
+        """Whether an image is a tile that extends as far as a pixel."""
+        if self._ends is None or not 0 <= image < len(self._ends):
+            return False
+        right, bottom = self._ends[image].tolist()
+        return bool(x < right and y < bottom)
 
     def is_ambiguous(self, name: str) -> bool:
         """Whether a cell fits several images."""

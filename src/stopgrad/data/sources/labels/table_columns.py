@@ -15,6 +15,8 @@ from stopgrad.errors import UsageError
 
 _SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$|\.(jp2|j2[kc]|nii\.gz)$")
 _THOUSANDS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
+_OF_POSITION = "(?:pixels?|px|pos(?:ition)?|point|location|coord(?:inate)?|center|centre|centroid|in)*"
+_POSITION = re.compile(f"{_OF_POSITION}(?P<axis>[xy]){_OF_POSITION}(?P<unit>[\u03bcunmck]?m|microns?|deg)?")
 HEADINGS = {
     "image": (
         "filepath", "imagepath", "imgpath", "path", "filename", "filenames", "file", "files", "fname",
@@ -64,7 +66,11 @@ class Columns:
         cells = cells + [""] * (len(self.titles) - len(cells))
         own = {role: cells[at] for role, at in self.places.items()}
         if self.tile and "x" in own:
-            own["image"] = _tile_at(own["image"], own.pop("x"), own.pop("y"), self.tile, files, line)
+            if parsed(own["image"]) or not (own["x"] or own["y"]):
+                own["x"] = own["y"] = ""
+            else:
+                x, y = _pixel(own["x"], line), _pixel(own["y"], line)
+                own.update(image=_tile_at(own["image"], x, y, self.tile, files), x=str(x), y=str(y))
         for role, values in self.marks.items():
             odd = [cells[at] for at in values if not _is_mark(cells[at])]
             if odd and files.knows(own["image"]):
@@ -81,16 +87,17 @@ class Columns:
         return "folder" in self.places and heading(self.titles[self.places["folder"]]) in _FOLDERS
 
 
-def _tile_at(scene: str, x: str, y: str, size: int, files: FileNames, line: int) -> str:
-    """Return the name of the tile that has a pixel as its corner, or else of the one that holds it."""
-    if parsed(scene) or not (x or y):
-        return scene
-    if unclear := next(filter(_THOUSANDS.fullmatch, (x, y)), None):
-        raise UsageError(f"line {line}: '{unclear}' is ambiguous; write x and y without points or commas")
-    if not (_mark(x).isdecimal() and _mark(y).isdecimal()):
+def _pixel(cell: str, line: int) -> int:
+    if _THOUSANDS.fullmatch(cell):
+        raise UsageError(f"line {line}: '{cell}' is ambiguous; write x and y without points or commas")
+    if not _mark(cell).isdecimal():
         raise UsageError(f"line {line}: x and y must be whole pixels of the scene; rename other such columns")
+    return int(_mark(cell))
+
+
+def _tile_at(scene: str, left: int, top: int, size: int, files: FileNames) -> str:
+    """Return the name of the tile that has a pixel as its corner, or else of the one that holds it."""
     scene = files.completed(scene)
-    left, top = int(_mark(x)), int(_mark(y))
     if files.knows(exact := tile_name(scene, left, top, size)):
         return exact
     return tile_name(scene, left - left % size, top - top % size, size)
@@ -148,6 +155,7 @@ def find_columns(
     search = _Search(header, rows, files, settings)
     search.take_named()
     search.find_positions()
+    search.require_scenes()
     search.find_images()
     search.find_by_heading("label")
     search.find_splits()
@@ -209,10 +217,29 @@ class _Search(Columns):
         for at in self.free():
             if any(map(parsed, self.cells[at])):
                 self.places.setdefault("image", at)
-        found = {self.keys[at]: at for at in self.free() if self.keys[at] in ("x", "y")}
-        if len(found) == 2:
-            self.places |= found
-            self.notes.append("x and y are read as pixels from the top left of each scene")
+        pixels, lengths = dict[str, int](), dict[str, int]()
+        for at in sorted(self.free(), key=lambda at: len(self.keys[at])):  # a plain x wins
+            if match := _POSITION.fullmatch(self.keys[at]):
+                has_unit = match["unit"] or re.search("[%°]", self.titles[at])
+                (lengths if has_unit else pixels).setdefault(match["axis"], at)
+        names_tiles = "image" in self.places and any(map(parsed, self.cells[self.places["image"]]))
+        if len(pixels) == 2:
+            self.places |= pixels
+            x, y = (self.titles[pixels[axis]] for axis in "xy")
+            self.notes.append(f"{x} and {y} are read as pixels from the top left of each scene")
+        elif len(lengths | pixels) == 2 and not names_tiles:
+            raise UsageError(
+                f"'{self.titles[min(lengths.values())]}' is not in pixels; give x and y in pixels, or remove "
+                "them to label whole scenes"
+            )
+
+    def require_scenes(self) -> None:
+        """Refuse pixels without a column that may name their scenes."""
+        if "x" not in self.places or "image" in self.places:
+            return
+        cells = (cell for at in self.free() if at not in self.free("label") for cell in self.cells[at])
+        if not any(_SUFFIX.search(cell) or self.files.knows(cell) for cell in cells):
+            raise Unusable(f"has x and y, but names none of the scenes; add a column 'file'; {self.listed}")
 
     def find_images(self) -> None:
         if "image" in self.places:

@@ -4,7 +4,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import TypeVar
 
+import numpy as np
+
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.labels.label_table import LabelTable
 from stopgrad.data.sources.tiles.grid import own_start, tile_name
 from stopgrad.data.sources.tiles.store import Tiles
@@ -13,12 +16,15 @@ Value = TypeVar("Value")
 
 
 def table_for_tiles(
-    read: Callable[[Texts, Sequence[int]], LabelTable], tiles: Tiles, paths: Texts, scenes: Sequence[int]
+    read: Callable[[Texts, Sequence[int], Ints], LabelTable],
+    tiles: Tiles,
+    paths: Texts,
+    scenes: Sequence[int],
 ) -> LabelTable:
     """Return what tables say about each tile. The row of a tile overrules that of its scene.
 
     Args:
-        read: reads the tables, given names and a number for the image of each.
+        read: reads the tables, given names, a number for the image of each, and where the tiles end.
         tiles: the tiles.
         paths: the names of the scenes.
         scenes: for each of these names, its row among the files.
@@ -26,7 +32,8 @@ def table_for_tiles(
     count = len(tiles)  # scenes get the numbers after those of the tiles
     edges = dict(_edges(tiles))
     names = Texts(chain(map(tiles.name, range(count)), edges.values(), paths))
-    table = read(names, [*range(count), *edges, *(count + scene for scene in scenes)])
+    ends = np.minimum(np.stack([tiles.x, tiles.y], 1) + tiles.size, tiles.sides[tiles.scene, ::-1])
+    table = read(names, [*range(count), *edges, *(count + scene for scene in scenes)], ends)
 
     def by_tile(values: Mapping[int, Value]) -> dict[int, Value]:
         of_scenes = {number - count: value for number, value in values.items() if number >= count}

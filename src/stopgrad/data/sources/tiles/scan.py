@@ -1,7 +1,11 @@
 """Read each scene once, to learn which tiles are empty and what they hold. The user's cache keeps this."""
 
 import hashlib
+import math
+import time
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from itertools import chain, islice
 from typing import NamedTuple
@@ -19,11 +23,17 @@ from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles.grid import corners
 from stopgrad.data.sources.tiles.recent import RECENT, readers
 from stopgrad.data.sources.tiles.scene import Scene, version_of
+from stopgrad.errors import UsageError
+from stopgrad.progress import clock
 
 MOST_TILES = 1 << 24
 """Limit for one scene."""
 _SCENES, _PIXELS = 512, 1 << 20
 """Scenes whose headers are held at once, and pixels that a thread takes at a time."""
+FOR_A_PLAN = 60.0
+"""Seconds for which a plan without a time limit may read scenes."""
+_deadline: ContextVar[float] = ContextVar("deadline", default=math.inf)
+"""A value of `time.time`, because other machines get it too."""
 
 
 class Scan(NamedTuple):
@@ -50,11 +60,26 @@ def paths_of(files: Files, row: int) -> list[str]:
     return files.reading.files_of(path) if files.reading else [path]
 
 
+@contextmanager
+def scans_limited(seconds: float | None, plan: bool) -> Iterator[None]:
+    """Context of a command with a time limit, or of a plan, after whose time `scan_scenes` gives up."""
+    token = _deadline.set(time.time() + (seconds or (FOR_A_PLAN if plan else math.inf)))
+    try:
+        yield
+    finally:
+        _deadline.reset(token)
+
+
 def scan_scenes(
     files: Files, scenes: Sequence[int], size: int, nodata: float | None, workers: int | None = None
 ) -> list[Scan | str]:
-    """Return the scan of each scene, which is given by its row in ``files``, or why it cannot be read."""
+    """Return the scan of each scene, which is given by its row in ``files``, or why it cannot be read.
+
+    Raises:
+        UsageError: if the time of `scans_limited` runs out. Finished scenes are kept.
+    """
     found: dict[int, Scan | str] = {}
+    began, tiles_read = time.time(), 0
     for start in range(0, len(scenes), _SCENES):
         new: dict[int, Scene] = {}
         for at in scenes[start : start + _SCENES]:
@@ -72,10 +97,29 @@ def scan_scenes(
         which = f" (scene {start + 1:,} of {len(scenes):,})" if len(scenes) > _SCENES else ""
         scans = _scanned(files, new, nodata, workers, f"Finding the tiles, once{which}")
         for at, scan in zip(new, scans, strict=True):
+            tiles_read += len(scan.digests)
+            if len(scan.digests) < _count(new[at]):
+                continue
             columns = {name: np.asarray(value) for name, value in scan._asdict().items()}
             write_cache("tiles", _key(new[at].paths, size, nodata), columns)
             found[at] = scan
+        if unfinished := sum(_count(scene) for at, scene in new.items() if at not in found):
+            later = len(scenes[start + _SCENES :]) * sum(map(_count, new.values())) / len(new)
+            needed = (time.time() - began) * (unfinished + later) / tiles_read if tiles_read else None
+            raise _out_of_time(len(found), len(scenes), needed)
     return [found[at] for at in scenes]
+
+
+def _count(scene: Scene) -> int:
+    return math.ceil(scene.height / scene.size) * math.ceil(scene.width / scene.size)
+
+
+def _out_of_time(done: int, scenes: int, needed: float | None) -> UsageError:
+    rest = "more time" if needed is None else f"about {clock(needed)}"
+    return UsageError(
+        f"--tile: a run or a plan first reads each scene once, to find empty tiles; {done:,} of {scenes:,} "
+        f"are done and kept, and the rest needs {rest}; give a --time that allows for this too"
+    )
 
 
 def digest_at(paths: Sequence[str], x: int, y: int, size: int) -> int:
@@ -120,23 +164,29 @@ class _Task(NamedTuple):
 def _scanned(
     files: Files, scenes: dict[int, Scene], nodata: float | None, workers: int | None, title: str
 ) -> Iterator[Scan]:
+    """Yield the scan of each scene. After the deadline, it lacks tiles."""
     tasks, counts = [], []
     for row, scene in scenes.items():
         grid, step = corners(scene.height, scene.width, scene.size), max(1, _PIXELS // scene.size**2)
         tasks += [
             _Task(row, scene.stamps, scene.size, grid[at : at + step]) for at in range(0, len(grid), step)
         ]
-        counts.append(len(grid))
+        counts.append(math.ceil(len(grid) / step))
     workers = readers(max(scene.held for scene in scenes.values()), workers)
-    results = chain.from_iterable(shared_map(partial(_done, files, nodata, workers), tasks, title, workers))
+    results = shared_map(partial(_done, files, nodata, workers, _deadline.get()), tasks, title, workers)
     for scene, count in zip(scenes.values(), counts, strict=True):
-        digests, spreads = map(np.array, zip(*islice(results, count), strict=True))
+        tiles = list(chain.from_iterable(islice(results, count)))
+        digests, spreads = np.array([one for one, _ in tiles]), np.array([one for _, one in tiles])
         shape = scene.height, scene.width, list(scene.form)
         yield Scan(list(scene.stamps), *shape, scene.held, scene.is_slow, digests, spreads)
     next(results, None)  # ends the threads and the progress bar
 
 
-def _done(files: Files, nodata: float | None, workers: int | None, task: _Task) -> list[tuple[int, float]]:
+def _done(
+    files: Files, nodata: float | None, workers: int | None, deadline: float, task: _Task
+) -> list[tuple[int, float]]:
+    if time.time() > deadline:
+        return []
     scene = Scene(paths_of(files, task.row), task.stamps, task.size)
     RECENT.reserve(scene.held, own_processors() if workers is None else workers)
     return [look_at(scene, x, y, nodata) for x, y in task.corners.tolist()]
