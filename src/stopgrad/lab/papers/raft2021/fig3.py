@@ -10,7 +10,7 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.statistics import summarise
-from stopgrad.lab.ledger.trials import kept_folder, run_folder
+from stopgrad.lab.ledger.trials import as_begun, kept_folder, run_folder
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, settings
 from stopgrad.theory.figures import style
@@ -46,7 +46,7 @@ def _projections(changes: Mapping[str, Any]) -> np.ndarray:
     from stopgrad.training.pretrain import run
 
     with run_folder(kept_folder.get()) as folder:
-        run(resolve(changes), folder, resume=True, show_progress=False)
+        run(as_begun(resolve(changes), folder), folder, resume=True, show_progress=False)
         with np.load(RunFolder(folder).evaluation) as arrays:
             return np.asarray(arrays["z"])
 
