@@ -68,7 +68,7 @@ import functools, os
 from stopgrad import cli
 from stopgrad.data.sources import FilePart, assemble, sharing
 from stopgrad.data.sources.caches import file_checks
-from stopgrad.embedding import keys
+from stopgrad.embedding import images, keys
 from stopgrad.errors import ReadFailure
 
 def count(owner, name):
@@ -83,6 +83,7 @@ def count(owner, name):
 sharing.AT_ONCE = 4
 for step in ((assemble.Found, "settled"), (file_checks, "_look"), (keys, "_key"), (FilePart, "decode")):
     count(*step)
+count(images.Images, "listing")
 cli.main()
 """
 
@@ -97,6 +98,7 @@ def test_under_srun_one_task_lists_and_all_share_the_rest(shards, failing, forks
     assert status == 0, err
     wanted = {
         "settled": [1, 0],
+        "listing": [0, 0],
         "_look": [10, 10],
         "_key": [20, 0] if failing else [10, 10],
         "decode": [10, 10],

@@ -3,8 +3,9 @@
 import hashlib
 import logging
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
+from uuid import UUID, uuid4
 
 import numpy as np
 import torch
@@ -48,6 +49,8 @@ class Images:
     oblong: tuple[int, float] = (0, 0.0)
     """As `Partition.oblong`, if these are all images of the data."""
     partition: Partition | None = None
+    origin: UUID = field(default_factory=uuid4)
+    """Equal only in copies, such as those that one process has sent to the others."""
 
     @classmethod
     def find(cls, settings: DataSettings, named: bool, asked: PartName | None) -> "Images":

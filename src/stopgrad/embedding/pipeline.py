@@ -3,7 +3,7 @@
 Of several processes, each computes a share. Only the first one writes, so they need no common disk for that.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from contextlib import ExitStack, closing
 from dataclasses import asdict
 from functools import partial
@@ -48,13 +48,14 @@ def run(
         UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
         PeerLost: if another process has ended.
     """
-    if fabric is None or len(set(of_all(fabric, str(out)))) > 1:  # each process has a file of its own
+    if fabric is None or not _agree(fabric, str(out)):  # each process has a file of its own
         fabric = make_fabric("cpu", "fp32")
     with peers(fabric, AGAIN), ExitStack() as stack:
         with phase("Finding the images", kept=False):
             images = found_once(fabric, find, lambda found: found.part)
         how = fingerprint(loaded, images.part, layer, precision, fast)
-        if fabric.world_size > 1 and len(set(of_all(fabric, how + images.listing()))) > 1:
+        same_images = _agree(fabric, images.origin) or _agree(fabric, images.listing())
+        if not (same_images and _agree(fabric, how)):
             raise UsageError("embed: the processes see different images or weights; give all the same files")
         saved = saved_for(out)
         on_first(fabric, lambda: stack.enter_context(saved.locked()))
@@ -75,6 +76,11 @@ def run(
             written = on_first(fabric, partial(_write, images, unreadable, saved, keys, backup, thumbnails))
     written["notes"] = [*crop_notes(images.oblong, loaded.embedder.resize.fit), *written["notes"]]
     return {**written, "reused": reused + recognised} if fabric.is_global_zero else {}
+
+
+def _agree(fabric: Fabric, own: Hashable) -> bool:
+    """Return whether all processes have the same value."""
+    return len(set(of_all(fabric, own))) == 1
 
 
 def _compute(
