@@ -11,6 +11,7 @@ the evaluation and the report. The files are in the system's cache, so no disk i
 """
 
 from argparse import Namespace
+from inspect import getdoc
 from pathlib import Path
 
 from benchmarks.harness import machine, markdown, options, save
@@ -47,14 +48,19 @@ def growth(given: Namespace) -> Table:
 
 
 def processes(given: Namespace) -> Table:
-    """Two processes of torchrun against one, by the clock, with the wide network."""
+    """Two processes of torchrun against one, by the clock, with the wide network.
+
+    The last column is for the CPU time of the first process's networks. It is 2 if cores keep their speed.
+    """
     work = [task for count in (WARM_UP, SMALL, given.images) for task in tasks(given.work, count, "wide")]
-    sides = [[task["clock"] for task in measure(work, given.work, count)] for count in (1, 2)]
+    sides = [measure(work, given.work, count) for count in (1, 2)]
     lines = [[f"{given.images:,} images", "s, one process", "s, two", "speed-up", "speed-up for each image"]]
+    lines[0].append("of the networks alone")
     for number, name in enumerate(COMMANDS):
         (_, small_one, one), (_, small_two, two) = (side[number :: len(COMMANDS)] for side in sides)
-        further = (one - small_one) / (two - small_two)
-        lines.append([name, f"{one:.1f}", f"{two:.1f}", f"{one / two:.2f}", f"{further:.2f}"])
+        further = [(one[key] - small_one[key]) / (two[key] - small_two[key]) for key in ("clock", "networks")]
+        ratios = [f"{ratio:.2f}" for ratio in (one["clock"] / two["clock"], *further)]
+        lines.append([name, f"{one['clock']:.1f}", f"{two['clock']:.1f}", *ratios])
     return lines
 
 
@@ -111,7 +117,7 @@ def main() -> None:
     if table is overhead and given.against is None:
         parser.error("overhead needs --against")
     lines = table(given)
-    about = f"{table.__doc__}\n\n{machine('torch', 'timm', threads=1)}"
+    about = f"{getdoc(table)}\n\n{machine('torch', 'timm', threads=1)}"
     print(page := f"# Many images: {given.measure}\n\n{about}\n\n{markdown(lines)}")
     if given.write:
         save(f"scale_{given.measure}", page)
