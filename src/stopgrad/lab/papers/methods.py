@@ -42,5 +42,7 @@ METHODS = Trained(
         "photographs": ON_PHOTOGRAPHS,
         **dict.fromkeys(("features", *FULL_SCALES), All(*LEARN, *COLLAPSE)),
     },
+    compared="On both, the three methods learn and the four variants collapse on every seed. On CIFAR-10, "
+    "these end 0.2 to 5.2 points below the untrained encoder, which three seeds cannot tell from 0.",
     corrected="at first, the gaps to the untrained encoder were judged by their means, without intervals",
 )

@@ -41,6 +41,8 @@ COLLAPSE = Trained(
     picture=TABLE,
     rule=_claim(ARMS),
     rule_at={"photographs": _claim(LONG_ARMS), "features": _claim(ARMS, features=True)},
+    compared="On both, RAFT learns and BYOL collapses. BYOL's encoder ends 5.7 points below the untrained "
+    "one on digits, and 1.1 on CIFAR-10, which three seeds cannot tell from 0.",
     corrected="it was written before its runs on photographs, but on digits and features it reads known "
     "trials of raft2021-tbl1",
 )

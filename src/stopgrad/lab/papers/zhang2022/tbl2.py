@@ -47,6 +47,7 @@ TBL2 = Trained(
     ),
     rule=_claim(short=False),
     rule_at={"photographs": _claim(short=True)},
+    compared="On both, z of the mirror and naive variants collapses, and only p of the symmetric one.",
     corrected="on photographs, the variants got 2 epochs instead of 6 after a first run of the mirror had "
     "collapsed in its first epoch",
 )
