@@ -125,8 +125,14 @@ class TheoryRecord:
 
     @property
     def deep(self) -> str:
-        """The model that stands for a user's run: photographs if they were measured, or else digits."""
-        return "photographs" if "photographs" in self.tallies else "digits"
+        """The model that stands for a user's run: photographs if they were measured, or else digits.
+
+        Forecasts on photographs that are all right, but too few to be significant, do not overrule digits.
+        """
+        if (tally := self.tallies.get("photographs")) is None:
+            return "digits"
+        too_few = tally.hits > 0 and tally.right == tally.runs and not tally.better
+        return "digits" if too_few and self.forecasts("digits") else "photographs"
 
     def forecasts(self, model: str) -> bool:
         """Return whether a forecast is made for a model: only if it was measured to be better than "no"."""
@@ -190,7 +196,8 @@ def family_of(parts: Mapping[str, Any]) -> str | None:
 
 
 def on_photographs() -> str:
-    """Return the record of all families on photographs, as a sentence."""
-    counts = [astuple(record.tallies.get("photographs", Tally())) for record in shipped().values()]
+    """Return the record on photographs as a sentence, without the family whose collapse is certain."""
+    records = [record for family, record in shipped().items() if family != "naive"]
+    counts = [astuple(record.tallies.get("photographs", Tally())) for record in records]
     total = Tally(*map(sum, zip(*counts, strict=True)))
-    return f"For deep networks on photographs, the theory forecast {total}."
+    return f"For deep networks on photographs, the theory forecast {total} (full methods only)."
