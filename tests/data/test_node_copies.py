@@ -66,6 +66,16 @@ def test_one_different_file_is_named(first, with_times, node, content):
 
 
 @pytest.mark.parametrize("with_times", [True, False])
+def test_a_file_that_both_nodes_wrote_in_one_tick_of_the_clock_is_read(first, with_times):
+    second = copied(first, with_times)
+    (file := second / "101.bmp").write_bytes(b"101.bmq" * 9)
+    later = file.stat().st_mtime + 100
+    for folder in (first, second):
+        os.utime(folder / file.name, (later, later))
+    assert f"{file} of process" in compared(first, second)
+
+
+@pytest.mark.parametrize("with_times", [True, False])
 def test_equal_copies_are_hardly_read_and_a_doubt_is_told(first, with_times, monkeypatch, capsys):
     digest, read = node_copies._digest, []
     monkeypatch.setattr(node_copies, "_digest", lambda *given: read.append(given) or digest(*given))

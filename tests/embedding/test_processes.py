@@ -124,6 +124,7 @@ if rank:
     with open(file, "r+b") as changed:
         changed.seek(changed.read().index(b"BM") + 100)
         changed.write(b"other pixels")
+os.utime(file, (4e9, 4e9))  # the hardest case: size and time are equal
 with pytest.raises(ValueError, match=file + " of process 1"):
     sg.embed(run, out, data, part="all", distributed=True)
 with pytest.raises(ValueError, match=file + " of process 1"):

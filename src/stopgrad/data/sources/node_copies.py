@@ -26,7 +26,7 @@ from stopgrad.errors import UsageError
 from stopgrad.progress import phase, warn
 
 PROBES = 16
-"""Number of files that show whether processes have a common disk. Copies of these are always read."""
+"""Number of files that show whether processes have a common disk. Of copies, so many are always read."""
 MOST_FILES, MOST_BYTES = 4096, 1 << 30
 """Limits for what else is read of a copy."""
 _PIECES = 16
@@ -67,7 +67,8 @@ class _Comparison:
         other_time = own[:, 1] != times[rows]
         doubtful = rows[other_time]
         chosen = self._choose(doubtful, own[other_time, 1], times)
-        chosen = np.union1d(chosen, _spread(everything, PROBES))
+        newest = times.argsort(kind="stable")[-PROBES // 2 :]  # edits in one clock tick have equal times
+        chosen = np.unique(np.concatenate([chosen, newest, _spread(everything, PROBES // 2)]))
         rows, most = chosen[self._share], MOST_BYTES // len(chosen)
         if sizes[chosen].sum() <= MOST_BYTES:
             most = MOST_BYTES
