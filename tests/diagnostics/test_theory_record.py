@@ -5,7 +5,7 @@ from scipy.stats import binomtest
 
 from stopgrad.catalog import CATALOG
 from stopgrad.config.resolve import resolve
-from stopgrad.diagnostics.theory_record import Tally, family_of, shipped
+from stopgrad.diagnostics.theory_record import Tally, TheoryRecord, family_of, shipped
 from stopgrad.postmortem.counterpart import Counterpart, counterpart
 from stopgrad.report.forecast import forecast
 from stopgrad.run import Run
@@ -31,6 +31,22 @@ def test_the_lead_must_be_significant(wins, losses, better):
 def test_neither_seeds_of_one_setting_nor_wins_with_more_errors_are_enough():
     assert not Tally.of([[HIT] * 20]).better
     assert not Tally.of([[HIT]] * 9 + [[ALARM] * 10]).better
+
+
+@pytest.mark.parametrize(
+    ("photographs", "deep", "forecasts"),
+    [
+        ([HIT] * 4, "digits", True),
+        ([HIT] * 5, "photographs", True),
+        ([HIT] * 4 + [MISS], "photographs", False),
+        ([HIT] * 4 + [ALARM], "photographs", False),
+        ([QUIET] * 4, "photographs", False),
+    ],
+)
+def test_photographs_overrule_digits_unless_they_are_few_and_agree(photographs, deep, forecasts):
+    tallies = {"digits": Tally.of([[HIT]] * 6), "photographs": Tally.of([run] for run in photographs)}
+    record = TheoryRecord("naive", tallies)
+    assert (record.deep, record.forecasts(record.deep)) == (deep, forecasts)
 
 
 def test_the_theory_beats_no_wherever_predict_gives_an_answer():

@@ -200,4 +200,4 @@ def on_photographs() -> str:
     records = [record for family, record in shipped().items() if family != "naive"]
     counts = [astuple(record.tallies.get("photographs", Tally())) for record in records]
     total = Tally(*map(sum, zip(*counts, strict=True)))
-    return f"For deep networks on photographs, the theory forecast {total} (full methods only)."
+    return f"For deep networks with predictor and stop-gradient on photographs, the theory forecast {total}."
