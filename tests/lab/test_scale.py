@@ -194,7 +194,10 @@ def test_on_photographs_only_what_the_rule_reads_is_run_with_three_seeds():
         there = experiment.at(PHOTOGRAPHS)
         if experiment.trains:
             assert {arm.name for arm in there.arms} == there.rule.arms()
-            assert there.seeds == experiment.seeds[:3] or experiment.id == "tian2021-tbl9"
+            if more := {"tian2021-tbl9": 16, "raft2021-collapse": 8}.get(experiment.id):
+                assert len(there.seeds) == more
+            else:
+                assert there.seeds == experiment.seeds[:3]
         else:
             assert there is experiment
     symmetric = "eta 0.003, symmetric"

@@ -29,12 +29,16 @@ CLAIM = All(
 
 RATES = (0.1, 0.4)
 """Learning rates on photographs beside the scale's 0.025. DirectPred's own recipe has a constant 0.12."""
-FASTER = {
-    arm.name: [
-        Arm(f"{arm.name}, rate {lr}", {**arm.changes, "optimizer": {"lr": lr}}, seeds=1) for lr in RATES
-    ]
-    for arm in ARMS
-}
+CHOSEN = {"DirectPred": 0.4, "IsoLoss": 0.4, "DirectPred, no EMA": 0.1, "IsoLoss, no EMA": 0.4}
+"""The rates that the first seed chose on CIFAR-10. The other `RATES` get no further seeds by default."""
+
+
+def _at_rate(arm: Arm, lr: float) -> Arm:
+    seeds = None if lr == CHOSEN[arm.name] else 1
+    return Arm(f"{arm.name}, rate {lr}", {**arm.changes, "optimizer": {"lr": lr}}, seeds=seeds)
+
+
+FASTER = {arm.name: [_at_rate(arm, lr) for lr in RATES] for arm in ARMS}
 CANDIDATES = {name: (name, *(arm.name for arm in arms)) for name, arms in FASTER.items()}
 
 

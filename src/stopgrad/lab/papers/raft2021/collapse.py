@@ -14,7 +14,11 @@ LONG = {
 }  # fmt: skip
 """On photographs this gives 6 epochs, or 8,436 steps: more than the collapse takes in the paper. Small views
 and batches make the steps cheap. One run of BYOL with seed 0 showed that its validation kNN falls."""
-LONG_ARMS = tuple(Arm(f"{arm.name}, convnet-s", merge(LONG, arm.changes)) for arm in ARMS)
+FEWER_SEEDS = {"RAFT, MLP": 3}
+"""RAFT is 14 points ahead. Only the small gap between the other two arms needs more seeds."""
+LONG_ARMS = tuple(
+    Arm(f"{arm.name}, convnet-s", merge(LONG, arm.changes), seeds=FEWER_SEEDS.get(arm.name)) for arm in ARMS
+)
 
 
 def _claim(arms: tuple[Arm, ...], features: bool = False) -> DecisionRule:
@@ -37,6 +41,7 @@ COLLAPSE = Trained(
     base=ADAM,
     arms=ARMS,
     arms_at={"photographs": LONG_ARMS},
+    seeds_at={"photographs": 8},
     paper_numbers={arm.name: TABLE1[arm.name] for arm in ARMS},
     picture=TABLE,
     rule=_claim(ARMS),
@@ -44,5 +49,5 @@ COLLAPSE = Trained(
     compared="On both, RAFT learns and BYOL collapses. BYOL's encoder ends 5.7 points below the untrained "
     "one on digits, and 1.1 on CIFAR-10, which three seeds cannot tell from 0.",
     corrected="it was written before its runs on photographs, but on digits and features it reads known "
-    "trials of raft2021-tbl1",
+    "trials of raft2021-tbl1; on photographs, five seeds were added after three had left one check open",
 )
