@@ -1,22 +1,34 @@
 """The headline trials on photographs: what is planned, and how learning rates are chosen."""
 
+from dataclasses import replace
+
 import pytest
 from PIL import Image
 
+from stopgrad.lab import findings
+from stopgrad.lab.ledger import control
 from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.rules import FAILS, HOLDS, UNDECIDED, Greater, Tuned
-from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.rules import FAILS, HOLDS, UNDECIDED, Greater, Indistinguishable, Tuned
+from stopgrad.lab.ledger.scale import SCALES, named
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.lab.page import markdown
+from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.page import markdown, tables
+from stopgrad.lab.page.__main__ import _at
 from stopgrad.lab.papers import EXPERIMENTS, HEADLINES
+from stopgrad.lab.papers.halvagal2023.isoloss import CHOSEN_ON, ISOLOSS
 
 THERE = {name: EXPERIMENTS[name].at(SCALES["photographs"]) for name in HEADLINES}
 
 
-def test_one_command_plans_all_of_them(reproduce, tmp_path):
+@pytest.fixture
+def photos(tmp_path):
     for i in range(20):
         (tmp_path / f"photos/{i % 2}").mkdir(parents=True, exist_ok=True)
         Image.new("RGB", (8, 8), (i, 0, 0)).save(tmp_path / f"photos/{i % 2}/{i}.png")
+    return named("photographs", tmp_path / "photos").found()
+
+
+def test_one_command_plans_all_of_them(reproduce, photos):
     planned = reproduce(
         "headlines", "--scale", "photographs", "--data-dir", "photos", "--plan", "--json"
     ).json
@@ -49,6 +61,7 @@ def test_learning_rates_are_chosen_on_validation_images(store, best_on_validatio
 def test_an_arm_with_fewer_seeds_gets_all_that_the_user_asks_for():
     claim = THERE["tian2021-tbl9"]
     assert [len(own) for own in claim.trials().values()] == [16, 3, 16]
+    assert claim.to_dict()["seeds_of_arms"]["learned"] == [1, 2, 3]
     assert [len(own) for own in claim.trials(5).values()] == [5, 5, 5]
 
 
@@ -71,3 +84,45 @@ def test_short_runs_cannot_refute_a_collapse(name):
     }
     verdict = THERE[name].rule.judge(numbers)
     assert (verdict.outcome, verdict.too_short) == (UNDECIDED, True)
+
+
+@pytest.mark.parametrize(
+    ("name", "arm", "epochs"), [("stopgrad-methods", "simsiam-nosg", 8), ("zhang2022-tbl2", "mirror", 6)]
+)
+def test_the_longer_trials_of_version_0_3_stay_in_use(name, arm, epochs, reproduce, photos):
+    claim, store = EXPERIMENTS[name], TrialStore(DEFAULT)
+    released = replace(claim, arms_at={}).at(photos)
+    assert released.trials()[arm][1].spec["settings"]["epochs"] == epochs
+    for trials in released.trials().values():
+        for trial in trials.values():
+            store.put(trial, Result({measure: 1.0 for _, measure in released.rule.reads()}), 1.0)
+    ended = reproduce(name, "--scale=photographs", "--data-dir=photos", "--plan", "--json")
+    assert f"{name} {arm}, seed 1" not in ended.json["to_run"]
+    assert "settings of version 0.3" in ended.err
+    assert not _at(read_row(claim, store), store, "photographs", photos.images).missing
+
+
+def test_on_other_images_any_learning_rate_can_win_with_three_seeds(photos):
+    assert [len(own) for own in ISOLOSS.at(photos).trials().values()] == [3] * 12
+    ours = ISOLOSS.at(replace(photos, images=CHOSEN_ON)).trials()
+    assert (len(ours["IsoLoss, rate 0.1"]), len(ours["IsoLoss, rate 0.4"])) == (1, 3)
+
+
+def test_a_divergence_on_a_seed_that_the_other_arm_lacks_decides_nothing():
+    a, b = ({seed: {"knn": value} for seed in (1, 2, 3)} for value in (0.6, 0.5))
+    b[4] = {"diverged": 1.0}
+    for rule in (Greater("a", "b", "knn"), Indistinguishable("a", "b", "knn", margin=0.2)):
+        assert rule.judge({"a": a, "b": b}).outcome == HOLDS
+    assert Greater("a", "b", "knn").judge({"a": {4: a[1]}, "b": b}).outcome == UNDECIDED
+
+
+def test_tables_show_an_arm_with_fewer_seeds(store):
+    claim = THERE["tian2021-tbl9"]
+    for trials in (*claim.trials().values(), control.trials(claim)):
+        for seed, trial in trials.items():
+            store.put(trial, Result({"linear_probe": seed / 100}), 1.0)
+    row = read_row(claim, store)
+    cells = {line[0]: line[1] for line in tables.arms(row).rows}
+    assert (cells["learned"], cells["directpred"]) == ("2.0 ± 1.0 % (n = 3)", "8.5 ± 4.8 %")
+    assert "| learned | 2.0 ± 1.0 % |" in findings.table(row, ())
+    assert findings.gain(row, "directpred", "learned") == "+0.0 (+0.0 to +0.0)"

@@ -178,11 +178,11 @@ def _continued(
     from stopgrad.progress import warn
 
     own, former = experiment.at(scale), experiment.at(scale.former())
-    if own == former or store.count(own, seeds) >= store.count(former, seeds):
+    if store.fuller(own, former, seeds) is own:
         return own
     warn(
         f"{experiment.id}: continuing the stored trials, with the settings of version 0.3 and our linear "
-        "probe; for the paper's protocol, use another --store"
+        "probe; for today's protocol, use another --store"
     )
     return former
 
@@ -232,7 +232,9 @@ def _list(experiments: "list[Experiment]", as_json: bool) -> None:
     rows: list[tuple[str, ...]] = []
     for e in experiments:
         minutes = "-" if e.cost is None else f"{e.cost['minutes']:g}"
-        rows.append((e.id, e.title, e.kind, str(len(e.arms)), str(len(e.seeds) or 1), minutes))
+        counts = {len(e.seeds[: arm.seeds]) or 1 for arm in e.arms}
+        seeds = " or ".join(map(str, sorted(counts))) or "-"
+        rows.append((e.id, e.title, e.kind, str(len(e.arms)), seeds, minutes))
     console().print(table(("experiment", "what is tested", "kind", "arms", "seeds", "minutes"), rows))
     if any(e.cost is None for e in experiments):
         console().print("Each arm is trained once for each seed. A dash: the time has not been measured.")

@@ -70,9 +70,8 @@ def gain(row: Row, arm: str, other: str | None = None) -> str:
     """
     first = row.records[arm]
     second: Mapping[Any, Record] = row.records[other] if other else row.control
-    found = estimate(
-        [100 * (first[s].result.numbers[PROBE] - second[s].result.numbers[PROBE]) for s in first]
-    )
+    gaps = [first[s].result.numbers[PROBE] - second[s].result.numbers[PROBE] for s in first if s in second]
+    found = estimate([100 * gap for gap in gaps])
     return f"{found.mean:+.1f} ({found.low:+.1f} to {found.high:+.1f})"
 
 
@@ -85,8 +84,9 @@ def markdown(lines: Sequence[Sequence[str]]) -> str:
 def table(row: Row, shown: Sequence[str]) -> str:
     """Return the final values of the measures ``shown`` and the accuracy, with a line for each arm."""
     lines = [["variant", *map(label, (*shown, PROBE)), "gain over untrained, points (95 % interval)"]]
+    seeds = {arm.name: list(row.control)[: arm.seeds] for arm in row.experiment.arms}
     for arm, records in row.records.items():
-        if records.keys() == row.control.keys():
+        if list(records) == seeds[arm]:
             cells = [spread(name, summarise(row.values(arm, name))) for name in (*shown, PROBE)]
             lines.append([arm, *cells, gain(row, arm)])
     return markdown(lines)

@@ -58,6 +58,7 @@ class Scale:
         protocols: for each paper, its linear evaluation. Without one, our own probe decides.
         changes: the user's changes to all ``bases``, see `changed`.
         corrections: for each paper, the changes to its ``bases`` since version 0.3, see `former`.
+        replaces_arms: whether `Experiment.arms_at` can change the settings of an arm. In 0.3 it could not.
     """
 
     name: str
@@ -73,6 +74,7 @@ class Scale:
     protocols: Mapping[str, Protocol] = field(default_factory=dict)
     changes: Mapping[str, Any] = field(default_factory=dict)
     corrections: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    replaces_arms: bool = True
 
     def base(self, paper: str, claim: str = "") -> dict[str, Any]:
         """Return the settings that all arms of a paper's experiments share, or those of one claim."""
@@ -89,9 +91,9 @@ class Scale:
     def former(self) -> "Scale":
         """Return the scale of version 0.3, to find and complete the trials that it has stored.
 
-        It used our own linear probe, and read ImageNet like any folder.
+        It used our own linear probe, read ImageNet like any folder, and shortened no arm on photographs.
         """
-        scale = replace(self, protocols={}, corrections={})
+        scale = replace(self, protocols={}, corrections={}, replaces_arms=False)
         if self.data != ILSVRC:
             return scale
         return replace(scale, data=FOLDER, dir=None if self.dir is None else images_in(self.dir))

@@ -176,12 +176,14 @@ class Arm:
         at_scale: more changes at a `Scale` with runs as long as the paper's, merged over ``changes``: the
             paper's own values for settings that are adapted to the short runs on digits.
         seeds: the arm has only this many of the experiment's seeds, unless the user asks for a number.
+        seeds_on: if given, ``seeds`` applies only to these `Trial.images`.
     """
 
     name: str
     changes: Mapping[str, Any] = field(default_factory=dict)
     at_scale: Mapping[str, Any] = field(default_factory=dict)
     seeds: int | None = None
+    seeds_on: str | None = None
 
 
 @dataclass(frozen=True)
@@ -308,8 +310,7 @@ class Experiment:
         rule, base = self.rule_at.get(scale.name, self.rule), scale.base(self.paper, self.id)
         if self.id in scale.without:
             rule = Unreachable(f"it needs more than the scale {scale.name} has; use --scale photographs")
-        by_name = {arm.name: arm for arm in (*self.arms, *self.arms_at.get(scale.name, ()))}
-        arms = tuple(by_name.values())
+        arms = self._arms_at(scale)
         if scale.short:
             arms = tuple(arm for arm in arms if arm.name in rule.arms())
         names, protocol = {arm.name for arm in arms}, scale.protocols.get(self.paper)
@@ -328,6 +329,15 @@ class Experiment:
             images=scale.images,
             linear=None if protocol is None else protocol.model_dump(),
         )
+
+    def _arms_at(self, scale: "Scale") -> tuple[Arm, ...]:
+        """Return ``arms`` with those of ``arms_at``, and their numbers of seeds on the scale's images."""
+        by_name = {arm.name: arm for arm in self.arms}
+        for arm in self.arms_at.get(scale.name, ()):
+            kept = arm if scale.replaces_arms else by_name.get(arm.name, arm)
+            seeds = arm.seeds if arm.seeds_on in (None, scale.images) else None
+            by_name[arm.name] = replace(kept, seeds=seeds)
+        return tuple(by_name.values())
 
     def _changes_at(self, arm: Arm, base: Mapping[str, Any], short: bool) -> dict[str, Any]:
         """Return what an arm changes at a scale. A function gets all settings of the run, also ``base``."""
@@ -400,6 +410,7 @@ class Experiment:
             "base": dict(self.base),
             "arms": {arm.name: dict(arm.changes) for arm in self.arms},
             "seeds": list(self.seeds),
+            "seeds_of_arms": {arm.name: list(self.seeds[: arm.seeds]) for arm in self.arms},
             "paper_numbers": {arm: dict(values) for arm, values in self.paper_numbers.items()},
             "cost": self.cost,
         }

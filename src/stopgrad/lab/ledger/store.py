@@ -119,6 +119,10 @@ class TrialStore:
         trials = [trial for own in experiment.trials(seeds).values() for trial in own.values()]
         return sum(self.get(trial) is not None for trial in trials)
 
+    def fuller(self, own: Experiment, former: Experiment, seeds: int | None = None) -> Experiment:
+        """Return the version of an experiment that has more finished trials; ``own`` in a tie."""
+        return own if own == former or self.count(own, seeds) >= self.count(former, seeds) else former
+
     def is_current(self, trial: Trial, record: Record) -> bool:
         """Return whether a record of a trial was made by this source code, in this environment."""
         return record.source == self.source(trial) and record.environment == self.environment

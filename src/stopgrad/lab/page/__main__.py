@@ -111,7 +111,8 @@ def _at(row: Row, store: TrialStore, scale: str, images: str | None) -> Row | No
     """Return the row of the same experiment at a scale, if any of its trials are there."""
     if images is None or not row.experiment.trains:
         return None
-    there = _row(row.experiment.at(replace(SCALES[scale], images=images)), store)
+    found = replace(SCALES[scale], images=images)
+    there = _row(store.fuller(row.experiment.at(found), row.experiment.at(found.former())), store)
     return there if there.finished else None
 
 

@@ -248,8 +248,8 @@ def arms(row: Row) -> Table:
     It has our numbers at each scale, the paper's, and the control. The measures are those that
     the rule reads and those that the paper gives; for trained arms, also the linear probe, and the spread and
     rank of z. Last come the theory's predictions from the linear counterpart, if there is one: collapse,
-    rank, and the epoch when the modes arrive. If a value is missing for some seeds, the table gives the
-    number of seeds that have it.
+    rank, and the epoch when the modes arrive. If a value is missing for some of the experiment's seeds, the
+    table gives the number of seeds that have it.
     """
     shown = _shown(row)
     theirs = row.experiment.paper_numbers
@@ -276,7 +276,9 @@ def arms(row: Row) -> Table:
 def _cells(row: Row, name: str, arms: Iterable[str]) -> list[str]:
     """Return a measure of every arm; the arm `CONTROL` is the untrained encoder."""
     found: dict[str, Mapping[Any, Record]] = {**row.records, CONTROL: row.control}
-    return [_cell(name, [record.result.numbers for record in found.get(arm, {}).values()]) for arm in arms]
+    fewer = {arm.name for arm in row.experiment.arms if arm.seeds}
+    numbers = {arm: [record.result.numbers for record in found.get(arm, {}).values()] for arm in arms}
+    return [_cell(name, own, counted=arm in fewer) for arm, own in numbers.items()]
 
 
 def _predicted(row: Row, arms: Iterable[str], heading: str) -> Iterator[tuple[str, ...]]:
@@ -362,12 +364,12 @@ def _shown(row: Row) -> list[str]:
     return [name for name in names if name in theirs or name in there]
 
 
-def _cell(name: str, found: Sequence[Mapping[str, float]]) -> str:
+def _cell(name: str, found: Sequence[Mapping[str, float]], counted: bool = False) -> str:
     values = [numbers[name] for numbers in found if name in numbers]
     if not values:
         return NONE
     said = measures.spread(name, summarise(values))
-    return said if len(values) == len(found) else f"{said} (n = {len(values)})"
+    return f"{said} (n = {len(values)})" if counted or len(values) < len(found) else said
 
 
 def _given(name: str, value: float) -> str:

@@ -43,6 +43,7 @@ METHODS = Trained(
         **dict.fromkeys(("features", *FULL_SCALES), All(*LEARN, *COLLAPSE)),
     },
     compared="On both, the three methods learn and the four variants collapse on every seed. On CIFAR-10, "
-    "these end 0.2 to 5.2 points below the untrained encoder, which three seeds cannot tell from 0.",
+    "these end 0.2 to 5.2 points below the untrained encoder, which three seeds cannot tell from 0. There, "
+    "the arms without EMA, SimSiam too, have 2 epochs and the others 8, so the table does not rank methods.",
     corrected="at first, the gaps to the untrained encoder were judged by their means, without intervals",
 )

@@ -30,6 +30,17 @@ class _Compared(DecisionRule):
         """See `DecisionRule.reads`."""
         return ((self.a, self.measure), (self.b, self.measure))
 
+    def _paired(self, numbers: Numbers) -> Numbers:
+        """Return the numbers of both arms, for the seeds of the one that has fewer."""
+        for arm in (self.a, self.b):
+            if not numbers.get(arm):
+                raise LookupError(f"arm '{arm}': no numbers")
+        first, second = list(numbers[self.a]), list(numbers[self.b])
+        fewer, more = sorted((first, second), key=len)
+        if not set(fewer) <= set(more):
+            raise LookupError(f"arms '{self.a}' and '{self.b}': seeds {first} and {second} are no pairs")
+        return {arm: {seed: numbers[arm][seed] for seed in fewer} for arm in (self.a, self.b)}
+
     @property
     def _subject(self) -> str:
         """The difference in words. The quotes are needed because the name of an arm may contain commas."""
@@ -51,6 +62,7 @@ class Greater(_Compared):
         return f"{self._subject}: the interval of the mean must be > {self.by:g}"
 
     def _decide(self, numbers: Numbers) -> Verdict:
+        numbers = self._paired(numbers)
         lost = self._lost(numbers)
         if lost:
             numbers = {arm: {s: v for s, v in numbers[arm].items() if s not in lost} for arm in self.arms()}
@@ -92,7 +104,7 @@ class Indistinguishable(_Compared):
         return f"{self._subject}: the interval of the mean must be within ±{self.margin:g}"
 
     def _decide(self, numbers: Numbers) -> Verdict:
-        gap = _difference(numbers, self.a, self.b, self.measure)
+        gap = _difference(self._paired(numbers), self.a, self.b, self.measure)
         within = -self.margin < gap.low and gap.high < self.margin
         what = _said(self._subject, gap, f"within ±{self.margin:g}")
         overlaps = -self.margin < gap.high and gap.low < self.margin
@@ -240,11 +252,8 @@ def _enough(seeds: Mapping[int | None, float]) -> None:
 
 def _difference(numbers: Numbers, a: str, b: str, measure: str) -> Estimate:
     first, second = values_of(numbers, a, measure), values_of(numbers, b, measure)
-    fewer, more = sorted((first, second), key=len)
-    if not fewer.keys() <= more.keys():
-        raise LookupError(f"arms '{a}' and '{b}': seeds {list(first)} and {list(second)} are no pairs")
-    _enough(fewer)
-    return estimate([first[seed] - second[seed] for seed in fewer])
+    _enough(first)
+    return estimate([first[seed] - second[seed] for seed in first])
 
 
 def _range(low: float, high: float) -> str:

@@ -30,12 +30,15 @@ CLAIM = All(
 RATES = (0.1, 0.4)
 """Learning rates on photographs beside the scale's 0.025. DirectPred's own recipe has a constant 0.12."""
 CHOSEN = {"DirectPred": 0.4, "IsoLoss": 0.4, "DirectPred, no EMA": 0.1, "IsoLoss, no EMA": 0.4}
-"""The rates that the first seed chose on CIFAR-10. The other `RATES` get no further seeds by default."""
+"""The rates that the first seed chose on `CHOSEN_ON`. Only there, the other `RATES` have no further seeds."""
+CHOSEN_ON = "60000 images, 10 classes, 82b20c4594c0"
+"""The JPEG copy of CIFAR-10 that the stored trials use."""
 
 
 def _at_rate(arm: Arm, lr: float) -> Arm:
     seeds = None if lr == CHOSEN[arm.name] else 1
-    return Arm(f"{arm.name}, rate {lr}", {**arm.changes, "optimizer": {"lr": lr}}, seeds=seeds)
+    changes = {**arm.changes, "optimizer": {"lr": lr}}
+    return Arm(f"{arm.name}, rate {lr}", changes, seeds=seeds, seeds_on=CHOSEN_ON)
 
 
 FASTER = {arm.name: [_at_rate(arm, lr) for lr in RATES] for arm in ARMS}
