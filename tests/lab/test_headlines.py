@@ -102,10 +102,11 @@ def test_the_longer_trials_of_version_0_3_stay_in_use(name, arm, epochs, reprodu
     assert not _at(read_row(claim, store), store, "photographs", photos.images).missing
 
 
-def test_on_other_images_any_learning_rate_can_win_with_three_seeds(photos):
-    assert [len(own) for own in ISOLOSS.at(photos).trials().values()] == [3] * 12
+def test_on_other_images_every_learning_rate_has_all_seeds(photos):
+    for arm, trials in ISOLOSS.at(photos).trials().items():
+        assert len(trials) == (3 if "no EMA" in arm else 6)
     ours = ISOLOSS.at(replace(photos, images=CHOSEN_ON)).trials()
-    assert (len(ours["IsoLoss, rate 0.1"]), len(ours["IsoLoss, rate 0.4"])) == (1, 3)
+    assert (len(ours["IsoLoss, rate 0.1"]), len(ours["IsoLoss, rate 0.4"])) == (1, 6)
 
 
 def test_a_divergence_on_a_seed_that_the_other_arm_lacks_decides_nothing():

@@ -190,11 +190,12 @@ def test_four_times_the_loss_is_four_times_the_rate_and_a_quarter_of_the_decay()
 
 
 def test_on_photographs_only_what_the_rule_reads_is_run_with_three_seeds():
+    more_seeds = {"tian2021-tbl9": 16, "raft2021-collapse": 8, "halvagal2023-isoloss": 6}
     for experiment in EXPERIMENTS.values():
         there = experiment.at(PHOTOGRAPHS)
         if experiment.trains:
             assert {arm.name for arm in there.arms} == there.rule.arms()
-            if more := {"tian2021-tbl9": 16, "raft2021-collapse": 8}.get(experiment.id):
+            if more := more_seeds.get(experiment.id):
                 assert len(there.seeds) == more
             else:
                 assert there.seeds == experiment.seeds[:3]

@@ -176,14 +176,14 @@ class Arm:
         at_scale: more changes at a `Scale` with runs as long as the paper's, merged over ``changes``: the
             paper's own values for settings that are adapted to the short runs on digits.
         seeds: the arm has only this many of the experiment's seeds, unless the user asks for a number.
-        seeds_on: if given, ``seeds`` applies only to these `Trial.images`.
+        seeds_on: `Trial.images` -> what replaces ``seeds`` on these images. For `Experiment.arms_at`.
     """
 
     name: str
     changes: Mapping[str, Any] = field(default_factory=dict)
     at_scale: Mapping[str, Any] = field(default_factory=dict)
     seeds: int | None = None
-    seeds_on: str | None = None
+    seeds_on: Mapping[str | None, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -335,7 +335,7 @@ class Experiment:
         by_name = {arm.name: arm for arm in self.arms}
         for arm in self.arms_at.get(scale.name, ()):
             kept = arm if scale.replaces_arms else by_name.get(arm.name, arm)
-            seeds = arm.seeds if arm.seeds_on in (None, scale.images) else None
+            seeds = arm.seeds_on.get(scale.images, arm.seeds)
             by_name[arm.name] = replace(kept, seeds=seeds)
         return tuple(by_name.values())
 

@@ -1,5 +1,6 @@
 """IsoLoss and DirectPred, trained on digits (Halvagal et al. 2023, section 4)."""
 
+from dataclasses import replace
 from typing import Any
 
 from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Survives, Tuned
@@ -33,14 +34,17 @@ CHOSEN = {"DirectPred": 0.4, "IsoLoss": 0.4, "DirectPred, no EMA": 0.1, "IsoLoss
 """The rates that the first seed chose on `CHOSEN_ON`. Only there, the other `RATES` have no further seeds."""
 CHOSEN_ON = "60000 images, 10 classes, 82b20c4594c0"
 """The JPEG copy of CIFAR-10 that the stored trials use."""
+SEEDS = {"DirectPred": 6, "IsoLoss": 6, "DirectPred, no EMA": 3, "IsoLoss, no EMA": 3}
+"""Numbers of seeds on photographs. With EMA, the gap between the methods is smaller."""
 
 
 def _at_rate(arm: Arm, lr: float) -> Arm:
-    seeds = None if lr == CHOSEN[arm.name] else 1
-    changes = {**arm.changes, "optimizer": {"lr": lr}}
-    return Arm(f"{arm.name}, rate {lr}", changes, seeds=seeds, seeds_on=CHOSEN_ON)
+    changes, seeds = {**arm.changes, "optimizer": {"lr": lr}}, SEEDS[arm.name]
+    stored = seeds if lr == CHOSEN[arm.name] else 1
+    return Arm(f"{arm.name}, rate {lr}", changes, seeds=seeds, seeds_on={CHOSEN_ON: stored})
 
 
+SLOWEST = tuple(replace(arm, seeds=SEEDS[arm.name], seeds_on={CHOSEN_ON: 3}) for arm in ARMS)
 FASTER = {arm.name: [_at_rate(arm, lr) for lr in RATES] for arm in ARMS}
 CANDIDATES = {name: (name, *(arm.name for arm in arms)) for name, arms in FASTER.items()}
 
@@ -57,12 +61,13 @@ ISOLOSS = Trained(
     claim="IsoLoss is better than DirectPred and does without an EMA target. (That it equalises the rates "
     "of modes is part of halvagal2023-thm1 and -thm2.)",
     arms=ARMS,
-    arms_at={"photographs": tuple(arm for arms in FASTER.values() for arm in arms)},
+    arms_at={"photographs": (*SLOWEST, *(arm for arms in FASTER.values() for arm in arms))},
+    seeds_at={"photographs": max(SEEDS.values())},
     compared="DirectPred without EMA fails on digits, but not on CIFAR-10 at a learning rate of 0.025. With "
     "this rate instead of 0.2, it learns on digits too (docs/papers/halvagal2023.md).",
     rule=CLAIM,
     rule_at={"photographs": Tuned(CANDIDATES, "validation_knn", CLAIM)},
     derived={"validation_knn": validation_knn},
     corrected=f"eps was 0.1, and the paper has none; {NARROWED}; on photographs, both methods had the "
-    "same learning rate",
+    "same learning rate, and three seeds with EMA were added after three had left that check open",
 )
