@@ -127,3 +127,12 @@ def test_tables_show_an_arm_with_fewer_seeds(store):
     assert (cells["learned"], cells["directpred"]) == ("2.0 ± 1.0 % (n = 3)", "8.5 ± 4.8 %")
     assert "| learned | 2.0 ± 1.0 % |" in findings.table(row, ())
     assert findings.gain(row, "directpred", "learned") == "+0.0 (+0.0 to +0.0)"
+
+
+def test_a_preliminary_verdict_reads_more_seeds_than_the_shortest_arm_has(store):
+    claim = THERE["tian2021-tbl9"]
+    for trials in claim.trials().values():
+        for trial in list(trials.values())[:5]:
+            store.put(trial, Result({"linear_probe": 0.5}), 1.0)
+    parts = read_row(claim, store).so_far.statistics["conditional"]["statistics"]["parts"]
+    assert [part["statistics"]["n"] for part in parts] == [3, 3, 5]

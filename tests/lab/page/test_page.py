@@ -135,7 +135,7 @@ def test_a_rule_is_read_so_far_on_the_seeds_that_all_arms_have(store, fill):
     assert row.verdict is None
     assert row.so_far.outcome == "holds"  # seed 3 of the plain arm, which would refute it, has no pair yet
     page = markdown.render([row])
-    assert "5 of 6 trials are there; on the seeds that all arms have: holds (all 3 checks pass)" in page
+    assert "5 of 6 trials are there; on the finished seeds: holds (all 3 checks pass)" in page
 
 
 def test_a_claim_that_needs_images_does_not_wait_for_features(store):

@@ -26,7 +26,7 @@ class Row:
             arms. No rule reads them, and a verdict does not wait for them.
         predicted: arm -> seed -> the theory's prediction from the trial's linear counterpart
             (:mod:`stopgrad.lab.ledger.prediction`), for arms that have one. No rule reads them either.
-        so_far: while trials are missing, the preliminary verdict on the seeds that all arms have, if there
+        so_far: while trials are missing, the preliminary verdict on the finished seeds, if there
             are at least two.
         photographs: the row of the same experiment on photographs, if any of its trials are there. Only pages
             fill it in.
@@ -139,7 +139,8 @@ def read_row(
         arm: {s: _length(r) | r.result.numbers for s, r in own.items()} for arm, own in records.items()
     }
     if missing:
-        return replace(whole, so_far=_so_far(experiment.rule, numbers))
+        unfinished = [arm for arm in trials if len(records[arm]) < len(trials[arm])]
+        return replace(whole, so_far=_so_far(experiment.rule, numbers, unfinished))
     return replace(whole, verdict=experiment.rule.judge(numbers))
 
 
@@ -174,11 +175,8 @@ def _finished(
     return {seed: found for seed, trial in trials.items() if (found := store.get(trial, measures))}
 
 
-def _so_far(rule: DecisionRule, numbers: Numbers) -> Verdict | None:
-    """Apply the rule to the seeds that all arms have; None if there are fewer than two."""
-    shared = set.intersection(*(set(of_seed) for of_seed in numbers.values()))
-    if len(shared) < 2:
-        return None
-    return rule.judge(
-        {arm: {seed: own[seed] for seed in own if seed in shared} for arm, own in numbers.items()}
-    )
+def _so_far(rule: DecisionRule, numbers: Numbers, unfinished: Collection[str]) -> Verdict | None:
+    """Apply the rule to the seeds that all ``unfinished`` arms have; None if there are fewer than two."""
+    shared = set.intersection(*(set(numbers[arm]) for arm in unfinished))
+    numbers = {arm: {seed: own[seed] for seed in own if seed in shared} for arm, own in numbers.items()}
+    return rule.judge(numbers) if len(shared) >= 2 and all(numbers.values()) else None

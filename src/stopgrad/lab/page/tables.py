@@ -158,7 +158,7 @@ def why(row: Row) -> str:
     said = f"{there} of {there + len(row.missing)} trials are there"
     if row.so_far is None:
         return said
-    return f"{said}; on the seeds that all arms have: {row.so_far.outcome} ({row.so_far.why})"
+    return f"{said}; on the finished seeds: {row.so_far.outcome} ({row.so_far.why})"
 
 
 def notes(row: Row) -> dict[str, str]:

@@ -63,8 +63,8 @@ ISOLOSS = Trained(
     arms=ARMS,
     arms_at={"photographs": (*SLOWEST, *(arm for arms in FASTER.values() for arm in arms))},
     seeds_at={"photographs": max(SEEDS.values())},
-    compared="DirectPred without EMA fails on digits, but not on CIFAR-10 at a learning rate of 0.025. With "
-    "this rate instead of 0.2, it learns on digits too (docs/papers/halvagal2023.md).",
+    compared="On both, IsoLoss beats DirectPred. Without EMA, DirectPred learns at a learning rate of 0.025, "
+    "but fails at 0.2 on digits, and in its one run at 0.4 on CIFAR-10 (docs/papers/halvagal2023.md).",
     rule=CLAIM,
     rule_at={"photographs": Tuned(CANDIDATES, "validation_knn", CLAIM)},
     derived={"validation_knn": validation_knn},

@@ -47,7 +47,7 @@ COLLAPSE = Trained(
     rule=_claim(ARMS),
     rule_at={"photographs": _claim(LONG_ARMS), "features": _claim(ARMS, features=True)},
     compared="On both, RAFT learns and BYOL collapses. BYOL's encoder ends 5.7 points below the untrained "
-    "one on digits, and 1.1 on CIFAR-10, which three seeds cannot tell from 0.",
+    "one on digits, and 1.5 on CIFAR-10.",
     corrected="it was written before its runs on photographs, but on digits and features it reads known "
     "trials of raft2021-tbl1; on photographs, five seeds were added after three had left one check open",
 )
