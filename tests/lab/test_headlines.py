@@ -99,7 +99,12 @@ def test_the_longer_trials_of_version_0_3_stay_in_use(name, arm, epochs, reprodu
     ended = reproduce(name, "--scale=photographs", "--data-dir=photos", "--plan", "--json")
     assert f"{name} {arm}, seed 1" not in ended.json["to_run"]
     assert "settings of version 0.3" in ended.err
-    assert not _at(read_row(claim, store), store, "photographs", photos.images).missing
+    row = read_row(claim, store)
+    there = _at(row, store, "photographs", photos.images)
+    assert not there.missing
+    assert (
+        "settings of version 0.3" in tables.notes(replace(row, photographs=there))["Digits and photographs"]
+    )
 
 
 def test_on_other_images_every_learning_rate_has_all_seeds(photos):
@@ -136,3 +141,15 @@ def test_a_preliminary_verdict_reads_more_seeds_than_the_shortest_arm_has(store)
             store.put(trial, Result({"linear_probe": 0.5}), 1.0)
     parts = read_row(claim, store).so_far.statistics["conditional"]["statistics"]["parts"]
     assert [part["statistics"]["n"] for part in parts] == [3, 3, 5]
+
+
+def test_a_finding_shows_the_arms_whose_control_is_not_finished(store):
+    claim = THERE["tian2021-tbl9"]
+    for trials in claim.trials(4).values():
+        for trial in trials.values():
+            store.put(trial, Result({"linear_probe": 0.5}), 1.0)
+    for trial in control.trials(claim, 3).values():
+        store.put(trial, Result({"linear_probe": 0.3}), 1.0)
+    shown = findings.table(read_row(claim, store), ())
+    assert "| learned | 50.0 ± 0.0 % | +20.0 (+20.0 to +20.0) | 3 |" in shown
+    assert f"| directpred | 50.0 ± 0.0 % | {tables.NONE} | 4 |" in shown

@@ -83,12 +83,13 @@ def markdown(lines: Sequence[Sequence[str]]) -> str:
 
 def table(row: Row, shown: Sequence[str]) -> str:
     """Return the final values of the measures ``shown`` and the accuracy, with a line for each arm."""
-    lines = [["variant", *map(label, (*shown, PROBE)), "gain over untrained, points (95 % interval)"]]
-    seeds = {arm.name: list(row.control)[: arm.seeds] for arm in row.experiment.arms}
+    measures = (*shown, PROBE)
+    lines = [["variant", *map(label, measures), "gain over untrained, points (95 % interval)", "seeds"]]
     for arm, records in row.records.items():
-        if list(records) == seeds[arm]:
-            cells = [spread(name, summarise(row.values(arm, name))) for name in (*shown, PROBE)]
-            lines.append([arm, *cells, gain(row, arm)])
+        if records:
+            cells = [spread(name, summarise(row.values(arm, name))) for name in measures]
+            paired = len(records) > 1 and records.keys() <= row.control.keys()
+            lines.append([arm, *cells, gain(row, arm) if paired else tables.NONE, str(len(records))])
     return markdown(lines)
 
 

@@ -112,7 +112,13 @@ def _at(row: Row, store: TrialStore, scale: str, images: str | None) -> Row | No
     if images is None or not row.experiment.trains:
         return None
     found = replace(SCALES[scale], images=images)
-    there = _row(store.fuller(row.experiment.at(found), row.experiment.at(found.former())), store)
+    own = row.experiment.at(found)
+    chosen = store.fuller(own, row.experiment.at(found.former()))
+    if chosen is not own:
+        chosen = replace(
+            chosen, compared="These trials have the settings of version 0.3: no arm is shortened."
+        )
+    there = _row(chosen, store)
     return there if there.finished else None
 
 

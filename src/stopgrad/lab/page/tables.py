@@ -167,7 +167,7 @@ def notes(row: Row) -> dict[str, str]:
     unconfirmed = outcome(row) in (FAILS, UNREACHABLE, UNDECIDED)
     found = {
         "What was tried on digits": row.experiment.tried if unconfirmed else "",
-        "Digits and photographs": row.experiment.compared if there and there.verdict else "",
+        "Digits and photographs": there.experiment.compared if there and there.verdict else "",
     }
     return {heading: text for heading, text in found.items() if text}
 
