@@ -23,7 +23,8 @@ TBL9 = Trained(
         "learned": {PROBE: 0.699, TOP5: 0.896},
         "directpred": {PROBE: 0.724, TOP5: 0.910},
     },
-    corrected=f"{NARROWED}; it also counted against DirectPred if it was better than two layers",
+    corrected=f"{NARROWED}; it also counted against DirectPred if it was better than two layers; on "
+    "photographs, the number of seeds was raised to 16 after three had left that check open",
     rule=HoldsIf(
         "small images and networks stand in for ImageNet and ResNet-50",
         All(
@@ -34,8 +35,8 @@ TBL9 = Trained(
         All(*_LEADS, _AS_GOOD),
     ),
     compared="On both, DirectPred and two layers clearly beat the learned linear predictor. On digits, "
-    "DirectPred is also better than two layers. On CIFAR-10 their means are 0.2 points apart, as in the "
-    "paper, but three seeds cannot show that they are within a point (docs/papers/tian2021.md).",
+    "DirectPred is also better than two layers. On CIFAR-10 it is within a point of them, as in the "
+    "paper (docs/papers/tian2021.md).",
     # In the first three seeds, DirectPred minus two layers had a standard deviation of 1.2 points. If the
     # true gap is the paper's 0.1, 16 seeds show with a probability of 80 % that it is below 1.
     seeds_at={"photographs": 16},
