@@ -23,7 +23,7 @@ ACCOUNTS = {
         "data.sources.caches.file_checks._look",
         "data.sources.splits.splits_file._of_row",
         "embedding.keys._key",
-        "embedding.known._content_since",
+        "embedding.run_cache._content_since",
         "embedding.compute.Rounds.next",
         "adaptation.stream.Stream._work",
     ),

@@ -20,7 +20,7 @@ from stopgrad.data.sources import DataSettings, FilePart, load_dataset
 from stopgrad.data.sources.finding.huggingface import Splits
 from stopgrad.data.sources.finding.webdataset import Shards
 from stopgrad.embedding import compute, pipeline
-from stopgrad.embedding.known import keep_vectors
+from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.errors import UsageError
 from stopgrad.run import RunFolder
 from stopgrad.runs.loading import load_run

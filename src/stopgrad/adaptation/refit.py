@@ -23,8 +23,8 @@ from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
 from stopgrad.data.sources.labels.usual_names import counted
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
-from stopgrad.embedding.known import keep_vectors
-from stopgrad.embedding.recalled import Recalled
+from stopgrad.embedding.run_cache import keep_vectors
+from stopgrad.embedding.run_lookup import RunLookup
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, measure
 from stopgrad.evaluation.probes import ACCURACIES, Probed, figures_of
@@ -81,7 +81,7 @@ def run(loaded: LoadedRun, data: DataSettings, changes: Mapping[str, Any], out: 
         run_logger(folder)
         stored = late.save(folder.label_table)
         dataset = load_dataset(stored, in_memory=False)
-        vectors = Recalled(loaded, late.found.images, scratch)
+        vectors = RunLookup(loaded, late.found.images, scratch)
         vectors.complete(late.labels >= 0)
         with phase("Solving the head"):
             refit = Refit.solve(loaded, late, vectors)
@@ -111,14 +111,14 @@ class Refit:
 
     old: Run
     late: LateLabels
-    vectors: Recalled
+    vectors: RunLookup
     solved: LabelMap
     change: Tensor
     taught: Tensor
     seen: Tensor
 
     @classmethod
-    def solve(cls, loaded: LoadedRun, late: LateLabels, vectors: Recalled) -> "Refit":
+    def solve(cls, loaded: LoadedRun, late: LateLabels, vectors: RunLookup) -> "Refit":
         """Undo the old run's labels, and fit the new ones."""
         old, rows = Run(loaded.folder.path), late.taught(vectors.known)
         undo = torch.eye(loaded.encoder.width, dtype=torch.float64)

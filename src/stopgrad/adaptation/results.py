@@ -20,7 +20,7 @@ from stopgrad.data.sample import Sample
 from stopgrad.data.sources import ArrayPart, Dataset
 from stopgrad.diagnostics import quality
 from stopgrad.diagnostics.diagnosis import Diagnosis
-from stopgrad.embedding.known import keep_vectors
+from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.evaluation.measures import measure
 from stopgrad.evaluation.passes import drawn, is_stream
 from stopgrad.evaluation.probes import Probed, figures_of

@@ -15,8 +15,8 @@ from stopgrad import progress
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.views import scaled
 from stopgrad.devices import send
-from stopgrad.embedding.pieces import RECORD, Records
 from stopgrad.embedding.squares import Seen, Squares
+from stopgrad.embedding.vector_store import RECORD, Records
 from stopgrad.errors import ReadFailure
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.vector_files import Floats, rows_at_once

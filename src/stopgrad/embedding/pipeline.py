@@ -18,9 +18,9 @@ from stopgrad.data.sources.storage import Place
 from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import fingerprint, keys_of
-from stopgrad.embedding.saved import AGAIN, Saved
+from stopgrad.embedding.output_cache import AGAIN, OutputCache
 from stopgrad.embedding.squares import Squares
-from stopgrad.embedding.uploaded import saved_for
+from stopgrad.embedding.uploaded import cache_for
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
@@ -57,12 +57,12 @@ def run(
         same_images = _agree(fabric, images.origin) or _agree(fabric, images.listing())
         if not (same_images and _agree(fabric, how)):
             raise UsageError("embed: the processes see different images or weights; give all the same files")
-        saved = saved_for(out)
-        on_first(fabric, lambda: stack.enter_context(saved.locked()))
+        cache = cache_for(out)
+        on_first(fabric, lambda: stack.enter_context(cache.locked()))
         keys = on_first(fabric, partial(keys_of, images.part, how))
         with phase("Looking for saved vectors", kept=False):
-            missing = on_first(fabric, partial(saved.missing, keys, loaded.folder.known_vectors))
-            contents = on_first(fabric, saved.pieces.contents)
+            missing = on_first(fabric, partial(cache.missing, keys, loaded.folder.known_vectors))
+            contents = on_first(fabric, cache.store.contents)
         own = missing[Shares(fabric.global_rank, fabric.world_size).of(len(missing))]
         reused = len(images.part) - len(missing)
         squares = Squares(images.part, own, loaded.embedder.size, loaded.embedder.resize, fast, how, contents)
@@ -71,9 +71,9 @@ def run(
             freed_memory_kept(),
             closing(Rounds(loaded, layer, squares, keys)) as rounds,
         ):
-            recognised, unreadable = _compute(rounds, len(missing), saved, keys, fabric)
+            recognised, unreadable = _compute(rounds, len(missing), cache, keys, fabric)
         with phase("Writing the file", kept=False):
-            written = on_first(fabric, partial(_write, images, unreadable, saved, keys, backup, thumbnails))
+            written = on_first(fabric, partial(_write, images, unreadable, cache, keys, backup, thumbnails))
     written["notes"] = [*crop_notes(images.oblong, loaded.embedder.resize.fit), *written["notes"]]
     return {**written, "reused": reused + recognised} if fabric.is_global_zero else {}
 
@@ -84,7 +84,7 @@ def _agree(fabric: Fabric, own: Hashable) -> bool:
 
 
 def _compute(
-    rounds: Rounds, left: int, saved: Saved, keys: Ints, fabric: Fabric
+    rounds: Rounds, left: int, cache: OutputCache, keys: Ints, fabric: Fabric
 ) -> tuple[int, dict[int, str]]:
     """Save the vectors of ``left`` images. A signal or a failure to read waits for the saving.
 
@@ -96,8 +96,8 @@ def _compute(
     def save(made: list[Round]) -> int:
         nonlocal recognised
         for one in made:
-            saved.add(one.new, one.vectors)
-            saved.add_recognised(one.recognised)
+            cache.add(one.new, one.vectors)
+            cache.add_recognised(one.recognised)
             recognised += len(one.recognised)
             unreadable.update(one.unreadable)
         for one in made:
@@ -117,22 +117,22 @@ def _compute(
 
 
 def _write(
-    images: Images, unreadable: dict[int, str], saved: Saved, keys: Ints, backup: bool, thumbnails: bool
+    images: Images, unreadable: dict[int, str], cache: OutputCache, keys: Ints, backup: bool, thumbnails: bool
 ) -> dict[str, Any]:
     damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
     kept = np.delete(np.arange(len(keys)), list(unreadable))
     if not len(kept):
         example = f" ({damaged[0].path}: {damaged[0].reason})" if damaged else ""
         raise NothingReadable(f"embed: no image can be read{example}")
-    records = saved.pieces.records()[saved.pieces.find(keys[kept])]
-    with saved.replacing(records, backup) as path:
-        width = write_blocks(path, saved.pieces.blocks(keys[kept]), images.rows(kept, thumbnails))
+    records = cache.store.records()[cache.store.find(keys[kept])]
+    with cache.replacing(records, backup) as path:
+        width = write_blocks(path, cache.store.blocks(keys[kept]), images.rows(kept, thumbnails))
     cut = [images.name(row) for row in kept[records["cut"]]]
     return {
         "images": len(kept),
         "width": width,
         "part": images.selection,
-        "backup": saved.backup,
+        "backup": cache.backup,
         "content_in_border": cut,
         "skipped": [asdict(file) for file in (*images.skipped, *damaged)],
         "notes": [*images.notes, *images.range_notes(kept, records["loss"]), *_border_notes(cut)],

@@ -10,14 +10,14 @@ from pathlib import Path
 
 from stopgrad.data.sources.buckets.clients import Object
 from stopgrad.data.sources.storage import Place, Url, back_up, check_writable
-from stopgrad.embedding.pieces import Records
-from stopgrad.embedding.saved import AGAIN, Saved
+from stopgrad.embedding.output_cache import AGAIN, OutputCache
+from stopgrad.embedding.vector_store import Records
 from stopgrad.errors import FileGone, ReadFailure
 from stopgrad.progress import phase
 
 
-class Uploaded(Saved):
-    """`Saved` for ``url``. While it is locked, ``out`` is a copy of the earlier output."""
+class Uploaded(OutputCache):
+    """`OutputCache` for ``url``. While it is locked, ``out`` is a copy of the earlier output."""
 
     def __init__(self, url: Url) -> None:
         super().__init__(url.in_cache())
@@ -77,11 +77,11 @@ class Uploaded(Saved):
             with super()._writing():
                 yield
         except ReadFailure as error:
-            if self.pieces:
+            if self.store:
                 raise ReadFailure(f"{error}; {AGAIN}") from error
             raise
 
 
-def saved_for(out: Place) -> Saved:
+def cache_for(out: Place) -> OutputCache:
     """Return the saved vectors for an output on a disk or in a bucket."""
-    return Uploaded(out) if isinstance(out, Url) else Saved(out)
+    return Uploaded(out) if isinstance(out, Url) else OutputCache(out)

@@ -15,14 +15,14 @@ from stopgrad.data.sources import FilePart, Part, Skipped
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.keys import content_key, fingerprint
-from stopgrad.embedding.pieces import Pieces
-from stopgrad.embedding.saved import Saved
+from stopgrad.embedding.output_cache import OutputCache
+from stopgrad.embedding.vector_store import VectorStore
 from stopgrad.evaluation.vector_files import rows_at_once
 from stopgrad.progress import phase
 from stopgrad.runs.loading import LoadedRun
 
 
-class Recalled:
+class RunLookup:
     """The vectors that a run has of the files ``part``. Copies of them are kept in the folder ``scratch``.
 
     Attributes:
@@ -32,7 +32,7 @@ class Recalled:
 
     def __init__(self, loaded: LoadedRun, part: FilePart, scratch: Path) -> None:
         self.part, self.computed, self.skipped = part, 0, list[Skipped]()
-        self._loaded, self._scratch, self._pieces = loaded, scratch, Pieces()
+        self._loaded, self._scratch, self._store = loaded, scratch, VectorStore()
         self._row_of = {name: row for row, name in enumerate(part.ids)}
         self._contents, how = np.empty(len(part), np.int64), fingerprint(loaded, part)
         with phase("Looking for saved vectors", len(part), kept=False) as going:
@@ -40,14 +40,14 @@ class Recalled:
                 for row in range(len(part)):
                     self._contents[row] = content_key(part, row, how)
                     going.advance()
-            self._pieces.collect(loaded.folder.known_vectors)
-            for saved in Saved.below(loaded.folder.path):
-                saved.copy_into(self._pieces, scratch, self._contents)
+            self._store.collect(loaded.folder.known_vectors)
+            for cache in OutputCache.below(loaded.folder.path):
+                cache.copy_into(self._store, scratch, self._contents)
 
     @property
     def known(self) -> Tensor:
         """Which images have a vector, bool (N,)."""
-        return torch.from_numpy(self._pieces.find(self._contents, "content") >= 0)
+        return torch.from_numpy(self._store.find(self._contents, "content") >= 0)
 
     def complete(self, needed: Tensor) -> None:
         """Compute the missing vectors among the images ``needed``, bool (N,)."""
@@ -63,7 +63,7 @@ class Recalled:
             return
         self.computed += counts["images"]
         self.skipped += [Skipped(**file) for file in counts["skipped"]]
-        Saved(out).copy_into(self._pieces, self._scratch, self._contents)
+        OutputCache(out).copy_into(self._store, self._scratch, self._contents)
 
     def rows_of(self, part: Part) -> Tensor:
         """Return the rows of another selection of these images."""
@@ -71,7 +71,7 @@ class Recalled:
 
     def of(self, rows: Tensor) -> Tensor:
         """Return the vectors of some rows that are `known`."""
-        blocks = self._pieces.blocks(self._contents[rows.numpy()], "content")
+        blocks = self._store.blocks(self._contents[rows.numpy()], "content")
         return torch.from_numpy(np.concatenate(list(blocks)))
 
     def batches(self) -> Iterator[tuple[Part, Tensor]]:

@@ -16,8 +16,8 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import in_bucket, stamp_of
 from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, fingerprint, keys_of
-from stopgrad.embedding.pieces import RECORD, Pieces, Records
 from stopgrad.embedding.squares import loss_of
+from stopgrad.embedding.vector_store import RECORD, Records, VectorStore
 from stopgrad.errors import ReadFailure, first_line
 from stopgrad.run import RunFolder
 from stopgrad.runs.loading import LoadedRun, load_run
@@ -45,7 +45,7 @@ def keep_vectors(
     shutil.rmtree(folder.known_vectors, ignore_errors=True)
     with torch.random.fork_rng(devices=[]):  # building a network draws random weights
         loaded = load_run(folder.path, device, "fp32")
-    pieces, how = Pieces(), None
+    store, how = VectorStore(), None
     try:
         for part, vectors in batches:
             if len(part) != len(vectors):
@@ -53,15 +53,15 @@ def keep_vectors(
             how = how or fingerprint(loaded, part)
             rows, records = _records(part, how, since)
             vectors = vectors.detach().float().cpu()[rows]
-            if len(rows) and not pieces and not _agree(loaded, part.take(rows[:CHECKED]), vectors[:CHECKED]):
+            if len(rows) and not store and not _agree(loaded, part.take(rows[:CHECKED]), vectors[:CHECKED]):
                 log.warning("the run's vectors are not kept, because embed gives others")
                 return 0
-            pieces.add(folder.known_vectors, records, vectors.numpy())
+            store.add(folder.known_vectors, records, vectors.numpy())
     except (OSError, ReadFailure) as error:
         shutil.rmtree(folder.known_vectors, ignore_errors=True)
         log.warning("the run's vectors are not kept for embed: %s", first_line(error))
         return 0
-    return len(pieces)
+    return len(store)
 
 
 def _records(part: Part, how: bytes, since: float) -> tuple[Tensor, Records]:

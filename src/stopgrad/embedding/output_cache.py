@@ -1,7 +1,7 @@
 """The vectors that have been computed for an output file, found by their keys.
 
 A hidden folder beside the file holds ``HASH.keys``, the records of the rows of the file with that SHA-256.
-Until the file is written, it also holds `Pieces`.
+Until the file is written, it also holds a `VectorStore`.
 """
 
 import hashlib
@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.keys import NO_CONTENT
-from stopgrad.embedding.pieces import RECORD, Pieces, Records, load_records, save_array
+from stopgrad.embedding.vector_store import RECORD, Records, VectorStore, load_records, save_array
 from stopgrad.errors import UsageError, first_line
 from stopgrad.evaluation.vector_files import Floats, read_blocks, read_ids
 from stopgrad.files import replace_file
@@ -31,7 +31,7 @@ EXCHANGED = 0.1
 """Share of its images that an output may lose without being kept, if it gains at least as many."""
 
 
-class Saved:
+class OutputCache:
     """The saved vectors for the file ``out``.
 
     Attributes:
@@ -41,23 +41,23 @@ class Saved:
 
     def __init__(self, out: Path) -> None:
         self.out, self.folder = out, out.with_name(f".{out.name}.stopgrad")
-        self.pieces, self._earlier = Pieces(), Pieces()
+        self.store, self._earlier = VectorStore(), VectorStore()
         self.name = str(out)
         self.backup: str | None = None
         self._stopped: Records = np.empty(0, RECORD)
 
     @classmethod
-    def below(cls, place: Path) -> list["Saved"]:
+    def below(cls, place: Path) -> list["OutputCache"]:
         """Return those of all output files in a folder and its subfolders."""
         return [cls(folder.with_name(folder.stem[1:])) for folder in sorted(place.rglob(".?*.stopgrad"))]
 
-    def copy_into(self, pieces: Pieces, folder: Path, contents: Ints) -> None:
-        """Give ``pieces`` the vectors with these content keys. Nothing is written outside ``folder``."""
+    def copy_into(self, store: VectorStore, folder: Path, contents: Ints) -> None:
+        """Give ``store`` the vectors with these content keys. Nothing is written outside ``folder``."""
         if (records := self._records_of_output()) is None:
             return
-        useful = np.isin(records["content"], np.setdiff1d(contents, pieces.contents()))
+        useful = np.isin(records["content"], np.setdiff1d(contents, store.contents()))
         for own, vectors in self._rows_of_output(records, useful):
-            pieces.add(folder, own, vectors)
+            store.add(folder, own, vectors)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -72,23 +72,23 @@ class Saved:
 
     def missing(self, keys: Ints, known: Path) -> Ints:
         """Collect earlier vectors, also in the folder ``known``; return the rows of ``keys`` without one."""
-        self.pieces.collect(self.folder)
-        self._stopped = self.pieces.records()
-        self.pieces.collect(known)
+        self.store.collect(self.folder)
+        self._stopped = self.store.records()
+        self.store.collect(known)
         if (old := self._records_of_output()) is not None:
             useful = np.isin(old["key"], keys)
             if useful.sum() < len(keys):  # the others may be found by their content
                 useful |= old["content"] != NO_CONTENT
-            useful &= self.pieces.find(old["key"]) < 0
+            useful &= self.store.find(old["key"]) < 0
             for records, vectors in self._rows_of_output(old, useful):
                 self.add(records, vectors)
-        self._earlier = self.pieces.copy()
-        return np.flatnonzero(self.pieces.find(keys) < 0)
+        self._earlier = self.store.copy()
+        return np.flatnonzero(self.store.find(keys) < 0)
 
     def add(self, records: Records, vectors: Floats) -> None:
         """Save vectors (N, D), all or none."""
         with self._writing():
-            self.pieces.add(self.folder, records, vectors)
+            self.store.add(self.folder, records, vectors)
 
     def add_recognised(self, records: Records) -> None:
         """Give new keys to the vectors that `missing` has collected with the content keys of ``records``."""
@@ -174,7 +174,7 @@ class Saved:
         try:
             yield
         except OSError as error:
-            kept = f"; {AGAIN}" if self.pieces else ""
+            kept = f"; {AGAIN}" if self.store else ""
             raise UsageError(f"{self.out}: {error.strerror or first_line(error)}{kept}") from error
 
 

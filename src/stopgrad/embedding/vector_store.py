@@ -23,7 +23,7 @@ Records = NDArray[Any]
 By = Literal["key", "content"]
 
 
-class Pieces:
+class VectorStore:
     """The vectors in some files ``*.piece``. Only their records are kept in memory."""
 
     def __init__(self) -> None:
@@ -40,9 +40,9 @@ class Pieces:
                 self._files[file] = records
         self._sorted.clear()
 
-    def copy(self) -> "Pieces":
+    def copy(self) -> "VectorStore":
         """Return the pieces so far. Searching a copy that gets no new ones sorts the keys only once."""
-        other = Pieces()
+        other = VectorStore()
         other._files = dict(self._files)
         return other
 
