@@ -1,10 +1,14 @@
 """Tables of labels, as people and spreadsheets write them."""
 
 import json
+import shutil
 
 import pytest
+from PIL import Image
 
 from stopgrad.data.sources import load_dataset, survey
+from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.labels.label_table import read_tables
 from stopgrad.errors import UsageError
 
 from .trees import at, fill, read, write
@@ -176,3 +180,28 @@ def test_a_table_with_the_classes_of_the_folders_keeps_their_groups(tmp_path, ta
 def test_a_choice_between_two_readings_gets_a_note(content, says, tmp_path, table):
     write(tmp_path, "train/0.jpg", "train/1.jpg", "test/2.jpg")
     assert says in read(tmp_path, labels=table(content))[2]
+
+
+@pytest.mark.parametrize("before", ["cam1", "../cam1", "{}/cam1", "D:\\old\\cam1", "Monday/cam2"])
+def test_labels_of_another_camera_are_refused_but_those_of_the_originals_are_not(before, tmp_path, table):
+    fill(tmp_path, "cam1", "cam2", "Monday/cam2")
+    labels = {f"{i:03}.jpg": "ab"[i % 2] for i in range(10)}
+    rows = "".join(f"{before.format(tmp_path)}/{name},{label}\n" for name, label in labels.items())
+    file = table(f"id,label\n{rows}")
+    with pytest.raises(UsageError, match=r"name the images of .*(cam1|Monday.cam2), which differ"):
+        read(tmp_path / "cam2", labels=file)
+    copy = shutil.copytree(tmp_path / (before if "Monday" in before else "cam1"), tmp_path / "copy")
+    assert read(copy, labels=file)[0] == labels
+    for image in copy.iterdir():
+        Image.open(image).resize((30, 20)).save(image)
+    assert read(copy, labels=file)[0] == labels
+
+
+def test_zeros_lost_in_a_spreadsheet_split_no_class_and_no_patient(root, table):
+    zero = ["0" * (i < 3) for i in range(12)]
+    rows = [f"{name},{zero[i]}{i % 3},{zero[i]}{i % 6}\n" for i, name in enumerate(LABELS)]
+    file = table("".join(["id,label,patient\n", *rows, "img/001.jpg,1,1\n"]))
+    found = read_tables([file], root, Texts(LABELS), at(root, labels=file))
+    assert list(found.columns["label"].values()) == ["00", "01", "02"] * 4
+    assert list(found.columns["group"].values()) == ["00", "01", "02", "3", "4", "5"] * 2
+    assert "'1' as '01'" in found.notes[0]

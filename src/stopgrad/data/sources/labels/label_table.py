@@ -210,6 +210,11 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
         if x and not files.reaches(images[at], int(x), int(y)):
             images[at], names[at] = MISSING, f"{file_of(names[at])} has no tile at x={x} y={y}"
     lost = [f"{name} (line {n})" for name, n, row in zip(names, lines, images, strict=True) if row == MISSING]
+    if len(lost) == len(names) and files.other_folders:
+        raise _NoMatch(
+            f"its rows name the images of {some(sorted(files.other_folders))}, which differ from these; if "
+            "the labels hold for both, remove that folder from the rows"
+        )
     if len(lost) == len(names):
         raise _NoMatch(f"no row names an image of the folder: {some(lost) or 'there are no rows'}")
     if lost:
@@ -278,9 +283,16 @@ def _resolve_lists(table: LabelTable, as_classes: bool) -> None:
 
 
 def _one_spelling(role: str, column: dict[int, str], notes: list[str]) -> dict[int, str]:
-    """Give the values that differ only in letter case their most common spelling."""
-    counts, key = Counter(column.values()), same if role == "label" else str.casefold
-    usual = {key(value): value for value in sorted(counts, key=lambda value: (counts[value], value))}
+    """Give the values that differ only in letter case their most common spelling, and numbers their zeros."""
+
+    def key(value: str) -> str:
+        return same(value if role == "label" else value.casefold())
+
+    def preference(value: str) -> tuple[int, str]:
+        return len(value) if value.isdecimal() else counts[value], value
+
+    counts = Counter(column.values())
+    usual = {key(value): value for value in sorted(counts, key=preference)}
     if merged := [f"'{value}' as '{usual[key(value)]}'" for value in counts if usual[key(value)] != value]:
-        notes.append(f"{role}s that differ only in letter case are one: read {some(merged)}")
+        notes.append(f"{role}s that differ only in letter case or leading zeros are one: read {some(merged)}")
     return {row: usual[key(value)] for row, value in column.items()}

@@ -14,14 +14,17 @@ import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.sources.labels._other_folders import COMPARED, other_folder
 from stopgrad.data.sources.labels.label_studio import as_uploaded, local_path, uploaded_name
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import Place, absolute
+from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import UsageError
 
 MISSING, SEVERAL = -1, -2
 _WHOLE, _STEM, _NUMBER, _UPLOADED = range(4)
 """How a file may be named: with its suffix, without it, also without leading zeros, or by Label Studio."""
+_FOLDERS_CHECKED = 32
 
 
 class _Positions:
@@ -51,7 +54,9 @@ class FileNames:
     def __init__(
         self, root: Place, paths: Texts, owners: Sequence[int] | None = None, ends: Ints | None = None
     ) -> None:
-        self._ends = ends
+        self._root, self._ends = root, ends
+        self.other_folders: set[str] = set()
+        """The folders with other images that `rows` has found to be meant."""
         self._paths, self._below, self._owners = paths, "", owners
         self._top = _key(os.path.basename(absolute(root)))
         self._exact = _Positions(paths)
@@ -103,6 +108,7 @@ class FileNames:
             folders = own | {""}
         elif "" in folders:
             folders = {extra for extra in folders if re.match(r"$|/|\w+:", extra)}
+        folders -= self._of_other_images(names, found, folders - {""})
         rows = [row if extra in folders else MISSING for row, extra in found]
         if self._below and any(inside := [row >= 0 and self._is_below(row) for row in rows]):
             # in train/metadata.csv, the row 1.jpg does not mean test/1.jpg either
@@ -124,6 +130,22 @@ class FileNames:
             )
         return rows if self._owners is None else [row if row < 0 else self._owners[row] for row in rows]
 
+    def _of_other_images(
+        self, names: Sequence[str], found: Sequence[tuple[int, str]], folders: set[str]
+    ) -> set[str]:
+        """Return those leading ``folders`` that exist with other images, as cam1 beside --data cam2."""
+        spelled, files = dict[str, list[str]](), dict[str, set[str]]()
+        for name, (row, extra) in zip(names, found, strict=True):
+            if row >= 0 and extra in folders and len(files.setdefault(extra, set())) < COMPARED:
+                files[extra].add(file_of(self._paths[row]))
+                spelled[extra] = _normal(name).split("/")[: extra.count("/") + 1]
+        others = set()
+        for extra in sorted(files, key=lambda extra: -len(files[extra]))[:_FOLDERS_CHECKED]:
+            if folder := other_folder(self._root, spelled[extra], sorted(files[extra])):
+                self.other_folders.add(str(folder))
+                others.add(extra)
+        return folders if len(others) == _FOLDERS_CHECKED else others
+
     def _is_below(self, row: int) -> bool:
         return self._paths[row].startswith(f"{self._below}/")
 
@@ -131,7 +153,7 @@ class FileNames:
         """Return the image, and the leading folders of the name that are not in its path."""
         if not name:
             return MISSING, ""
-        path = posixpath.normpath(local_path(name).replace("\\", "/"))
+        path = _normal(name)
         beside = [posixpath.normpath(f"{self._below}/{path}")] if self._below else []
         for whole in (*beside, name, path):
             if (row := self._exact[whole]) != MISSING:
@@ -163,6 +185,10 @@ class FileNames:
             endings = (_ending(path, depth, form) for path in self._paths)
             self._endings[depth, form] = _Positions(endings, self._owners)
         return self._endings[depth, form]
+
+
+def _normal(name: str) -> str:
+    return posixpath.normpath(local_path(name).replace("\\", "/"))
 
 
 def _key(path: str) -> str:

@@ -386,4 +386,6 @@ def _plain(cell: str) -> str:
 
 def same(value: str) -> str:
     """Return what all spellings of a value share. Single letters keep their case, as in handwriting."""
+    if value.isdecimal():  # a spreadsheet saves 01 as 1
+        return value.lstrip("0") or "0"
     return value.casefold() if len(value) > 1 else value
