@@ -11,6 +11,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.devices import SmallerBatches
+from stopgrad.parts.precision import without_tf32
 
 
 @dataclass(frozen=True)
@@ -38,7 +39,8 @@ class Forward:
 
         def outputs(part: Tensor) -> list[Tensor]:
             inputs = part.to(self.device)
-            with self.autocast():
+            # cuDNN's default, TF32, would make a vector depend on its batch
+            with without_tf32(convolutions=self.device.type == "cuda"), self.autocast():
                 made = network(inputs if self.normalise is None else self.normalise(inputs))
             return [output.float().cpu() for output in made]
 

@@ -22,17 +22,26 @@ def full_precision(device: torch.device) -> Iterator[None]:
     Matrix products in low precision lose the small eigenvalues of a correlation matrix. A square root by
     matrix products multiplies their errors a thousandfold.
     """
-    # torch's type stubs lack the second one
-    backends = (torch.backends.cuda.matmul, torch.backends.mkldnn.matmul)  # type: ignore[attr-defined]
+    with without_tf32(), torch.autocast(device.type, enabled=False):
+        yield
+
+
+@contextmanager
+def without_tf32(convolutions: bool = False) -> Iterator[None]:
+    """Compute float32 matrix products, and perhaps convolutions, with all their digits inside the context."""
+    # torch's type stubs lack some of them
+    backends = [torch.backends.cuda.matmul, torch.backends.mkldnn.matmul]  # type: ignore[attr-defined]
+    if convolutions:
+        backends.append(torch.backends.cudnn.conv)  # type: ignore[attr-defined]
     before = [backend.fp32_precision for backend in backends]
     try:
         for backend in backends:
             backend.fp32_precision = "ieee"
-        with torch.autocast(device.type, enabled=False):
-            yield
+        yield
     finally:
         for backend, value in zip(backends, before, strict=True):
-            backend.fp32_precision = value
+            if value != "ieee":  # another thread may have set it, and restores it
+                backend.fp32_precision = value
 
 
 def eigenvectors(f: Tensor) -> tuple[Tensor, Tensor]:
