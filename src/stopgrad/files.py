@@ -3,6 +3,8 @@
 import json
 import math
 import os
+import secrets
+import shutil
 import sys
 import time
 from collections.abc import Iterator, Mapping
@@ -34,6 +36,26 @@ def whole_file(path: Path) -> Iterator[Path]:
         raise
     finally:
         temporary.unlink(missing_ok=True)
+
+
+def new_name(parent: Path, prefix: str) -> Path:
+    """Return a random path in a folder of the user's.
+
+    `tempfile` must not be used there. On Windows, it takes a denied access for a name that is in use, and
+    tries two billion others.
+    """
+    return parent / f"{prefix}{secrets.token_hex(6)}"
+
+
+@contextmanager
+def scratch_folder(parent: Path, prefix: str) -> Iterator[Path]:
+    """Yield a new folder in ``parent``, and delete it afterwards."""
+    folder = new_name(parent.absolute(), prefix)
+    folder.mkdir()
+    try:
+        yield folder
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
 
 
 def replace_file(new: Path, old: Path) -> None:

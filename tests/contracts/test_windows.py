@@ -18,6 +18,7 @@ from starlette.testclient import TestClient
 from stopgrad import cli, files, jobs, shell
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding import folder_files, huggingface, webdataset
+from stopgrad.data.sources.storage import check_writable
 from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
@@ -142,3 +143,22 @@ def test_scripts_are_served_as_scripts_whatever_the_registry_says(tmp_path):
     mimetypes.add_type("text/plain", ".js")
     client = TestClient(create_app([], tmp_path), base_url="http://127.0.0.1:8474")
     assert client.get("/theme.js").headers["content-type"].startswith("text/javascript")
+
+
+def test_a_folder_that_denies_new_files_is_tried_once(tmp_path, monkeypatch):
+    def denied(path, *_):
+        tried.append(path)
+        raise PermissionError(13, "Access is denied")
+
+    tried = []
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "open", denied)
+        patch.setattr(os, "mkdir", denied)
+        patch.setattr("tempfile._os", SimpleNamespace(**vars(os) | {"name": "nt"}))
+        with pytest.raises(UsageError, match=r"cannot write into .*Access is denied"):
+            check_writable(tmp_path / "classes.csv")
+        with pytest.raises(PermissionError), files.scratch_folder(tmp_path, "."):
+            pass
+    assert len(tried) == 2
+    check_writable(tmp_path / "classes.csv")
+    assert not any(tmp_path.iterdir())

@@ -7,7 +7,6 @@ import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from tempfile import TemporaryDirectory, mkdtemp
 from typing import Any, NamedTuple
 
 import torch
@@ -22,7 +21,7 @@ from stopgrad.exports.encoder import PretrainedEncoder, Transform, read_encoder
 from stopgrad.exports.examples import WITH_STOPGRAD, Example, example_for
 from stopgrad.exports.models import WRITERS
 from stopgrad.exports.raw_input import RawInput
-from stopgrad.files import replace_file
+from stopgrad.files import new_name, replace_file, scratch_folder
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
     Encoder,
@@ -93,8 +92,7 @@ def export_encoder(
 
     model, text = FILES[format]
     folder.mkdir(parents=True, exist_ok=True)
-    with TemporaryDirectory(dir=folder, prefix=".export-") as name:
-        scratch = Path(name)
+    with scratch_folder(folder, ".export-") as scratch:
         WRITERS[format](trained, scratch / model)
         (scratch / text).write_text(json.dumps(description, indent=2) + "\n", encoding="utf-8")
         with _installed(scratch, folder, outdated=f"{model}.data", keep=not _is_ours(folder / text)):
@@ -172,7 +170,8 @@ def _installed(scratch: Path, folder: Path, outdated: str, keep: bool) -> Iterat
         with (scratch / name).open("rb+") as written:
             os.fsync(written.fileno())
     # not in the scratch folder: files that cannot be put back must not be deleted
-    earlier = Path(mkdtemp(dir=folder, prefix="earlier-export-"))
+    earlier = new_name(folder, "earlier-export-")
+    earlier.mkdir()
     with ExitStack() as undo:
         undo.callback(earlier.rmdir)
         for name in {*names, outdated}:

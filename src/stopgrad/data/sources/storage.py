@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory, TemporaryFile
+from tempfile import TemporaryDirectory
 from typing import IO, NamedTuple, cast
 
 from stopgrad.data.sources.buckets.clients import LIBRARIES, Object
@@ -20,7 +20,7 @@ from stopgrad.data.sources.buckets.listing import listed
 from stopgrad.data.sources.buckets.reading import ObjectFile
 from stopgrad.data.sources.buckets.url import Url
 from stopgrad.errors import ReadFailure, UsageError, is_url, refuse_credentials
-from stopgrad.files import whole_file
+from stopgrad.files import new_name, whole_file
 
 Place = Path | Url
 _STARTS = tuple(f"{scheme}://" for scheme in LIBRARIES)
@@ -133,7 +133,9 @@ def check_writable(file: Place) -> None:
         return
     folder = next(filter(os.path.lexists, file.absolute().parents), file.parent)
     try:
-        TemporaryFile(dir=folder).close()
+        empty = new_name(folder, ".writable-")
+        empty.touch(exist_ok=False)
+        empty.unlink()
     except OSError as error:
         raise UsageError(f"cannot write into {folder}: {error.strerror}; choose another place") from error
 

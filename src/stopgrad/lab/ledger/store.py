@@ -13,7 +13,6 @@ import platform
 import re
 import shutil
 import sys
-import tempfile
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
@@ -24,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.errors import UsageError
-from stopgrad.files import to_json, whole_file, write_text
+from stopgrad.files import scratch_folder, to_json, whole_file, write_text
 from stopgrad.lab.ledger.schema import Experiment, Result, Trial, canonical
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL
@@ -221,8 +220,8 @@ class TrialStore:
         if run is not None and self.run_of(record) is None:
             runs = self.folder / RUNS
             runs.mkdir(exist_ok=True)
-            with tempfile.TemporaryDirectory(dir=runs, prefix=".") as partial:
-                shutil.copytree(run, Path(partial, run.name)).rename(runs / run.name)
+            with scratch_folder(runs, ".") as partial:
+                shutil.copytree(run, partial / run.name).rename(runs / run.name)
 
     @property
     def images(self) -> str | None:
