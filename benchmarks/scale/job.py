@@ -21,7 +21,7 @@ ACCOUNTS = {
     "networks": ("networks.adapted.Source.forward", "networks.adapted.Source.of_window"),
     "shared": (
         "data.sources.caches.file_checks._look",
-        "data.sources.splits.splits_file._of_row",
+        "data.sources.stores._of_row",
         "embedding.keys._key",
         "embedding.run_cache._content_since",
         "embedding.compute.Rounds.next",

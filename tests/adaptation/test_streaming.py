@@ -240,11 +240,10 @@ def test_a_stand_in_of_the_sample_is_remembered_after_a_stop(alone, stripes, tmp
 
 
 @pytest.mark.parametrize(("in_order", "wanted"), [(False, [1, 5, 7]), (True, [6, 8])])
-def test_a_faster_process_goes_back_only_if_images_can_be_read_in_any_order(in_order, wanted, monkeypatch):
-    monkeypatch.setattr(stream, "is_stream", lambda _: in_order)
+def test_a_faster_process_goes_back_only_if_images_can_be_read_in_any_order(in_order, wanted):
     first = SimpleNamespace(
         _fabric=SimpleNamespace(global_rank=0, world_size=2),
-        _features=SimpleNamespace(pool=None),
+        _features=SimpleNamespace(pool=SimpleNamespace(is_stream=in_order)),
         _done=torch.tensor([number in (0, 2, 4) for number in range(9)]),
     )
     assert stream.Stream._own_blocks(first).tolist() == wanted

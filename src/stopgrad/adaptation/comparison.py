@@ -13,7 +13,7 @@ from torch import Tensor
 from stopgrad.adaptation.features import Features
 from stopgrad.adaptation.fit import Embedded
 from stopgrad.data.sample import in_colour
-from stopgrad.data.sources import ArrayPart, Part
+from stopgrad.data.sources import Part
 from stopgrad.evaluation import published as measuring
 from stopgrad.evaluation.neighbours import nearest_neighbours, spread_queries
 from stopgrad.evaluation.passes import drawn, whole
@@ -64,7 +64,7 @@ def _ran_as_published(features: Features, frozen: Prepared) -> bool:
     """Whether the published network inside the encoder got the very pixels of its own preprocessing."""
     settings, dataset, theirs = features.settings, features.dataset, frozen.encoder.settings.resize
     square = dataset.partition is not None and dataset.partition.square
-    if isinstance(dataset.train, ArrayPart):
+    if dataset.train.images is not None:
         square = dataset.train.images.shape[2] == dataset.train.images.shape[3]
     side = theirs.before_crop(frozen.size) if theirs.fit == "crop" else frozen.size
     return (

@@ -18,10 +18,10 @@ from stopgrad.adaptation.framing import Framing
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.augment import Affine, ColorJitter, RandomResizedCrop
 from stopgrad.data.invariances import ignoring, partly_ignoring
-from stopgrad.data.sources import Dataset, FilePart, Part
+from stopgrad.data.sources import Dataset, Part
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.passes import Passes, Version, Way, is_stream, viewed, whole
+from stopgrad.evaluation.passes import Passes, Version, Way, viewed, whole
 from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined, Source
 from stopgrad.resize import NO_BORDER
@@ -80,7 +80,7 @@ def pool_of(dataset: Dataset, settings: AdaptSettings) -> Part:
         or "val" in partition.given
     ):
         return train
-    if isinstance(train, FilePart) and isinstance(val, FilePart) and not is_stream(train):
+    if train.images is None and val.images is None and not train.is_stream:
         return train.followed_by(val)
     return train
 
@@ -183,19 +183,18 @@ class Features:
         self._mark(self.cache.read("damaged") or {})
 
     @property
-    def _files(self) -> dict[str, FilePart]:
-        parts = {"pool": self.pool, "val": self.dataset.val, "test": self.dataset.test}
-        return {name: part for name, part in parts.items() if isinstance(part, FilePart)}
+    def _parts(self) -> dict[str, Part]:
+        return {"pool": self.pool, "val": self.dataset.val, "test": self.dataset.test}
 
     def _replaced(self) -> dict[str, Tensor]:
-        return {name: rows for name, part in self._files.items() if len(rows := part.replaced)}
+        return {name: rows for name, part in self._parts.items() if len(rows := part.replaced)}
 
     def _mark(self, replaced: Mapping[str, Tensor]) -> None:
         for name, rows in replaced.items():
-            self._files[name].mark_damaged(rows)
+            self._parts[name].mark_damaged(rows)
         if "pool" in replaced and self.pool is not self.dataset.train:  # it ends with the validation part
             in_val = replaced["pool"] - len(self.dataset.train)
-            self._files["val"].mark_damaged(in_val[in_val >= 0])
+            self._parts["val"].mark_damaged(in_val[in_val >= 0])
 
     def _view(self, view: int, strength: Strength, size: int) -> Version:
         own = self.settings

@@ -15,7 +15,7 @@ from stopgrad import progress
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.borders import BLANK, empty_border, is_worthwhile, outskirts
 from stopgrad.data.sources import Dataset, Part
-from stopgrad.evaluation.passes import Version, drawn, is_stream, read, whole
+from stopgrad.evaluation.passes import Version, drawn, read, whole
 from stopgrad.networks.adapted import NO_MARGINS, Margins, at_size, inside
 from stopgrad.resize import NO_BORDER, Border, Resize, resize_square, trimmed
 
@@ -85,7 +85,7 @@ def find_trim(dataset: Dataset, seconds: float | None) -> Border:
     """Return the border that is empty in every image, if it is worthwhile and is checked in ``seconds``."""
     parts, began = (dataset.train, dataset.val, dataset.test), time.monotonic()
     count = sum(map(len, parts))
-    if count > MOST_CHECKED or any(map(is_stream, parts)):
+    if count > MOST_CHECKED or any(part.is_stream for part in parts):
         return NO_BORDER
     empty, border = torch.tensor(BLANK), NO_BORDER
     with progress.phase("Looking for an empty border", count, kept=False):

@@ -11,12 +11,11 @@ from stopgrad.adaptation.head import RANK
 from stopgrad.adaptation.plan import SAMPLE, Overhead
 from stopgrad.config.machine import speed
 from stopgrad.data.loaders import workers_for
-from stopgrad.data.sources import Dataset, FilePart, Part
+from stopgrad.data.sources import Dataset, Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.sharing import helped_by
-from stopgrad.data.sources.splits.splits_file import checksums
 from stopgrad.embedding.keys import content_key
-from stopgrad.evaluation.passes import drawn, is_stream
+from stopgrad.evaluation.passes import drawn
 from stopgrad.networks.adapted import Source
 from stopgrad.runs.fabric import Fabric
 
@@ -48,12 +47,12 @@ def measure_overhead(dataset: Dataset, sources: Sequence[Source], fabric: Fabric
 
 def _file_seconds(part: Part) -> tuple[float, float]:
     """Return the times for the checksum of an image, and for its content key."""
-    if not isinstance(part, FilePart) or is_stream(part):
+    if part.images is not None or part.is_stream:
         return 0.0, 0.0
     rows = drawn(part, len(part))[-TRIED:].tolist()  # the first ones have been read, and would be quicker
     began = time.perf_counter()
     with helped_by(None):
-        checksums(part.store, np.array([part.row(row) for row in rows]), workers=0)
+        part.store.checksums(np.array([part.row(row) for row in rows]), workers=0)
     between = time.perf_counter()
     for row in rows:
         with suppress(UnreadableImage):

@@ -22,7 +22,7 @@ from stopgrad.diagnostics import quality
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.evaluation.measures import measure
-from stopgrad.evaluation.passes import drawn, is_stream
+from stopgrad.evaluation.passes import drawn
 from stopgrad.evaluation.probes import Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published
 from stopgrad.files import to_json, write_text
@@ -80,7 +80,7 @@ def _write(
     with phase("Saving the encoder"):
         result = _save(fitted, features.networks, settings, dataset, folder)
         _save_pictures(features, parts["test"], folder)
-        if settings.rule > 1 and not is_stream(dataset.train):
+        if settings.rule > 1 and not dataset.train.is_stream:
             batches = [(one.images, one.adapted) for one in (fitted.pool, *parts.values())]
             keep_vectors(folder, batches, began, settings.device)
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)

@@ -17,7 +17,7 @@ from stopgrad.adaptation.head import Head, Pairing, Reduced
 from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.adaptation.plan import most_kept
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.passes import drawn, is_stream
+from stopgrad.evaluation.passes import drawn
 from stopgrad.parts.predictors.fixed_point import PairMoments
 from stopgrad.progress import advance, phase
 from stopgrad.runs.processes import of_all, on_first, to_first
@@ -147,7 +147,7 @@ class Stream:
 
     def _own_blocks(self) -> Tensor:
         rank, world, left = self._fabric.global_rank, self._fabric.world_size, (~self._done).nonzero()[:, 0]
-        if is_stream(self._features.pool):  # to help a slower process, it would read from the start again
+        if self._features.pool.is_stream:  # to help a slower process, it would read from the start again
             return left[left % world == rank]
         return left[rank::world]
 

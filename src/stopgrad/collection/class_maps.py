@@ -19,10 +19,10 @@ import torch
 
 from stopgrad.answers.labels import Ints
 from stopgrad.collection.images import Collection
-from stopgrad.data.sources import FilePart
+from stopgrad.data.sources import Part
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.tiles.grid import own_start
-from stopgrad.data.sources.tiles.store import Tiles, tiles_of
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.data.thumbnails import as_picture
 from stopgrad.errors import require
 from stopgrad.files import whole_file
@@ -52,7 +52,7 @@ def draw_scenes(
     ``answers`` has each tile's class, or its value if there are no ``classes``.
     """
     part = collection.part
-    if not isinstance(part, FilePart) or (tiles := tiles_of(part)) is None:
+    if not isinstance(tiles := part.store, Tiles):
         return
     legend, kinds = _by_class(answers, sorted(classes)) if classes else _by_value(np.array(answers, float))
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
@@ -96,7 +96,7 @@ def _shown_size(height: int, width: int) -> tuple[int, int]:
     return max(1, round(width * scale)), max(1, round(height * scale))
 
 
-def _overview(part: FilePart, tiles: Tiles, rows: Ints, folder: Path) -> bytes:
+def _overview(part: Part, tiles: Tiles, rows: Ints, folder: Path) -> bytes:
     """Return a small JPEG of a scene's tiles, as the encoder reads them. It is kept in ``folder``."""
     height, width = tiles.sides[tiles.scene[rows[0]]].tolist()
     boxes, images = _boxes(tiles, rows), require("PIL.Image", "vision")

@@ -19,7 +19,6 @@ from stopgrad.answers.space import Space
 from stopgrad.data.sources import DataSettings, Part
 from stopgrad.data.sources.finding.data_names import folder_of, is_own
 from stopgrad.data.sources.splits.splits_file import Kept
-from stopgrad.data.sources.tiles.store import positions_of
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
 from stopgrad.errors import UsageError
@@ -123,7 +122,7 @@ class Collection:
     @property
     def positions(self) -> dict[str, list[Any]]:
         """The columns that say where each tile lies; none for whole images."""
-        return {name: own.tolist() for name, own in positions_of(self.source.images.part, self.rows).items()}
+        return {name: own.tolist() for name, own in self.source.images.part.positions(self.rows).items()}
 
     @cached_property
     def row_of(self) -> dict[str, int]:

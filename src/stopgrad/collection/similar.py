@@ -15,7 +15,6 @@ from stopgrad.answers.neighbours import Index
 from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.tables import check_table, write_result
 from stopgrad.data.pictures import pixels_of
-from stopgrad.data.sources import FilePart
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.parallel import in_parallel
@@ -125,7 +124,7 @@ def groups_of(collection: Collection, workers: int | None = None) -> list[dict[s
 
     def read(row: int) -> tuple[NDArray[np.float16], int, int]:
         try:
-            pixels = part.decode(row) if isinstance(part, FilePart) else part[row].numpy()
+            pixels = part.decode(row)
         except UnreadableImage as error:
             raise UsageError(f"{collection.ids[row]}: {error}; it has changed, so start again") from error
         digest = hashlib.sha256(repr(pixels.shape).encode() + pixels.tobytes()).digest()

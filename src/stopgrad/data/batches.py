@@ -16,7 +16,7 @@ from torch import Tensor
 from torch.utils.data import default_collate
 
 from stopgrad.data.loaders import Loader, read_once, workers_for
-from stopgrad.data.sources import ArrayPart, FilePart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, evaluation_view, scaled
 from stopgrad.devices import send
 from stopgrad.errors import UsageError
@@ -88,12 +88,13 @@ class Batches:
             )
         self.part, self.views, self.batch_size, self.seed = part, views, batch_size, seed
         self.device, self._map_views, self._count = torch.device(device), map_views, count
-        self._near = None if isinstance(part, ArrayPart) else part.store.near
+        self._near = part.store.near
         # Files of one size are cropped in batches, which is faster. Earlier runs rounded each crop instead.
-        shrunk = isinstance(part, FilePart) and part.size and self._near is None and part.reading.decoder > 1
-        self._whole = isinstance(part, ArrayPart) or bool(shrunk)
+        self._whole = part.images is not None or bool(
+            part.size and not part.is_stream and not part.reading.pillow_only
+        )
         self._share = slice(rank * batch_size // world, (rank + 1) * batch_size // world)
-        if isinstance(part, ArrayPart):
+        if part.images is not None:
             self._resident = part.images.nbytes <= ON_DEVICE or self.device.type == "cpu"
             self._images = part.images.to(self.device) if self._resident else part.images
         else:
@@ -133,7 +134,7 @@ class Batches:
         groups = {
             at: order[at : at + together] for at in range(start - start % together, len(order), together)
         }
-        if isinstance(self.part, ArrayPart):
+        if self.part.images is not None:
             gathered = (self._gather(rows.flatten()) for rows in groups.values())
         else:
             tasks = ((epoch, rows.flatten().tolist()) for rows in groups.values())
@@ -147,7 +148,7 @@ class Batches:
 
     def close(self) -> None:
         """Stop the worker processes. The next epoch starts them again."""
-        if not isinstance(self.part, ArrayPart):
+        if self.part.images is None:
             self._loader.close()
 
     def _batch(self, index: Tensor, views: tuple[Tensor, ...]) -> Batch:
@@ -186,7 +187,7 @@ def evaluation_batches(
     Yields:
         index int64 (B,) on the CPU, images float32 (B,C,size,size) in [0, 1] on the device.
     """
-    if isinstance(part, ArrayPart):
+    if part.images is not None:
         for index in torch.arange(len(part)).split(batch_size):
             images = part.images[index[0] : index[-1] + 1].to(device)
             yield index, evaluation_view(images, size, resize)
@@ -210,19 +211,19 @@ def regrouped(pieces: Iterable[Tensor], size: int) -> Iterator[Tensor]:
         yield torch.cat(held)
 
 
-def _squares(part: FilePart, size: int, resize: Resize, rows: range) -> Tensor:
+def _squares(part: Part, size: int, resize: Resize, rows: range) -> Tensor:
     """Return the images ``rows`` as squares (B,C,size,size), with values from 0 to 255."""
     return torch.cat([resize_square(part[i][None], size, resize).contiguous() for i in rows])
 
 
-def _stacked(part: FilePart, task: tuple[int, list[int]]) -> Tensor:
+def _stacked(part: Part, task: tuple[int, list[int]]) -> Tensor:
     """Return the images of a task, which have one size, as uint8 (B,C,H,W)."""
     with part.read_ahead(task[1]):
         batch: Tensor = default_collate([part[i] for i in task[1]])
     return batch.contiguous()
 
 
-def _crops(part: FilePart, views: Views, seed: int, count: int, task: tuple[int, list[int]]) -> Tensor:
+def _crops(part: Part, views: Views, seed: int, count: int, task: tuple[int, list[int]]) -> Tensor:
     """Return the crops of all views, uint8 (B,V,C,S,S), for an epoch and the images of a batch."""
     epoch, rows = task
     drawn = ((i, views.crops(i, seed=seed, epoch=epoch, count=count)) for i in rows)

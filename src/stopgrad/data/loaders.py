@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar
 import torch
 from torch.utils.data import DataLoader, Dataset
 
-from stopgrad.data.sources import FilePart, processes
+from stopgrad.data.sources import Part, processes
 from stopgrad.data.sources.ahead import is_remote
 from stopgrad.data.sources.parallel import SHORT, own_processors
 from stopgrad.errors import UsageError
@@ -25,7 +25,7 @@ MANY, WORTH_PROCESSES = 20_000, 20.0
 """A pass starts processes only for more images than this, which take more seconds than this to read."""
 
 
-def workers_for(part: FilePart, workers: int | None = None) -> int:
+def workers_for(part: Part, workers: int | None = None) -> int:
     """Return ``workers``, or else the part's own number, or else this rank's share of the processors."""
     workers = part.workers if workers is None else workers
     return own_processors() if workers is None else workers
@@ -38,10 +38,10 @@ class Loader(Generic[Task, Result]):
     """
 
     def __init__(
-        self, read: Callable[[Task], Result], part: FilePart, workers: int, pinned: bool = False
+        self, read: Callable[[Task], Result], part: Part, workers: int, pinned: bool = False
     ) -> None:
         self._read, self._workers, self._pinned = read, workers, pinned
-        self._threads = workers if part.store.near is None else 0  # a stream has one position
+        self._threads = 0 if part.is_stream else workers  # a stream has one position
         self._tasks = _Tasks()
         self._loader: DataLoader[Any] | None = None
 
@@ -75,14 +75,14 @@ class Loader(Generic[Task, Result]):
 
 
 def read_once(
-    read: Callable[[range], Result], part: FilePart, workers: int | None = None
+    read: Callable[[range], Result], part: Part, workers: int | None = None
 ) -> Generator[Result, None, None]:
     """Yield what ``read`` returns for consecutive ranges of a part's rows, of any length.
 
     This thread reads until it turns out that help pays. Threads start at once, but wait for each other on
     small images. Processes do not, but take seconds to start on macOS and Windows.
     """
-    workers = workers_for(part, workers) if part.store.near is None else 0
+    workers = 0 if part.is_stream else workers_for(part, workers)
     done, step, before = 0, 1, 0.0
     with ExitStack() as ahead:
         ahead.enter_context(part.read_ahead(range(len(part))))
@@ -107,7 +107,7 @@ def read_once(
                 return
 
 
-def _read_task(read: Callable[[range], Result], part: FilePart, rows: range) -> Result:
+def _read_task(read: Callable[[range], Result], part: Part, rows: range) -> Result:
     with part.read_ahead(rows):
         return read(rows)
 

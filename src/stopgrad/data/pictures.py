@@ -41,7 +41,7 @@ def pixels_of(picture: "str | Path | Image | Values | Tensor", reading: Reading)
                 str(picture).lower().endswith((".tif", ".tiff", ".npy", *ADDED_SUFFIXES))
                 and not reading.channel_files
             ):
-                form = inspect_image(str(picture), reading.decoder)[2]
+                form = inspect_image(str(picture), reading.pillow_only)[2]
         elif isinstance(picture, np.ndarray):
             raster = from_array(picture)
             pixels, form = raster.pixels(reading, losses.append), raster.form

@@ -13,7 +13,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import interpolate, pad
 
-from stopgrad.data.sources import Dataset, FilePart
+from stopgrad.data.sources import Dataset
 from stopgrad.data.sources.decoding.decode import shrink_to
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
@@ -39,16 +39,12 @@ class Sample:
     def of(cls, dataset: Dataset, views: Views, resize: Resize, seed: int) -> "Sample":
         """Read a fixed choice of the training images; of the validation images for a stream."""
         part, images, crops = dataset.train, [], []
-        if isinstance(part, FilePart) and part.store.near is not None:
+        if part.is_stream:
             part = dataset.val
         rows = fixed_permutation(len(part))[:IMAGES]
         with part.read_ahead(rows.tolist()):
             for place, row in enumerate(rows.tolist()):
-                image = (
-                    part.read(row, partial(shrink_to, views.size))
-                    if isinstance(part, FilePart)
-                    else part[row]
-                )
+                image = part.read(row, partial(shrink_to, views.size))
                 images.append(evaluation_view(image[None], views.size, resize))
                 if place < COLUMNS:
                     crops.append(views.crops(row, seed=seed, epoch=0).cut(image))

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.data.sample import in_colour
-from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage, shrink_to
 from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.errors import require
@@ -23,9 +23,7 @@ def pixels_at(part: Part, row: int, side: int) -> Tensor:
     Raises:
         UnreadableImage: if it is damaged. No other image stands in for it.
     """
-    if isinstance(part, FilePart):
-        return torch.from_numpy(part.decode(row, partial(shrink_to, side)))
-    return part[row]
+    return torch.from_numpy(part.decode(row, partial(shrink_to, side)))
 
 
 def as_picture(pixels: Tensor) -> Any:
@@ -54,8 +52,4 @@ def small_jpegs(part: Part, rows: list[int]) -> list[bytes | None]:
         except UnreadableImage:
             return None
 
-    return list(
-        in_parallel(
-            part.announced(one), rows, "Making thumbnails", part.workers if isinstance(part, FilePart) else 0
-        )
-    )
+    return list(in_parallel(part.announced(one), rows, "Making thumbnails", part.workers))

@@ -15,7 +15,6 @@ from stopgrad.data.sources import (
     ArrayPart,
     Dataset,
     DataSettings,
-    FilePart,
     Part,
     Skipped,
     is_data_set,
@@ -26,7 +25,6 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.range_losses import RangeLoss
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition
-from stopgrad.data.sources.tiles.store import positions_of
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Rows
@@ -94,7 +92,7 @@ class Images:
     def _joined(cls, dataset: Dataset) -> "Images":
         """Join the fixed parts of a data set."""
         parts = [getattr(dataset, name) for name in PARTS]
-        if not all(isinstance(part, ArrayPart) for part in parts):
+        if not all(part.images is not None for part in parts):
             raise UsageError(
                 f"--part all: {dataset.name} is read one part at a time; choose train, val or test"
             )
@@ -112,7 +110,7 @@ class Images:
 
         ``losses`` (M, 2) were saved with the vectors of ``rows``, perhaps by another command or process.
         """
-        if not isinstance(self.part, FilePart) or self.part.losses is None:
+        if self.part.losses is None:
             return []
         measured = ~np.isnan(losses[:, 0])
         for i, (clipped, flattened) in zip(rows[measured], losses[measured], strict=True):
@@ -121,8 +119,7 @@ class Images:
 
     def name(self, i: int) -> str:
         """Return the id of an image."""
-        part = self.part
-        return part.store.name(part.row(i)) if isinstance(part, FilePart) else part.ids[i]
+        return self.part.name(i)
 
     def listing(self) -> bytes:
         """Return a hash of all ids."""
@@ -142,5 +139,5 @@ class Images:
             self.classes,
             lambda i: SPLIT_NAMES[split[i]],
             pictures,
-            positions_of(self.part, kept),
+            self.part.positions(kept),
         )

@@ -17,14 +17,12 @@ from functools import partial
 import numpy as np
 import torch
 
-from stopgrad.data.sources import ArrayPart, DataSettings, FilePart, Part
+from stopgrad.data.sources import DataSettings, Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.failures import raise_if_machine
 from stopgrad.data.sources.decoding.formats.raster import Raster
-from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import absolute, open_file, stamp_of
-from stopgrad.data.sources.stores import Files
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.version import VERSION
 
@@ -37,7 +35,7 @@ def fingerprint(
 ) -> bytes:
     """Return a hash of all that turns an image into a vector: decoding, resizing, network and options."""
     model, embedder, facts = loaded.learner or loaded.encoder, loaded.embedder, loaded.facts
-    if isinstance(part, FilePart):
+    if part.images is None:
         reading = DataSettings().read_as(part.reading).reading  # a run leaves open what embed spells out
         decoding: tuple[object, ...] = (reading, part.size, part.legacy_resize)
     else:
@@ -61,24 +59,14 @@ def keys_of(part: Part, how: bytes) -> Ints:
     Raises:
         ReadFailure: if a file is gone, or the machine cannot read it.
     """
-    key, rows = partial(_key, part, how), range(len(part))
-    if isinstance(part, ArrayPart) or part.store.near is not None:
-        return np.fromiter(map(key, rows), np.int64)
-    return np.fromiter(shared_map(key, rows, "Looking for changes", part.workers), np.int64)
-
-
-def files_of(part: Part, i: int) -> list[str]:
-    """Return the files of an image; none if it is in memory, or shares its file with other images."""
-    if isinstance(part, FilePart) and isinstance(part.store, Files):
-        return part.reading.files_of(part.store.open(part.row(i)))
-    return []
+    return np.fromiter(part.map(partial(_key, part, how), range(len(part)), "Looking for changes"), np.int64)
 
 
 def content_key(part: Part, i: int, how: bytes) -> int:
     """Return the content key of an image. Suffixes of files count, as they choose the decoder."""
-    if isinstance(part, FilePart) and (stamp := _stamp_in_store(part, i)):
-        return _number(how + (part.store.content(part.row(i)) if hasattr(part.store, "content") else stamp))
-    described, files = how, files_of(part, i)
+    if part.store.stamp(row := part.row(i)):
+        return _number(how + part.store.content(row))
+    described, files = how, part.files(i)
     for path in files:
         digest = hashlib.sha256()  # hashlib.file_digest clears a buffer that is larger than most tiles
         with _reading(path), open_file(path) as file:
@@ -104,17 +92,13 @@ def _key(part: Part, how: bytes, i: int) -> int:
     return _number(how + _state(part, i))
 
 
-def _stamp_in_store(part: FilePart, i: int) -> bytes | None:
-    return part.store.stamp(part.row(i)) if hasattr(part.store, "stamp") else None
-
-
 def _state(part: Part, i: int) -> bytes:
     """Return the stamp of an image, or its content if it has none."""
-    if isinstance(part, ArrayPart):
+    if part.images is not None:
         return part[i].numpy().tobytes()
-    if stamp := _stamp_in_store(part, i):
+    if stamp := part.store.stamp(part.row(i)):
         return stamp
-    if files := files_of(part, i):
+    if files := part.files(i):
         return stamps(files)
     try:
         with _reading(part.store.place):

@@ -11,11 +11,10 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources import ArrayPart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage
-from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import in_bucket, stamp_of
-from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, fingerprint, keys_of
+from stopgrad.embedding.keys import NO_CONTENT, content_key, fingerprint, keys_of
 from stopgrad.embedding.squares import loss_of
 from stopgrad.embedding.vector_store import RECORD, Records, VectorStore
 from stopgrad.errors import ReadFailure, first_line
@@ -71,12 +70,7 @@ def _records(part: Part, how: bytes, since: float) -> tuple[Tensor, Records]:
     """
     rows = part.readable
     content = partial(_content_since, part, how, since)
-    if isinstance(part, ArrayPart):
-        contents = list(map(content, rows.tolist()))
-    else:
-        contents = list(
-            shared_map(part.announced(content), rows.tolist(), "Keeping the vectors", part.workers)
-        )
+    contents = list(part.map(part.announced(content), rows.tolist(), "Keeping the vectors"))
     rows = rows[torch.tensor([key is not None for key in contents], dtype=torch.bool)]
     records = np.zeros(len(rows), RECORD)
     records["loss"] = np.reshape([loss_of(part, i) for i in rows.tolist()], (-1, 2))
@@ -98,11 +92,9 @@ def _content_since(part: Part, how: bytes, since: float, i: int) -> int | None:
 
 
 def _is_unchanged(part: Part, i: int, since: float) -> bool:
-    if isinstance(part, ArrayPart):
-        return True
-    files = files_of(part, i)
-    if not files and hasattr(part.store, "location"):  # a shard
-        files = [part.store.location(part.row(i))[0]]
+    files = part.files(i)
+    if not files and (shard := part.store.location(part.row(i))):
+        files = [shard[0]]
     if any(map(in_bucket, files)):  # its times are known to a second
         return all(stamp_of(file).modified // 10**9 + 1 <= since for file in files)
     with suppress(FileNotFoundError):

@@ -14,10 +14,10 @@ from torch import Tensor
 
 from stopgrad.data.borders import loses_content
 from stopgrad.data.loaders import read_once
-from stopgrad.data.sources import ArrayPart, FilePart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import Pixels, UnreadableImage, shrink_to
-from stopgrad.embedding.keys import NO_CONTENT, content_key, files_of, stamps
+from stopgrad.embedding.keys import NO_CONTENT, content_key, stamps
 from stopgrad.errors import ReadFailure
 from stopgrad.resize import Resize, resize_square
 
@@ -37,7 +37,7 @@ class Seen(NamedTuple):
 
 def loss_of(part: Part, i: int) -> tuple[float, ...]:
     """Return the `RangeLoss` of an image that has been decoded, as numbers."""
-    return part.losses.of_row(part.row(i)) if isinstance(part, FilePart) and part.losses else NOT_MEASURED
+    return part.losses.of_row(part.row(i)) if part.losses else NOT_MEASURED
 
 
 class Read(NamedTuple):
@@ -71,7 +71,7 @@ class Squares:
     def read(self) -> Generator[Read, None, None]:
         """Yield all images in order, a few at a time; `ReadFailure` if the machine cannot read one."""
         index = torch.from_numpy(self.rows)
-        if isinstance(self.part, ArrayPart):
+        if self.part.images is not None:
             for rows in index.split(IN_MEMORY) if len(index) else ():
                 seen = [
                     Seen(i, NO_CONTENT, loses_content(self.part[i], self.resize.trim)) for i in rows.tolist()
@@ -80,7 +80,7 @@ class Squares:
         else:
             yield from read_once(partial(self._from_files, self.part), self.part.take(index))
 
-    def _from_files(self, part: FilePart, places: range) -> Read:
+    def _from_files(self, part: Part, places: range) -> Read:
         squares = [np.empty((0, part.channels, self.size, self.size), np.uint8)]
         new, recognised, unreadable = [], [], {}
         for row in self.rows[places.start : places.stop].tolist():
@@ -96,9 +96,9 @@ class Squares:
                 squares.append(self._square(image))
         return Read(torch.from_numpy(np.concatenate(squares)), new, recognised, unreadable)
 
-    def _decode(self, part: FilePart, row: int) -> tuple[Pixels, Seen]:
+    def _decode(self, part: Part, row: int) -> tuple[Pixels, Seen]:
         """Decode an image. One that has a vector is needed only to check its border and for damage."""
-        before = stamps(files := files_of(part, row))
+        before = stamps(files := part.files(row))
         content, shrink = content_key(part, row, self.how), None
         if self.fast or self._has_vector(content):
             side = self.resize.before_trim(self.resize.before_crop(self.size))

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import affine_grid, avg_pool2d, grid_sample, interpolate, max_pool2d, normalize
 
-from stopgrad.data.sources.parts import FilePart, Part
+from stopgrad.data.sources.parts import Part
 from stopgrad.evaluation.passes import read
 
 SIDE, MARGIN = 32, 2
@@ -40,7 +40,7 @@ def count_copies(test: Part, train: Part, queries: Tensor, bank: Tensor) -> Copi
         same = torch.tensor([torch.equal(*pair) for pair in zip(first, second, strict=True)])
         alike = ~same & (likeness(first, second) > NEAR)
         exact, near = exact + int(same.sum()), near + int(alike.sum())
-        if isinstance(test, FilePart) and not (same | alike).any():
+        if test.images is None and not (same | alike).any():
             break
     return Copies(exact, near)
 

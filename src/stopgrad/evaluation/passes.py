@@ -15,7 +15,7 @@ import torch.distributed as dist
 from torch import Tensor
 
 from stopgrad import progress
-from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.sources.decoding.decode import shrink_to
 from stopgrad.data.sources.parallel import own_processors
 from stopgrad.data.sources.parts import fixed_permutation
@@ -55,16 +55,14 @@ def viewed(views: Views, seed: int, number: int) -> Version:
 
 def drawn(part: Part, count: int) -> Tensor:
     """Return the rows of at most ``count`` images, in a fixed random order; a stream keeps its own order."""
-    return (torch.arange(len(part)) if is_stream(part) else fixed_permutation(len(part)))[:count]
+    return (torch.arange(len(part)) if part.is_stream else fixed_permutation(len(part)))[:count]
 
 
 def read(part: Part, rows: Tensor, size: int | None) -> list[Tensor]:
     """Decode images. Those much larger than ``size`` pixels are shrunk by the decoder, which is faster."""
-    if isinstance(part, FilePart):
-        shrink = None if size is None else partial(shrink_to, size)
-        with part.read_ahead(rows[1:].tolist()):
-            return [part.read(row, shrink) for row in rows.tolist()]
-    return list(part.images[rows])
+    shrink = None if size is None else partial(shrink_to, size)
+    with part.read_ahead(rows[1:].tolist()):
+        return [part.read(row, shrink) for row in rows.tolist()]
 
 
 class Passes:
@@ -120,7 +118,7 @@ class Passes:
         one_at_a_time = nullcontext() if self._cpu else Lock()  # a GPU needs the memory of one batch only
         for_each_thread = max(SMALLEST_BATCH, -(-len(rows) // self.threads))
         batches = rows.split(min(self.batch_at(side), for_each_thread))
-        threads = 1 if is_stream(part) else min(self.threads, len(batches))
+        threads = 1 if part.is_stream else min(self.threads, len(batches))
         spent: list[float] = []
 
         def embed(index: Tensor) -> list[Tensor]:
@@ -179,8 +177,3 @@ class Passes:
             if seconds * self.batch_at(side) / self.batch < 1:  # full batches, if they are quick
                 rows = drawn(part, self.batch_at(side) * self.threads)
         return min(rounds)
-
-
-def is_stream(part: Part) -> bool:
-    """Return whether the images can only be read in their order."""
-    return isinstance(part, FilePart) and part.store.near is not None

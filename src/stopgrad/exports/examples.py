@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, read_image
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.storage import Place, Url, in_bucket, local_copy
@@ -122,7 +122,7 @@ def sample_files(part: Part, folder: str | Place = ".") -> list[Place]:
     files, root = [], Path(folder) if isinstance(folder, str) else folder
     for i in np.random.default_rng(0).choice(len(part), min(LOOKED_AT, len(part)), replace=False).tolist():
         try:
-            path = part.store.open(part.row(i)) if isinstance(part, FilePart) else str(root / part.ids[i])
+            path = part.store.open(part.row(i)) if part.images is None else str(root / part.ids[i])
             if not isinstance(path, str):
                 return []
             file = Url(path) if in_bucket(path) else Path(path)

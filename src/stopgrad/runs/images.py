@@ -97,8 +97,10 @@ def run_data(
     settings = (
         settings.read_as(own.reading) if same and folder_of(own) else settings
     )  # added files may differ
-    if settings.rules > 1 and (changes or {}).get("labels") not in (None, settings.labels):
-        settings = settings.but(rules=RULES)  # a new table gets the present rules; 1 also decides pixels
+    if not settings.options.legacy_resize and (changes or {}).get("labels") not in (None, settings.labels):
+        settings = settings.but(
+            rules=RULES
+        )  # a new table gets the present rules, if the pixels stay the same
     settings = with_changes(settings, changes or {})
     with following(kept if same and settings.tile == own.tile else None):
         yield settings

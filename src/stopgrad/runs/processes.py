@@ -17,7 +17,7 @@ import torch.distributed as dist
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.sources import FilePart, Part
+from stopgrad.data.sources import Part
 from stopgrad.data.sources.node_copies import compare_copies
 from stopgrad.data.sources.sharing import Team, helped_by
 from stopgrad.errors import PeerLost, UsageError
@@ -246,15 +246,14 @@ def found_once(fabric: Fabric, find: Callable[[], T], part_of: Callable[[T], Par
     def packed() -> bytes | None:
         with nullcontext() if same else helped_by(None):
             found.append(find())
-        return pickle.dumps(found[0]) if same and isinstance(part_of(found[0]), FilePart) else None
+        return pickle.dumps(found[0]) if same and part_of(found[0]).images is None else None
 
     sent = on_first(fabric, packed)
     if sent is not None and not found:
         with suppress(OSError):  # a data set of the hub may lie in a cache that only the first machine has
             found.append(pickle.loads(sent))
     own = found[0] if found else find()
-    store = part.store if isinstance(part := part_of(own), FilePart) else None
-    compare_copies(store, fabric.global_rank, partial(of_all, fabric))
+    compare_copies(part_of(own).store, fabric.global_rank, partial(of_all, fabric))
     return own
 
 

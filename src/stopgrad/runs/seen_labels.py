@@ -12,7 +12,7 @@ from stopgrad.data.sources import Dataset, DataSettings, Part
 from stopgrad.data.sources.finding.data_names import is_own
 from stopgrad.data.sources.labels.usual_names import composed
 from stopgrad.data.sources.splits.partition import Partition
-from stopgrad.data.sources.splits.splits_file import Kept, checksums
+from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import LINEAR
@@ -41,7 +41,7 @@ def recognised(
         row_of = {composed(partition.store.name(row)): row for row in range(len(partition.store))}
         new = [at for at, name in enumerate(names) if not (own and name in before)]
         rows = np.array([row_of[names[at]] for at in new], np.int64)
-        sums = checksums(partition.store, rows, settings.workers)
+        sums = partition.store.checksums(rows, settings.workers)
         found[new] |= np.isin(sums, [before[name] for name in wanted if before.get(name)])
     return torch.from_numpy(found)
 

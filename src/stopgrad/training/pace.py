@@ -11,7 +11,7 @@ from stopgrad.config.auto import work_in
 from stopgrad.config.machine import speed
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.loaders import workers_for
-from stopgrad.data.sources import FilePart, Part, load_dataset, to_decode
+from stopgrad.data.sources import Part, load_dataset, to_decode
 from stopgrad.data.sources.parallel import SHORT, processors
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
 from stopgrad.evaluation.passes import drawn
@@ -41,7 +41,7 @@ def measure_pace(settings: RunSettings, fabric: Fabric, images: int) -> tuple[Pa
     with fabric.rank_zero_first():
         few = load_dataset(settings.fitted_data, most=max(TRIED, settings.batch_size))
     once, always = to_decode(settings.fitted_data), to_decode(settings.fitted_data, always=True)
-    if isinstance(few.train, FilePart):
+    if few.train.images is None:
         always = few.train if always is None else always  # a stream
         train, val = (_in_memory(part, settings) for part in (few.train, few.val))
         few = replace(few, train=train, val=val)
@@ -68,7 +68,7 @@ def _of_networks(session: Session) -> Pace:
     return Pace(step, (embedded - began) / len(part), teacher / len(part), modes=1 if same else 2)
 
 
-def _with_files(pace: Pace, files: FilePart, session: Session) -> Pace:
+def _with_files(pace: Pace, files: Part, session: Session) -> Pace:
     """Add the time for files that are decoded whenever they are used."""
     settings, world = session.settings, session.fabric.world_size
 
@@ -83,7 +83,7 @@ def _with_files(pace: Pace, files: FilePart, session: Session) -> Pace:
     return replace(pace, step=max(pace.step, batch) if beside else pace.step + batch, read=whole)
 
 
-def _seconds_to_read(files: FilePart, read: Callable[[int], Tensor]) -> float:
+def _seconds_to_read(files: Part, read: Callable[[int], Tensor]) -> float:
     """Return the seconds for each file when all workers read. Small files gain nothing from workers."""
     began, count = time.perf_counter(), 0
     with files.read_ahead(rows := drawn(files, TRIED).tolist()):
@@ -93,7 +93,7 @@ def _seconds_to_read(files: FilePart, read: Callable[[int], Tensor]) -> float:
             if count >= 4 and time.perf_counter() - began > READ_SECONDS:
                 break
     each = (time.perf_counter() - began) / count
-    shared = each >= SHORT and files.store.near is None
+    shared = each >= SHORT and not files.is_stream
     return each / max(1, min(workers_for(files), processors())) if shared else each
 
 

@@ -23,7 +23,7 @@ from stopgrad.data.sources.finding.folder_index import has_images, listed_once, 
 from stopgrad.data.sources.finding.huggingface import find_huggingface
 from stopgrad.data.sources.finding.webdataset import find_webdataset
 from stopgrad.data.sources.parts import ArrayPart, FilePart, Part
-from stopgrad.data.sources.settings import NONE, TABLE_RULES, DataSettings
+from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.holdout import divide, partition_of
@@ -145,7 +145,7 @@ def survey(settings: DataSettings) -> Survey:
         )
     train, held_out = found.train, len(found.val) + len(found.test)
     count = min(len(train), settings.limit or len(train))
-    if isinstance(train, FilePart):
+    if train.images is None:
         return Survey(count, held_out, None, None, found.classes, decided=decided)
     height, width = train.images.shape[2:]
     return Survey(count, held_out, height, width, found.classes)
@@ -267,11 +267,8 @@ def _divide(found: Found, settings: DataSettings) -> Partition:
     """Give every image its split: that of the run that is being followed, or else a new one."""
     kept, exactly = followed.get()
     if kept is None:
-        return (
-            legacy_rules.divide(found, settings.rules)
-            if settings.rules_in_use < TABLE_RULES
-            else divide(found, settings)
-        )
+        options = settings.options
+        return legacy_rules.divide(found, options) if options.legacy_suffixes else divide(found, settings)
     if exactly:
         return kept.resumed(found, settings.workers)
     if not (changes := [line for lines in kept.changes(found) for line in lines]):
@@ -317,7 +314,7 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
     found = DATASETS[settings.name](settings)
     if isinstance(found, Found):
         found = with_scenes(with_patients(found.settled(settings), settings), settings)
-        if settings.rules_in_use == 1:
+        if settings.options.decodes_first:
             found = legacy_rules.without_damaged(found, settings)
     return settings.model_copy(update=_decided(found, settings)), found
 
@@ -326,13 +323,13 @@ def _decided(found: Loaded | Found, given: DataSettings) -> dict[str, Any]:
     """Return the values that were chosen for the open settings of `Reading`."""
     if isinstance(found, Found):
         return found.contents.decided
-    reading = found.train.reading if isinstance(found.train, FilePart) else given.reading
+    reading = found.train.reading or given.reading
     return {name: value for name, value in reading if value != getattr(given, name)}
 
 
 def _fit(part: Part, settings: DataSettings, limit: int | None = None) -> Part:
     """Convert images in memory to the channels, size and number in the settings. Files are read that way."""
-    if isinstance(part, FilePart):
+    if not isinstance(part, ArrayPart):
         return part
     if limit is not None and limit < len(part):
         part = part.take(torch.arange(limit))
@@ -346,7 +343,7 @@ def _fit(part: Part, settings: DataSettings, limit: int | None = None) -> Part:
             images = torch.cat([torch.from_numpy(luma(chunk.numpy())) for chunk in images.split(_CHUNK)])
         images = images.expand(-1, settings.count, -1, -1).contiguous()
     if (size := settings.image_size) is not None and images.shape[2:] != (size, size):
-        square = legacy_square if settings.rules == 1 else resize_square
+        square = legacy_square if settings.options.legacy_resize else resize_square
         images = torch.cat([square(chunk, size) for chunk in images.split(_CHUNK)])
     return replace(part, images=images)
 
@@ -360,7 +357,7 @@ def _statistics(train: Part, loaded: Loaded) -> tuple[tuple[float, ...], tuple[f
     """Return mean and std per channel: the usual ones of a known set, ImageNet's for files, else computed."""
     if loaded.statistics is not None and len(loaded.statistics[0]) == train.channels:
         return loaded.statistics
-    if isinstance(train, FilePart):
+    if train.images is None:
         return for_channels(IMAGENET_MEAN, train.channels), for_channels(IMAGENET_STD, train.channels)
     counts = torch.zeros(train.channels, 256, dtype=torch.float64)
     for chunk in train.images.split(_CHUNK):

@@ -8,12 +8,13 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.data.sources.caches.file_checks import Checks, Ints, Store
-from stopgrad.data.sources.caches.resized_images import OnDisk, Shrunk, limit
+from stopgrad.data.sources.caches.file_checks import Checks, Ints
+from stopgrad.data.sources.caches.resized_images import Shrunk, limit
 from stopgrad.data.sources.decoding.choose_reading import Contents, settle
 from stopgrad.data.sources.parts import FilePart, Part, loaded_side
 from stopgrad.data.sources.settings import DataSettings, fit_of
 from stopgrad.data.sources.skipped import Skipped, summarise
+from stopgrad.data.sources.stores import Store
 from stopgrad.data.sources.tiles.recent import readers
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
@@ -159,7 +160,7 @@ def _files(
     )
     return FilePart(
         found.store, None if label is None else torch.from_numpy(label[rows]), settings.reading,
-        settings.image_size, torch.from_numpy(rows), legacy_resize=settings.rules == 1,
+        settings.image_size, torch.from_numpy(rows), legacy_resize=settings.options.legacy_resize,
         workers=workers, cache=cache, groups=groups, losses=found.contents.losses,
         fit=fit_of(settings),
     )  # fmt: skip
@@ -176,7 +177,7 @@ def _shape_in_memory(found: Found, rows: Ints, settings: DataSettings) -> tuple[
             height = width = side
     else:
         return None
-    memory = FIRST_MEMORY if settings.rules == 1 else TILES_MEMORY if settings.tile else MEMORY
+    memory = FIRST_MEMORY if settings.options.less_memory else TILES_MEMORY if settings.tile else MEMORY
     return (height, width) if len(rows) * settings.count * height * width <= memory else None
 
 
@@ -191,7 +192,12 @@ def _cache(found: Found, rows: Ints, settings: DataSettings) -> Shrunk | None:
     """Return the cache for local images that are shrunk, if they are large or do not fit into memory."""
     if isinstance(found.store, Tiles) and found.store.needs_order and limit():
         return _cache_of_tiles(found.store, rows, settings)
-    if not settings.image_size or settings.rules == 1 or not isinstance(found.store, OnDisk) or not limit():
+    if (
+        not settings.image_size
+        or settings.options.legacy_resize
+        or not found.store.location(0)
+        or not limit()
+    ):
         return None
     large = np.mean(found.checks.height[rows] * found.checks.width[rows]) >= LARGE
     if large or _shape_in_memory(found, rows, settings) is None:

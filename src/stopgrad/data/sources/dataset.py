@@ -6,7 +6,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources.parts import FilePart, Part, fixed_permutation
+from stopgrad.data.sources.parts import Part, fixed_permutation
 from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits.partition import Partition
 
@@ -70,8 +70,7 @@ class Dataset:
 
     def fill_cache(self) -> None:
         """Shrink images that are not in memory into the cache on disk. Call it in all processes at once."""
-        if isinstance(self.train, FilePart):
-            self.train.fill_cache()
+        self.train.fill_cache()
 
     def with_labelled(self, most: int | None) -> "Dataset":
         """Return the data set with at most ``most`` images in ``probe``, a fixed choice. None keeps all."""

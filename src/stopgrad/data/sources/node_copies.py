@@ -17,9 +17,9 @@ import numpy as np
 
 from stopgrad.data.sources.ahead import is_remote
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches.file_checks import Ints, Store, forget_shared
+from stopgrad.data.sources.caches.file_checks import Ints, forget_shared
 from stopgrad.data.sources.decoding.decode import printable
-from stopgrad.data.sources.stores import Files
+from stopgrad.data.sources.stores import Files, Store
 from stopgrad.data.sources.tiles.scan import paths_of
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
@@ -35,7 +35,7 @@ Gather = Callable[[Any], list[Any]]
 """Takes a value of this process, and returns that of each one."""
 
 
-def compare_copies(store: Store | None, rank: int, gather: Gather) -> None:
+def compare_copies(store: Store, rank: int, gather: Gather) -> None:
     """Raise `UsageError` in all processes if their files differ. All must call it together."""
     files = _files_of(store)
     probes = [files.open(row) for row in _spread(np.arange(len(files)), PROBES).tolist()]
@@ -110,12 +110,12 @@ def _refusal(reason: str) -> UsageError:
     return UsageError(f"the processes see different images: {reason}; give all nodes the same files")
 
 
-def _files_of(store: Store | None) -> Files:
+def _files_of(store: Store) -> Files:
     """Return the files on a disk that hold the images."""
     store = store.files if isinstance(store, Tiles) else store
     if is_remote(store):
         return Files(Path(), ())
-    return store if isinstance(store, Files) else Files(Path(), getattr(store, "archives", ()))
+    return store if isinstance(store, Files) else Files(Path(), store.archives)
 
 
 def _spread(rows: Ints, count: int) -> Ints:

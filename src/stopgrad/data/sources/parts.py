@@ -5,21 +5,25 @@ Shapes: N images, C channels, H W pixels.
 
 import copy
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import Any
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad.data.sources.ahead import Announced, Result, is_remote, read_ahead
-from stopgrad.data.sources.caches.file_checks import Store
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.caches.resized_images import Shrunk
 from stopgrad.data.sources.decoding.decode import (
     Pixels,
     Shrink,
+    Source,
     UnreadableImage,
     read_image,
     reading_of,
@@ -28,10 +32,13 @@ from stopgrad.data.sources.decoding.decode import (
 from stopgrad.data.sources.decoding.failures import (
     FileGone,
 )
+from stopgrad.data.sources.decoding.formats.arrays import from_array
 from stopgrad.data.sources.decoding.range_losses import RangeLosses
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.skipped import Skipped
+from stopgrad.data.sources.stores import Store, with_defaults
 from stopgrad.errors import UsageError
 from stopgrad.resize import Fit, Resize, legacy_square, resize_square
 
@@ -62,8 +69,68 @@ def held_out_count(count: int, capped: bool = True) -> int:
     return max(1, min(8, count // 4), min(HELD if capped else count, count // 10))
 
 
+class _Part(ABC):
+    """The protocol of `Part`. Its defaults suit images that need no decoding.
+
+    ``images`` is uint8 (N,C,H,W) if all are in memory, else None. For the other attributes see `FilePart`.
+    """
+
+    store: Store
+    images: Tensor | None
+    reading: Reading | None = None
+    losses: RangeLosses | None = None
+    workers: int | None = 0
+
+    @abstractmethod
+    def read(self, i: int, shrink: Shrink | None = None) -> Tensor:
+        """Return image ``i``, uint8 (C,H,W). ``shrink`` allows a smaller one, if that is faster."""
+
+    def __getitem__(self, i: int) -> Tensor:
+        return self.read(i)
+
+    def decode(self, i: int, shrink: Shrink | None = None) -> Pixels:
+        """Do `read`, but raise `UnreadableImage` instead of replacing the image."""
+        return self.read(i, shrink).numpy()
+
+    def row(self, i: int) -> int:
+        """Return the row of image ``i`` in the store."""
+        return i
+
+    def name(self, i: int) -> str:
+        """Return the id of an image."""
+        return self.store.name(self.row(i))
+
+    def files(self, i: int) -> list[str]:
+        """Return the files of an image; none if it is in memory, or shares its file with other images."""
+        path = self.store.path(self.row(i))
+        return self.reading.files_of(path) if path and self.reading else []
+
+    def positions(self, images: Ints) -> dict[str, NDArray[Any]]:
+        """Return `Store.positions` for some images."""
+        return self.store.positions(np.fromiter(map(self.row, images.tolist()), np.int64))
+
+    def map(self, work: Callable[[int], Result], images: Sequence[int], title: str) -> Iterator[Result]:
+        """Yield the result of ``work`` for some images, in parallel where that helps; see `shared_map`."""
+        if self.images is not None or self.is_stream:
+            return map(work, images)
+        return shared_map(work, images, title, self.workers)
+
+    @property
+    def is_stream(self) -> bool:
+        """Whether the images can only be read in their order."""
+        return self.store.near is not None
+
+    def read_ahead(self, images: Iterable[int]) -> AbstractContextManager[None]:
+        """Return a context in which these images are decoded, about in this order. It speeds up buckets."""
+        return nullcontext()
+
+    def announced(self, work: Callable[[int], Result]) -> Callable[[int], Result]:
+        """Mark work that reads one of these images, see `Announced`."""
+        return Announced(work, self.read_ahead) if is_remote(self.store) else work
+
+
 @dataclass(frozen=True, eq=False)
-class ArrayPart:
+class ArrayPart(_Part):
     """Images of one size in memory: ``images`` uint8 (N,C,H,W), ``labels`` int64 (N,) or None.
 
     ``damaged`` lists the images that were left out because they could not be decoded or differ in size.
@@ -79,26 +146,35 @@ class ArrayPart:
     def __len__(self) -> int:
         return len(self.images)
 
-    def __getitem__(self, i: int) -> Tensor:
-        return self.images[i]
-
     @property
     def channels(self) -> int:
         """The number of channels."""
         return self.images.shape[1]
 
     @property
+    def store(self) -> Store:  # type: ignore[override]
+        """The names and the pixels."""
+        return _Decoded(self)
+
+    @property
     def readable(self) -> Tensor:
         """Indices of the images that were not replaced, int64: all."""
         return torch.arange(len(self))
 
-    def read_ahead(self, images: Iterable[int]) -> AbstractContextManager[None]:
-        """Return a context that does nothing, see `FilePart.read_ahead`."""
-        return nullcontext()
+    @property
+    def replaced(self) -> Tensor:
+        """Indices of the images that are not `readable`: none."""
+        return torch.arange(0)
 
-    def announced(self, work: Callable[[int], Result]) -> Callable[[int], Result]:
-        """Return the work as it is, see `FilePart.announced`."""
-        return work
+    def mark_damaged(self, images: Tensor) -> None:
+        """Do nothing: damaged images were left out."""
+
+    def fill_cache(self) -> None:
+        """Do nothing: all images are decoded."""
+
+    def read(self, i: int, shrink: Shrink | None = None) -> Tensor:
+        """Return image ``i`` as it is."""
+        return self.images[i]
 
     def take(self, rows: Tensor) -> "ArrayPart":
         """Return a part with only the images ``rows`` (int64), in that order."""
@@ -107,6 +183,21 @@ class ArrayPart:
         return ArrayPart(
             self.images[rows], labels, [self.ids[i] for i in rows.tolist()], self.damaged, groups
         )
+
+
+@dataclass
+class _Decoded(Store):
+    part: ArrayPart
+    place = "images in memory"
+
+    def __len__(self) -> int:
+        return len(self.part)
+
+    def name(self, row: int) -> str:
+        return self.part.ids[row]
+
+    def open(self, row: int) -> Source:
+        return from_array(self.part.decode(row), "CYX")
 
 
 def hold_out(part: ArrayPart, capped: bool = True) -> tuple[ArrayPart, ArrayPart]:
@@ -123,7 +214,7 @@ def loaded_side(height: int, width: int, size: int | None, fit: Fit) -> int | No
     return size if size or fit == "crop" else min(max(height, width), LARGEST_SQUARE)
 
 
-class FilePart:
+class FilePart(_Part):
     """Images of any size, decoded on access.
 
     An image that cannot be decoded is replaced by the next one that can (with the same label, if there are
@@ -146,6 +237,9 @@ class FilePart:
         fit: how images are made square, see `loaded_side`.
     """
 
+    images: None = None
+    reading: Reading
+
     def __init__(
         self,
         store: Store,
@@ -161,6 +255,7 @@ class FilePart:
         losses: RangeLosses | None = None,
         fit: Fit = "crop",
     ) -> None:
+        store = with_defaults(store)
         self.cache, self.groups, self.fit = cache, groups, fit
         self.store, self.labels, self.reading, self.size = store, labels, reading_of(channels), size
         self.channels, self.legacy_resize, self.workers = self.reading.count, legacy_resize, workers
@@ -217,9 +312,6 @@ class FilePart:
         joined._rows = torch.cat([self._rows, other._rows])
         joined.labels, joined.groups = both(self.labels, other.labels), both(self.groups, other.groups)
         return joined
-
-    def __getitem__(self, i: int) -> Tensor:
-        return self.read(i)
 
     def read(self, i: int, shrink: Shrink | None = None) -> Tensor:
         """Return image ``i``, uint8 (C,H,W). Without a fixed ``size``, ``shrink`` allows a smaller image."""
@@ -281,10 +373,6 @@ class FilePart:
         """Return a context in which these images are decoded, about in this order. It speeds up buckets."""
         rows = (self.row(int(i)) for i in images)
         return read_ahead(self.store, (row for row in rows if self.cache is None or not self.cache.has(row)))
-
-    def announced(self, work: Callable[[int], Result]) -> Callable[[int], Result]:
-        """Mark work that reads one of these images, see `Announced`."""
-        return Announced(work, self.read_ahead) if is_remote(self.store) else work
 
     def decode(self, i: int, shrink: Shrink | None = None) -> Pixels:
         """Do `read`, but raise `UnreadableImage` instead of replacing the image."""

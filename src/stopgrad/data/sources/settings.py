@@ -1,11 +1,13 @@
 """Settings of the data set."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator
 
+from stopgrad.data.sources._versions import OPTIONS, Options
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import refuse_credentials
 from stopgrad.resize import Fit
@@ -147,6 +149,13 @@ class DataSettings(Reading):
     def rules_in_use(self) -> int:
         """``rules``, unless a setting needs later ones."""
         return max(self.rules, TABLE_RULES) if self.for_folders or self.held_out else self.rules
+
+    @property
+    def options(self) -> Options:
+        """What these rules do. Where a setting needs later ones, those find and divide the images."""
+        if self.rules >= TABLE_RULES or self.rules_in_use == self.rules:
+            return OPTIONS[self.rules]
+        return replace(OPTIONS[self.rules], legacy_suffixes=(), decodes_first=False)
 
     @property
     def reading(self) -> Reading:

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 from functools import cache, partial
 from importlib.metadata import distributions
 from pathlib import Path
-from typing import Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,7 +22,7 @@ from numpy.typing import NDArray
 from stopgrad.data.sources.ahead import announced, ends
 from stopgrad.data.sources.blobs import Columns, Texts
 from stopgrad.data.sources.caches.space import cache_folder
-from stopgrad.data.sources.decoding.decode import Header, Source, UnreadableImage, read_header
+from stopgrad.data.sources.decoding.decode import Header, UnreadableImage, read_header
 from stopgrad.data.sources.decoding.failures import (
     FileForbidden,
     FileGone,
@@ -31,6 +30,7 @@ from stopgrad.data.sources.decoding.failures import (
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
 from stopgrad.data.sources.sharing import is_helped, shared_map
+from stopgrad.data.sources.stores import Store
 from stopgrad.errors import ReadFailure, require
 from stopgrad.files import whole_file
 
@@ -45,35 +45,6 @@ _GONE, _FORBIDDEN = "not accessible: no such file", "not accessible: permission 
 
 Ints = NDArray[np.int64]
 _shared: set[tuple[str, str]] = set()
-
-
-class Store(Protocol):
-    """Encoded images by row. Any number of processes may read them, and get the store by pickle.
-
-    Two optional methods return bytes by which `embed` knows an image: ``stamp(row)`` changes with the image
-    and does not read it; ``content(row)`` stays the same when it moves. If images share files, the
-    attribute ``archives`` lists these.
-    """
-
-    @property
-    def place(self) -> str:
-        """Where the images are, for messages."""
-        ...
-
-    @property
-    def near(self) -> int | None:
-        """None if rows can be read in any order, else how many rows one can go back at no cost."""
-        ...
-
-    def __len__(self) -> int: ...
-
-    def name(self, row: int) -> str:
-        """Name by which users can find the image."""
-        ...
-
-    def open(self, row: int) -> Source:
-        """The path of the encoded image, its bytes, or a tile; `UnreadableImage` if the row has none."""
-        ...
 
 
 @dataclass(eq=False)

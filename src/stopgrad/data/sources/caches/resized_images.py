@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Protocol, runtime_checkable
 
 import numpy as np
 import torch
@@ -30,6 +29,7 @@ from stopgrad.data.sources.decoding.formats.raster import Pixels
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import processors
 from stopgrad.data.sources.storage import absolute, resolved, stamp_of
+from stopgrad.data.sources.stores import Store
 from stopgrad.files import whole_file
 from stopgrad.progress import phase
 from stopgrad.resize import Fit
@@ -43,26 +43,10 @@ PATIENCE = 300
 _KEY, _SUM = 8, 4
 
 
-@runtime_checkable
-class OnDisk(Protocol):
-    """A store whose images are in files."""
-
-    @property
-    def place(self) -> str:
-        """The path of the files."""
-        ...
-
-    def __len__(self) -> int: ...
-
-    def location(self, row: int) -> tuple[str, int]:
-        """Return the file of an image, and where it begins in there."""
-        ...
-
-
 class Shrunk:
     """The cached images of some ``rows`` of a store, read in one way and shrunk to ``size``."""
 
-    def __init__(self, store: OnDisk, rows: Ints, reading: Reading, size: int, fit: Fit = "crop") -> None:
+    def __init__(self, store: Store, rows: Ints, reading: Reading, size: int, fit: Fit = "crop") -> None:
         how = reading.but(channels=reading.count).model_dump_json()
         about = f"{VERSION} {decoders()} {torch.__version__} {resolved(store.place)} {how} {size}"
         about += "" if fit == "crop" else f" {fit}"
@@ -74,7 +58,7 @@ class Shrunk:
         self._seen: set[str] = set()
         # key, pack and offset of each row; a tensor, which worker processes share
         self._table = torch.full((len(store), 3), -1)
-        keys = np.fromiter((_key(*store.location(row), reading) for row in rows.tolist()), np.int64)
+        keys = np.fromiter((_key(store.location(row), reading) for row in rows.tolist()), np.int64)
         self._table.numpy()[rows, 0] = keys
         self._rows, self._keys = torch.from_numpy(rows[np.argsort(keys)]), torch.from_numpy(np.sort(keys))
         self._find_packs()
@@ -189,7 +173,9 @@ class Shrunk:
             lacking -= size
 
 
-def _key(path: str, offset: int, reading: Reading) -> int:
+def _key(location: tuple[str, int] | None, reading: Reading) -> int:
+    assert location is not None
+    path, offset = location
     about = f"{absolute(path)}\0{offset}"
     with suppress(OSError):
         # copying can keep the time of modification, but not that of change

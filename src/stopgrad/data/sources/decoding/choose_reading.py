@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from stopgrad.data.sources.ahead import announced
-from stopgrad.data.sources.caches.file_checks import Checks, Ints, Store
+from stopgrad.data.sources.caches.file_checks import Checks, Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, open_raster
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR
 from stopgrad.data.sources.decoding.formats.raster import DOUBTFUL, Form, opacity
@@ -20,7 +20,8 @@ from stopgrad.data.sources.decoding.ranges import Floats, common_range, customar
 from stopgrad.data.sources.decoding.reading import MOST_BANDS, Range, Reading, Spans
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.stores import Store
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import UsageError
 
@@ -58,10 +59,10 @@ def settle(store: Store, checks: Checks, rows: Ints, settings: DataSettings) -> 
     files, reading = _Files(store, checks, rows, settings.workers), settings.reading
     if not len(rows):
         return Contents()
-    if reading.decoder == 1:
+    if reading.pillow_only:
         return Contents(unfit=files.unknown_to_pillow(), says="read as by versions before 0.3")
     unfit = files.drop_tables()
-    if settings.rules >= RULES:
+    if settings.options.volumes:
         reading = files.with_slices(reading)
     reading = files.with_channels(reading)
     unfit |= files.drop_unfit(reading)
@@ -220,7 +221,7 @@ class _Files:
             for row in rows.tolist():
                 if form != COLOUR or self.store.name(row).lower().endswith((".tif", ".tiff", ".npy", ".dcm")):
                     try:
-                        inspect_image(self.store.open(row), decoder=1)
+                        inspect_image(self.store.open(row), pillow_only=True)
                     except UnreadableImage as error:
                         unfit[row] = f"{error} (with data.decoder=1, as in runs before version 0.3)"
         return unfit

@@ -146,7 +146,7 @@ def read_image(
         encoded, size = small
         if (shrink is None or shrink(*size) == 1) and (native := _native_jpeg(encoded)) is not None:
             return native
-    with _opened(source, reading.decoder) as (file, image):
+    with _opened(source, reading.pillow_only) as (file, image):
         if isinstance(image, Raster):
             return image.pixels(reading, on_loss)
         if image.format in JPEG:
@@ -163,7 +163,7 @@ def read_image(
 def to_pixels(image: "Image", channels: int | Reading, on_loss: OnLoss | None = None) -> Pixels:
     """Convert an open Pillow image to uint8 (C, H, W); `ValueError` if it has too few bands."""
     reading = reading_of(channels)
-    if reading.decoder > 1:
+    if not reading.pillow_only:
         mend_ppm(image)
         if reading.bands or reading.spectral or form_of(image).type:
             return from_pillow(image).pixels(reading, on_loss)
@@ -175,7 +175,7 @@ def check_image(source: str | IO[bytes]) -> tuple[int, int]:
     return inspect_image(source)[:2]
 
 
-def inspect_image(source: Source, decoder: int = 2) -> tuple[int, int, Form]:
+def inspect_image(source: Source, pillow_only: bool = False) -> tuple[int, int, Form]:
     """Check that a file is a complete image, by its start and its end. Return height, width and form.
 
     It is decoded only if these are not enough. Damage in the middle of a file is found when it is read.
@@ -183,16 +183,16 @@ def inspect_image(source: Source, decoder: int = 2) -> tuple[int, int, Form]:
     Raises:
         UnreadableImage: as ``read_image``.
     """
-    return read_header(source, decoder)[:3]
+    return read_header(source, pillow_only)[:3]
 
 
-def read_header(source: Source, decoder: int = 2) -> Header:
+def read_header(source: Source, pillow_only: bool = False) -> Header:
     """Do `inspect_image`, and also return `Raster.groups`."""
     if isinstance(source, Raster):
         return source.height, source.width, source.form, source.groups
     if (small := _small_jpeg(source)) is not None:
         return *small[1], COLOUR, ()
-    with _opened(source, decoder) as (file, image):
+    with _opened(source, pillow_only) as (file, image):
         if isinstance(image, Raster):
             return image.height, image.width, image.form, image.groups
         form = form_of(image)
@@ -234,7 +234,9 @@ def decoding(source: Source) -> Iterator[None]:
 
 
 @contextmanager
-def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[bytes], "Image | Raster"]]:
+def _opened(
+    source: str | IO[bytes], pillow_only: bool = False
+) -> Iterator[tuple[IO[bytes], "Image | Raster"]]:
     """Open an image and yield its file and the image. Exceptions become those of `read_image`."""
     images, head, values = pillow(), b"", _UNKNOWN_SIZE
     try:
@@ -242,7 +244,7 @@ def _opened(source: str | IO[bytes], decoder: int = 2) -> Iterator[tuple[IO[byte
             if not (head := file.read(dicom.HEAD)):
                 raise ValueError("empty file")
             file.seek(0)
-            if decoder > 1 and (raster := _raster(file, head, stack)) is not None:
+            if not pillow_only and (raster := _raster(file, head, stack)) is not None:
                 values = raster.height * raster.width * raster.form.bands
                 yield file, raster
                 return

@@ -89,9 +89,14 @@ class Reading(Frozen):
             raise ValueError(f"{len(self.bands)} bands do not give {self.count} channels; remove channels")
         newer = self.bands or self.range not in (None, "image") or self.nodata is not None
         newer = newer or bool(self.channel_files) or self.bands_are_slices
-        if self.decoder == 1 and (newer or self.stack != "auto" or self.count not in (1, 3)):
+        if self.pillow_only and (newer or self.stack != "auto" or self.count not in (1, 3)):
             raise ValueError("decoder 1 reads only grey and colour at a fixed scale; set data.decoder=2")
         return self
+
+    @property
+    def pillow_only(self) -> bool:
+        """Whether Pillow reads all files, at a fixed scale and one by one; see ``decoder``."""
+        return self.decoder == 1
 
     @property
     def count(self) -> int:

@@ -12,7 +12,7 @@ import numpy as np
 
 from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches.file_checks import Ints, Store
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.channel_names import without_channel
 from stopgrad.data.sources.decoding.decode import ADDED_SUFFIXES, printable, suffix_of
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
@@ -30,11 +30,12 @@ from stopgrad.data.sources.labels.folder_layout import (
 from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF, LabelTable, read_tables
 from stopgrad.data.sources.labels.tile_labels import table_for_tiles
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
-from stopgrad.data.sources.settings import NONE, RULES, TABLE_RULES, DataSettings
+from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.data.sources.storage import exists, place_of
+from stopgrad.data.sources.stores import Store
 from stopgrad.data.sources.tiles.cutting import cut, suggested_tiles, with_large_scenes
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.data.sources.tiles.store import Tiles
@@ -55,9 +56,9 @@ def find_folder(settings: DataSettings) -> Found:
     """
     if settings.dir is None:
         raise UsageError("data folder: needs --data-dir, the folder with your images")
-    if settings.rules_in_use < TABLE_RULES:
+    if settings.options.legacy_suffixes:
         return legacy_rules.read_folder(
-            index_folder(place_of(settings.dir), settings.workers, every=True), settings.rules
+            index_folder(place_of(settings.dir), settings.workers, every=True), settings.options
         )
     index = index_folder(place_of(settings.dir), settings.workers)
     index = with_joined_channels(with_large_scenes(index) if settings.tile else index, settings)
@@ -147,14 +148,14 @@ def _same_classes(layout: Layout, members: Mapping[Folder, Iterable[int]], table
 def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:
     """Return the readable images that are neither excluded nor masks, what was left out, and notes."""
     patterns = {text: _matcher(text) for text in settings.exclude}
-    excluded = dict.fromkeys(patterns, 0)
+    excluded, added_formats = dict.fromkeys(patterns, 0), settings.options.added_formats
     by_path: dict[str, dict[str, int]] = defaultdict(dict)
     for row, (path, height) in enumerate(zip(index.store.paths, index.checks.height.tolist(), strict=True)):
         if patterns and (
             hit := next((text for text, one in patterns.items() if one.match(composed(path))), None)
         ):
             excluded[hit] += 1
-        elif height > 0 and (settings.rules >= RULES or suffix_of(path) not in ADDED_SUFFIXES):
+        elif height > 0 and (added_formats or suffix_of(path) not in ADDED_SUFFIXES):
             above, _, name = path.rpartition("/")
             by_path[above][name] = row
     images = {tuple(path.split("/")) if path else (): own for path, own in by_path.items()}
@@ -165,7 +166,7 @@ def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped]
         for folder, own in list(images.items()):
             if top := next((folder[:n] for n in range(len(folder) + 1) if folder[:n] in tops), None):
                 masks[f"in {top[-1]}/"] += images.pop(folder)
-            elif names := sorted(mask_files(own, outputs=settings.rules >= RULES)):
+            elif names := sorted(mask_files(own, outputs=settings.options.output_masks)):
                 masks[""] += names
                 for name in names:
                     del own[name]

@@ -17,6 +17,7 @@ import io
 import logging
 import os
 from collections.abc import Iterator, Mapping
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -35,7 +36,7 @@ from stopgrad.data.sources.decoding.failures import (
 from stopgrad.data.sources.parts import FilePart, held_out_count
 from stopgrad.data.sources.settings import DataSettings, fit_of
 from stopgrad.data.sources.skipped import Skipped
-from stopgrad.data.sources.stores import Held
+from stopgrad.data.sources.stores import Held, Store
 from stopgrad.errors import UsageError, require, unknown
 
 log = logging.getLogger(__name__)
@@ -143,10 +144,8 @@ def _fetched(url: str) -> io.BytesIO:
 # ---- rows in any order
 
 
-class Splits:
+class Splits(Store):
     """Store that joins the splits of a data set, one after the other."""
-
-    near = None
 
     def __init__(self, place: str, splits: Mapping[str, Any], column: str) -> None:
         library = require("datasets", "data")
@@ -241,7 +240,7 @@ def _labels(place: str, splits: list[Any], column: str | None) -> tuple[Ints, li
 # ---- rows in fixed order
 
 
-class Stream:
+class Stream(Store):
     """Store for rows that can only be read one after the other. Read them nearly in order.
 
     Each process reads the whole stream and keeps the last ``NEAR`` encoded images. To get an older row, it
@@ -333,29 +332,16 @@ def _load_stream(place: str, splits: dict[str, tuple[str, Any]], settings: DataS
     many = min(x for x in (None if length is None else length - start, settings.limit) if x is not None)
     if many < FEWEST:
         raise UsageError(f"data hf: {place}: only {many} images to train on, at least {FEWEST} are needed")
-    channels, size = _settled(held["probe"], settings).reading, settings.image_size
-    held = {
-        name: FilePart(
-            part.store,
-            part.labels,
-            channels,
-            size,
-            legacy_resize=settings.rules == 1,
-            workers=part.workers,
-            fit=fit_of(settings),
-        )
-        for name, part in held.items()
-    }
-    only = _undecoded(train, [column])
-    stream = FilePart(
-        Stream(place, only, column, start, many),
-        None,
-        channels,
-        size,
-        legacy_resize=settings.rules == 1,
+    files = partial(
+        FilePart,
+        channels=_settled(held["probe"], settings).reading,
+        size=settings.image_size,
+        legacy_resize=settings.options.legacy_resize,
         workers=settings.workers,
         fit=fit_of(settings),
     )
+    held = {name: files(part.store, part.labels) for name, part in held.items()}
+    stream = files(Stream(place, _undecoded(train, [column]), column, start, many), None)
     labelled = names is not None and all(part.labels is not None for part in held.values())
     classes, bank = (tuple(names), held["probe"]) if labelled and names else (None, None)
     return Loaded(stream, held["val"], held["test"], classes, tuple(skipped), bank)

@@ -39,10 +39,11 @@ from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
 from stopgrad.data.sources.finding.bucket_shards import find_bucket_shards
-from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.storage import Url, absolute, open_file, place_of, resolved, stamp_of
+from stopgrad.data.sources.stores import Store
 from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError, require
 
 log = logging.getLogger(__name__)
@@ -126,10 +127,8 @@ class _Shard:
     stamp: bytes = b""  # size, times and path of the file before it was listed
 
 
-class Shards:
+class Shards(Store):
     """Store of the images in tar files. Each is read directly, without reading what comes before it."""
-
-    near = None
 
     def __init__(self, place: str, shards: Sequence[_Shard], listing: Listing | None = None) -> None:
         self.place, self.listing = place, listing
@@ -325,7 +324,7 @@ def _label(content: bytes, key: str) -> str:
 
 def _image_of(sample: _Sample, settings: DataSettings) -> tuple[str, int, int]:
     """Name, offset and size of the sample's image; offset -1 if it has none."""
-    known = SUFFIXES if settings.rules >= RULES else SUFFIXES - ADDED_SUFFIXES
+    known = SUFFIXES if settings.options.added_formats else SUFFIXES - ADDED_SUFFIXES
     # An array beside a picture is usually its vector or its mask. Newer formats come last, so that a sample
     # gives the image that it gave in earlier releases.
     for own in sorted(sample.members, key=lambda own: (f".{own}" in ADDED_SUFFIXES, own == "npy")):

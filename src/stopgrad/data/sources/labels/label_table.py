@@ -25,7 +25,7 @@ from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, 
 from stopgrad.data.sources.labels.table_columns import Unusable, find_columns, find_header, meanings, same
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.labels.workbook import read_sheets
-from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.storage import Place, exists, relative
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import ReadFailure, UsageError
@@ -89,7 +89,7 @@ def read_tables(
             table.notes.append(f"the table's column of {role}s is empty")
         elif role in table.columns:
             table.columns[role] = _one_spelling(role, table.columns[role], table.notes)
-    if "label" in table.columns and (settings.rules >= RULES or settings.label_kind != "auto"):
+    if "label" in table.columns and (settings.options.label_kinds or settings.label_kind != "auto"):
         try:
             _take_measurements(table, settings.label_kind)
         except UsageError as error:
@@ -199,7 +199,7 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
     pixels = zip(values.pop("x", []), values.pop("y", []), strict=True)
     names, folders = values.pop("image"), values.pop("folder", [])
     if folders and (
-        (columns.names_folders and settings.rules >= RULES) or any(map(files.is_ambiguous, names))
+        (columns.names_folders and settings.options.more_columns) or any(map(files.is_ambiguous, names))
     ):
         names = [f"{folder}/{name}" if folder else name for folder, name in zip(folders, names, strict=True)]
     try:

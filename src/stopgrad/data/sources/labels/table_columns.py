@@ -9,7 +9,7 @@ from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.spreadsheet import Row
 from stopgrad.data.sources.labels.usual_names import GROUPS, SPLITS, UNLABELLED, some, splits_among
-from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.tiles.grid import parsed, tile_name
 from stopgrad.errors import UsageError
 
@@ -283,7 +283,7 @@ class _Search(Columns):
         }
         # is_valid as the only other column is a label
         has_labels = "label" in self.places or len(self.free()) > len(flags)
-        if flags and self.settings.rules >= RULES and (has_labels or set(flags.values()) != {"val"}):
+        if flags and self.settings.options.more_columns and (has_labels or set(flags.values()) != {"val"}):
             self.marks["split"] = flags
             self.notes.append(f"splits are from {some(self.titles[at] for at in flags)}")
 
@@ -316,7 +316,7 @@ class _Search(Columns):
         """Find the labels if no column has a usual heading."""
         if "label" in self.places:
             return
-        asked, is_new = self.settings.labels is not None, self.settings.rules >= RULES
+        asked, is_new = self.settings.labels is not None, self.settings.options.more_columns
         left = (self.left() or self.free()) if is_new else self.free()
         if is_new and "choice" in self.keys:  # Label Studio's name for it
             left = [self.keys.index("choice")]

@@ -18,13 +18,10 @@ from numpy.typing import NDArray
 
 from stopgrad.data.sources.assemble import FEWEST, Found
 from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.decoding.decode import printable
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.parts import HELD, fixed_permutation, held_out_count
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition, split_by_row
-from stopgrad.data.sources.stores import Files
-from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 TRAIN, VAL, TEST, UNUSED = range(4)
@@ -109,15 +106,12 @@ def _divide(found: Found, settings: DataSettings, kept: Split | None, labelled: 
     if labelled:
         notes += _drop_unknown(found, split)
     pool = split == TRAIN
-    by_position = not isinstance(found.store, Files | Tiles) and found.group is None
+    by_position = not found.store.grows and found.group is None
     if by_position and usable[pool].all() and kept is None and not settings.held_out:
         return partition_of(
             found, by_permutation(_rows(split), held_out_count(int(pool.sum()))), labelled, notes
         )
-    store = found.store
-    own, order = _lots(
-        map(printable, store.paths) if isinstance(store, Files) else map(store.name, range(count))
-    )
+    own, order = _lots(map(found.store.name, range(count)))
     lots = np.concatenate([own, _lots(found.group_names)[0]])[unit]
     missing = [part for part in (TEST, VAL) if not (split == part).any()]
     free = pool

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from stopgrad.data.sources._versions import Options
 from stopgrad.data.sources.ahead import announced
 from stopgrad.data.sources.assemble import PART_NAMES, Found, grouped
 from stopgrad.data.sources.caches.file_checks import read_cache, write_cache
@@ -18,16 +19,12 @@ from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits.holdout import by_permutation, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, UNUSED, Partition
 from stopgrad.data.sources.storage import resolved, stamp_of
-from stopgrad.data.sources.stores import Files
-
-_FIRST = {".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp"}
-_SUFFIXES = {1: _FIRST, 2: _FIRST | {".avif", ".gif", ".heic", ".heif", ".hif"}}
 
 
-def read_folder(index: Index, rules: int) -> Found:
+def read_folder(index: Index, options: Options) -> Found:
     """Take the top folders for parts if all are named so, and the folders below the parts for classes."""
     paths = list(index.store.paths)
-    known = np.array([os.path.splitext(path)[1].lower() in _SUFFIXES[rules] for path in paths], bool)
+    known = np.array([os.path.splitext(path)[1].lower() in options.legacy_suffixes for path in paths], bool)
     rows = index.checks.readable[known[index.checks.readable]]
     folders = [paths[row].split("/")[:-1] for row in rows.tolist()]
     tops = [folder[0].lower() if folder else "" for folder in folders]
@@ -53,7 +50,7 @@ def without_damaged(found: Found, settings: DataSettings) -> Found:
 
     key, state = str(resolved(store.place)), hashlib.sha256()
     for row in rows:
-        changed = stamp_of(store.open(row)).modified if isinstance(store, Files) else None
+        changed = stamp_of(path).modified if (path := store.path(row)) else None
         state.update(repr((row, store.name(row), changed)).encode())
     known = read_cache("damaged", key)
     if str(known.get("state")) != state.hexdigest():
@@ -69,7 +66,7 @@ def without_damaged(found: Found, settings: DataSettings) -> Found:
     )
 
 
-def divide(found: Found, rules: int) -> Partition:
+def divide(found: Found, options: Options) -> Partition:
     """Use labels only if all training images have one, and a part only if it is labelled like them."""
     rows, notes = {**found.rows, UNUSED: found.rows["train"][:0]}, []
     classes = np.unique(found.label[rows["train"]])
@@ -80,5 +77,5 @@ def divide(found: Found, rules: int) -> Partition:
             rows[UNUSED], rows[name] = np.concatenate([rows[UNUSED], rows[name]]), rows[name][:0]
     if not labelled:
         found = replace(found, label=np.full_like(found.label, -1))
-    count = held_out_count(len(rows["train"]), capped=rules != 1)
+    count = held_out_count(len(rows["train"]), capped=options.capped_holdout)
     return partition_of(found, by_permutation(rows, count), labelled, notes)

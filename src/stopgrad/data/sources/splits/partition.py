@@ -7,8 +7,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad.data.sources.caches.file_checks import Ints, Store
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.range_losses import RangeLosses
+from stopgrad.data.sources.stores import Store
 
 PARTS = ("train", "val", "test")
 UNUSED = "unused"

@@ -10,7 +10,7 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS, hashed
 from stopgrad.data.sources.labels.folder_layout import FEWEST_GROUPS
 from stopgrad.data.sources.labels.usual_names import counted
-from stopgrad.data.sources.settings import RULES, DataSettings
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.splits.partition import PARTS, split_by_row
 from stopgrad.errors import UsageError
 
@@ -24,7 +24,7 @@ def with_patients(found: Found, settings: DataSettings) -> Found:
         if not keys.any():
             raise UsageError(f"data.group={settings.group}: no table has this column, and no file this tag")
         return _grouped(found, keys)
-    if settings.group is not None or settings.rules < RULES or not found.checks.groups.any():
+    if settings.group is not None or not settings.options.patients or not found.checks.groups.any():
         return found
     split = split_by_row(found.rows, len(found.store))
     patient = np.where(split >= 0, found.checks.groups[:, 0], 0)

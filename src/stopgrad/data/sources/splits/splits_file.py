@@ -1,41 +1,30 @@
 """``splits.json``: which image a run has in which split. Later commands on the same images follow it."""
 
 import json
-import os
 import unicodedata
-import zlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 
 import numpy as np
 
-from stopgrad.data.sources.ahead import announced
 from stopgrad.data.sources.assemble import Found
-from stopgrad.data.sources.caches.file_checks import Ints, Store
-from stopgrad.data.sources.decoding.failures import (
-    raise_if_machine,
-)
+from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
-from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.splits.holdout import TRAIN, UNUSED, Split, partition_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, Partition, split_by_row
-from stopgrad.data.sources.storage import Place, in_bucket, open_file
-from stopgrad.data.sources.stores import Files
+from stopgrad.data.sources.storage import Place, in_bucket
+from stopgrad.data.sources.stores import checksum_of
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.sources.tiles.scan import digest_at
-from stopgrad.data.sources.tiles.store import Tiles
-from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError
+from stopgrad.errors import UsageError
 from stopgrad.files import write_text
 from stopgrad.stored.formats import SPLITS
 
-CHECKED = 2**16
-"""Number of bytes from the middle of a file that its checksum covers, besides its size."""
 _COMPARED = 32
 
 
@@ -133,7 +122,7 @@ class Kept:
         """Return the partition that the run began with; `UsageError` names what makes this impossible."""
         (changed, new), rows = self.changes(found), self.rows_in(found)
         other = np.zeros(len(rows), bool)
-        other[rows >= 0] = checksums(found.store, rows[rows >= 0], workers) != self.checksums[rows >= 0]
+        other[rows >= 0] = found.store.checksums(rows[rows >= 0], workers) != self.checksums[rows >= 0]
         if changed := [*changed, *self._told("with other content", other)]:
             raise UsageError(
                 f"--resume: {found.store.place} has changed: {', '.join([*changed, *new])}; undo this, or "
@@ -169,7 +158,7 @@ def keep_splits(path: Path, partition: Partition | None, workers: int | None = N
             "id": [partition.store.name(row) for row in rows.tolist()],
             "split": [name for name, own in partition.rows.items() for _ in range(len(own))],
             "label": [names[label] for label in partition.label[rows].tolist()],
-            "checksum": checksums(partition.store, rows, workers).tolist(),
+            "checksum": partition.store.checksums(rows, workers).tolist(),
         },
     }
     write_text(path, json.dumps(SPLITS.stamped(content)) + "\n")
@@ -192,53 +181,8 @@ def following(kept: Kept | None, exactly: bool = False) -> Iterator[None]:
         followed.reset(token)
 
 
-def checksums(store: Store, rows: Ints, workers: int | None) -> Ints:
-    """Return the checksums of files or tiles. Those of other images are 0: they would have to be read."""
-    if isinstance(store, Tiles):
-        return store.digests[rows]
-    if not isinstance(store, Files):
-        return np.zeros(len(rows), np.int64)
-    sums = shared_map(
-        announced(partial(_of_row, store), store, _middle), rows.tolist(), "Computing checksums", workers
-    )
-    return np.fromiter(sums, np.int64)
-
-
 def _of_id(root: Place, name: str, reading: Reading | None) -> int:
     if (tile := parsed(name)) is None:
-        return _of_image(root / name, reading)
+        return checksum_of(root / name, reading)
     path = str(root / tile[0])
     return digest_at(reading.files_of(path) if reading else [path], *tile[1:])
-
-
-def _of_row(store: Files, row: int) -> int:
-    if (checksum := _of_image(store.open(row), store.reading)) < 0:
-        raise ReadFailure(f"cannot read {store.open(row)} any more; has it been moved?")
-    return checksum
-
-
-def _of_image(path: str | Place, reading: Reading | None) -> int:
-    files = reading.files_of(str(path)) if reading else [str(path)]
-    sums = [_checksum(type(path)(file)) for file in files]  # a `Url` does not rely on an earlier listing
-    return -1 if min(sums) < 0 else sum(place * own for place, own in enumerate(sums, 1))
-
-
-def _middle(size: int) -> list[tuple[int, int]]:
-    """Return the range that the checksum of a file covers."""
-    start = max(0, size - CHECKED) // 2
-    return [(start, start + CHECKED)]
-
-
-def _checksum(path: str | Place) -> int:
-    """Return -1 for a file that is missing or forbidden; `ReadFailure` if its disk fails."""
-    try:
-        with open_file(path) as file:
-            size = file.seek(0, os.SEEK_END)
-            file.seek(_middle(size)[0][0])
-            return zlib.crc32(file.read(CHECKED), size % 2**32)
-    except (FileGone, FileForbidden):
-        return -1
-    except OSError as error:
-        if not isinstance(error, FileNotFoundError | NotADirectoryError | PermissionError):
-            raise_if_machine(error, path)
-        return -1

@@ -72,7 +72,7 @@ def load_cifar(cifar: Cifar, settings: DataSettings) -> Loaded:
         classes = tuple(_text(name) for name in pickles[cifar.meta][cifar.names])
         train = _part("train", [pickles[name] for name in cifar.train], cifar.labels, len(classes))
         test = _part("test", [pickles[cifar.test]], cifar.labels, len(classes))
-    train, val = hold_out(train, capped=settings.rules != 1)
+    train, val = hold_out(train, capped=settings.options.capped_holdout)
     return Loaded(train, val, test, classes, statistics=cifar.statistics)
 
 

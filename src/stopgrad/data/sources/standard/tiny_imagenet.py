@@ -36,7 +36,7 @@ def load_tiny_imagenet(settings: DataSettings) -> Loaded:
         test = _annotated_images(read, names, wnids)
         order, count = (
             fixed_permutation(len(train)).tolist(),
-            held_out_count(len(train), capped=settings.rules != 1),
+            held_out_count(len(train), capped=settings.options.capped_holdout),
         )
         chosen = {
             "train": [train[i] for i in order[count:]][: settings.limit],

@@ -69,7 +69,7 @@ def cut(index: Index, rows: Ints, settings: DataSettings) -> tuple[Tiles, Checks
     """
     assert settings.tile is not None
     files, size = index.store, settings.tile
-    if settings.decoder == 1 and (index.checks.forms[rows] != COLOUR).any():
+    if settings.pillow_only and (index.checks.forms[rows] != COLOUR).any():
         raise UsageError(
             "--tile: a run from before version 0.3 (data.decoder=1) takes only 8-bit colour scenes"
         )

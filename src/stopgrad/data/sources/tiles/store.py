@@ -8,8 +8,7 @@ from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.formats.raster import Form, Raster
-from stopgrad.data.sources.parts import FilePart, Part
-from stopgrad.data.sources.stores import Files
+from stopgrad.data.sources.stores import Files, Store
 from stopgrad.data.sources.tiles import recent
 from stopgrad.data.sources.tiles.grid import corners, tile_name
 from stopgrad.data.sources.tiles.scan import Scan, digest_at, paths_of
@@ -17,7 +16,7 @@ from stopgrad.data.sources.tiles.scene import Scene, version_of
 from stopgrad.errors import ReadFailure
 
 
-class Tiles:
+class Tiles(Store):
     """N tiles, scene by scene and row by row.
 
     Args:
@@ -33,7 +32,7 @@ class Tiles:
         needs_order: whether reading tiles at random would decode the same scenes again and again.
     """
 
-    near = None
+    grows = True
 
     def __init__(
         self, files: Files, size: int, scans: Mapping[int, Scan], kept: Mapping[int, NDArray[np.bool_]]
@@ -73,6 +72,10 @@ class Tiles:
         """Return the file of a tile, and a number that no other tile of this file has."""
         return self.files.open(self.scene[row]), self.size << 64 | int(self.y[row]) << 32 | int(self.x[row])
 
+    def checksums(self, rows: Ints, workers: int | None) -> Ints:
+        """Return the hashes of the tiles' values."""
+        return self.digests[rows]
+
     def rows_of(self, scene: int) -> range:
         """Return the tiles of a row of ``files``."""
         return range(*self.scene.searchsorted([scene, scene + 1]))
@@ -83,18 +86,6 @@ class Tiles:
         names = np.array([self.files.name(scene) for scene in scenes], object)
         height, width = np.minimum(self.sides[self.scene[rows]], self.size).T
         return {"file": names[which], "x": self.x[rows], "y": self.y[rows], "width": width, "height": height}
-
-
-def tiles_of(part: Part) -> Tiles | None:
-    """Return the store of a part, if its images are tiles that are decoded on access."""
-    return part.store if isinstance(part, FilePart) and isinstance(part.store, Tiles) else None
-
-
-def positions_of(part: Part, images: Ints) -> dict[str, NDArray[Any]]:
-    """Return `Tiles.positions` for some images of a part; no columns if they are not tiles."""
-    if not isinstance(part, FilePart) or (tiles := tiles_of(part)) is None:
-        return {}
-    return tiles.positions(np.fromiter(map(part.row, images.tolist()), np.int64))
 
 
 def _bytes(scan: Scan) -> int:
