@@ -5,7 +5,6 @@ Shapes: N training images, M test images, D features of all layers, P width of t
 
 from pathlib import Path
 from time import monotonic
-from types import SimpleNamespace
 from typing import NamedTuple
 
 import torch
@@ -13,9 +12,8 @@ from torch import Tensor
 
 from stopgrad.adaptation.choice import usual
 from stopgrad.adaptation.features import Cache
-from stopgrad.adaptation.head import Head, Pairing, Sample
+from stopgrad.adaptation.head import Head, Layout, Pairing, Sample
 from stopgrad.adaptation.inputs import Inputs
-from stopgrad.adaptation.joining import joined
 from stopgrad.adaptation.rule import Mixture
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.evaluation.passes import drawn
@@ -51,7 +49,7 @@ class Cached(NamedTuple):
     def sample(self) -> Sample:
         """Return the training images as the solver takes them. It needs only the shapes of the networks."""
         sources = [
-            SimpleNamespace(family=family, name=SimpleNamespace(layers=layers, size=SIZE), widths=widths.copy)
+            Layout(family, SIZE, dict(zip(layers, widths, strict=True)))
             for family, layers, widths in self.layout
         ]
         return Sample(
@@ -74,15 +72,6 @@ def solved(sample: Sample, layers: Mixture = "mixed", source: int | None = None)
     reduced = sample.reduced(candidate)
     moments = Pairing(reduced, candidate.views).moments
     return reduced.head.then(moments.solve(candidate.ridge, candidate.power, SETTINGS.width))
-
-
-def with_published(sample: Sample, head: Head) -> Head:
-    """Return the head that a run without labels ends with, from the `solved` one."""
-    published = sample.features[:, :1, sample.own]
-    top = joined(
-        head(sample.features[:, 0]), published, sample.published_share(), SETTINGS.width, sample.small
-    )
-    return head.beside(sample.unchanged()).then(top)
 
 
 def _computed(folder: Path, work: Path) -> tuple:

@@ -7,8 +7,9 @@ from sklearn.linear_model import RidgeClassifierCV
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from benchmarks.adapt.cached import SETTINGS, Cached, solved, with_published
+from benchmarks.adapt.cached import SETTINGS, Cached, solved
 from benchmarks.adapt.sets import Vectors, scores
+from stopgrad.adaptation._solving import fit_head
 from stopgrad.adaptation.choice import usual
 from stopgrad.adaptation.fast import cheapest
 from stopgrad.adaptation.head import Head
@@ -30,7 +31,7 @@ def scored(own: Cached) -> Iterator[tuple[str, dict[str, Any]]]:
         return head(train.features[:, 0]), head(test.features[:, 0])
 
     alone, share = solved(sample), sample.published_share()
-    full = with_published(sample, alone)
+    full = fit_head(sample, SETTINGS).head
     fast, tried = cheapest(sample, full, share)
     matrix = fit_labels(vectors(full)[0], train.labels, train.groups).matrix
     yield "download", judged(train.download, test.download)

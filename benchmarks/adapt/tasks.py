@@ -39,7 +39,7 @@ def derived(own: Cached, other: Cached, seed: int) -> Iterator[tuple[str, Cached
 def judged(task: Cached) -> dict[str, Any]:
     """Return the rule's statistics, and the scores of the download, the rule and other shares."""
     sample = task.sample()
-    vectors, published = solved(sample)(sample.features[:, 0]), sample.features[:, :1, sample.own]
+    vectors, published = solved(sample)(sample.features[:, 0]), sample.features[:, :1, sample.frozen]
 
     def at(share: float) -> list[float]:
         head = joined(vectors, published, share, SETTINGS.width, sample.small)

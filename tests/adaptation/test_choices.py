@@ -1,14 +1,13 @@
 """The rule, the cross-validation and the plan, on inputs whose right answer is known."""
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 import torch
 
 from stopgrad.adaptation import rule
 from stopgrad.adaptation.choice import choose, usual
-from stopgrad.adaptation.head import Sample
+from stopgrad.adaptation.head import Layout, Sample
 from stopgrad.adaptation.plan import Overhead, Plan
 from stopgrad.adaptation.sources import Found, find_sources, fit_patches, look
 from stopgrad.config.adapt import AdaptSettings, SourceSettings
@@ -16,7 +15,6 @@ from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.cross_validation import cross_validated
 from stopgrad.evaluation.passes import Passes
 from stopgrad.evaluation.published import Published
-from stopgrad.networks.adapted import SourceName
 from stopgrad.networks.encoders import EncoderSettings
 
 
@@ -63,7 +61,7 @@ def chosen(useful, flipped=False, **settings):
     features = image + 0.1 * torch.randn(240, 2, 60)
     if flipped:  # by the strong views
         features[rows % 4 != 3, 1, useful[0]] *= -1
-    source = SimpleNamespace(name=SourceName("", "", 1), family="opaque", widths=lambda: [30])
+    source = Layout("opaque", 1, {"out": 30})
     given = AdaptSettings(**settings)
     return choose(
         usual("shapes", given), Sample([source] * 2, features, rows, 0), features[:, 0], labels, given

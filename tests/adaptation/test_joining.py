@@ -1,18 +1,16 @@
 """The published vector's place in the result, and the fast head, on features whose answer is known."""
 
-from types import SimpleNamespace
-
 import pytest
 import torch
 
 from stopgrad.adaptation import rule
 from stopgrad.adaptation.choice import choose_share
 from stopgrad.adaptation.fast import cheapest
-from stopgrad.adaptation.head import Head, Sample
+from stopgrad.adaptation.head import Head, Layout, Sample
 from stopgrad.adaptation.joining import deviation, joined
 from stopgrad.adaptation.share import Evidence, confusion, familiarity
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.arrangement import cosines
-from stopgrad.networks.adapted import SourceName
 
 
 @pytest.fixture(autouse=True)
@@ -61,7 +59,9 @@ def test_the_rule_has_no_jump_and_doubt_favours_the_published_vector():
     confused = torch.tensor([Evidence(0, x, 1, 1000).share() for x in grid])
     detailed = torch.tensor([Evidence(0, 1, 3 * x, 1000).share() for x in grid])
     weights = torch.tensor([rule.weight_of("mixed", 1, "convolutional", "2c4", x) for x in grid])
-    turned = torch.tensor([rule.Traits(rotation=x / 20).ignored(2).get("rotation", 0) for x in grid])
+    turned = torch.tensor(
+        [rule.Traits(rotation=x / 20).ignored(AdaptSettings()).get("rotation", 0) for x in grid]
+    )
     for course in (shares, -confused, detailed, weights, -turned):
         assert 0 <= course.diff().min() < course.diff().max() < 0.01
     assert Evidence(0, 1, 1, 20).share() > 0.9 > Evidence(0, 1, 2, 2000).share() > 0.2
@@ -101,8 +101,7 @@ def test_labels_choose_the_share():
 @pytest.mark.parametrize(("start", "taken"), [(8, [True]), (0, [False, True]), (16, [False, False])])
 def test_the_fast_head_takes_the_cheapest_layers_that_predict_the_vectors(start, taken):
     """The features are a network's last layer, an early one, and the published vector."""
-    name = SourceName("", "", 1, ("out", "2a1"))
-    source = SimpleNamespace(name=name, family="convolutional", widths=lambda: [8, 8])
+    source = Layout("convolutional", 1, {"out": 8, "2a1": 8})
     sample = Sample([source], torch.randn(400, 1, 24).repeat(1, 2, 1), torch.arange(400), 0)
     full = Head(sample.centre, torch.eye(24)[:, start : start + 8], torch.zeros(8))
     head, tried = cheapest(sample, full, share=0.3)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from sklearn.neighbors import KNeighborsClassifier
 
 from stopgrad.errors import UsageError
-from stopgrad.evaluation import knn
+from stopgrad.evaluation import _nearest, knn
 from stopgrad.evaluation.knn import knn_accuracy, knn_predict
 
 
@@ -59,9 +59,9 @@ def test_how_the_work_is_cut_does_not_matter(queries_at_once, bank_at_once, grou
     queries, bank = queries.round(), bank.round()
     whole = knn_predict(queries, bank, labels, 4, k=7)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(knn, "GROUP", group)
+        patch.setattr(_nearest, "GROUP", group)
         patch.setattr(knn, "QUERIES_AT_ONCE", queries_at_once)
-        patch.setattr(knn, "BANK_AT_ONCE", bank_at_once)
+        patch.setattr(_nearest, "BANK_AT_ONCE", bank_at_once)
         assert torch.equal(knn_predict(queries, bank, labels, 4, k=7), whole)
 
 
@@ -71,8 +71,8 @@ def test_the_candidates_hold_the_nearest_the_first_of_equal_ones(width, group, k
     similarities = torch.randint(4, (5, width), generator=torch.Generator().manual_seed(seed)) / 4
     k = min(k, width)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(knn, "GROUP", group)
-        values, columns = knn._candidates(similarities, k)
+        patch.setattr(_nearest, "GROUP", group)
+        values, columns = _nearest._candidates(similarities, k)
     for row, own, places in zip(similarities, values, columns.expand(len(values), -1), strict=True):
         assert torch.equal(row[places], own)
         nearest = sorted(range(width), key=lambda i, row=row: (-row[i], i))[:k]
@@ -92,9 +92,9 @@ def test_equal_neighbours_count_in_bank_order_and_equal_votes_go_to_the_lowest_c
 )
 def test_keys_order_as_similarities_and_come_back(similarities, first):
     values = torch.tensor([similarities])
-    keys = knn._pack(values, torch.arange(first, first + len(similarities)))
+    keys = _nearest._pack(values, torch.arange(first, first + len(similarities)))
     assert torch.equal(keys.argsort(descending=True), values.argsort(descending=True))
-    back, index = knn._unpack(keys)
+    back, index = _nearest._unpack(keys)
     assert torch.equal(back, values)
     assert index.tolist() == [list(range(first, first + len(similarities)))]
 
@@ -158,3 +158,14 @@ def test_bad_input_is_named_in_one_line(change, says):
     with pytest.raises(UsageError, match=says) as error:
         knn_predict(**arguments)
     assert "\n" not in str(error.value)
+
+
+@pytest.mark.parametrize("count", [0, 2, 60])
+def test_the_search_in_blocks_agrees_with_sorting_all_cosines(count, monkeypatch):
+    for name, size in (("QUERIES_AT_ONCE", 3), ("BANK_AT_ONCE", 17), ("GROUP", 4)):
+        monkeypatch.setattr(_nearest, name, size)
+    bank, rows = torch.randn(50, 5, generator=torch.Generator().manual_seed(0)), torch.arange(0, 50, 7)
+    cosines = torch.cosine_similarity(bank[rows, None], bank[None], dim=2)
+    cosines[range(len(rows)), rows] = -torch.inf
+    expected = [found[:, :count] for found in cosines.sort(descending=True)]
+    torch.testing.assert_close(_nearest.nearest(bank[rows], bank, count, exclude=rows), expected)

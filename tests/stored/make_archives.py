@@ -57,6 +57,7 @@ SOURCES = [
     {"weights": "shrunk", "size": 8},
     {"weights": "patches", "size": 8},
 ]
+TWICE = {"sources": SOURCES[:2], "published_size": 16, "width": 8}  # the first network is in it twice
 COMMITS = {
     "405c27a0": {**RUNS, "folder": {**RUNS["folder"], "recipe": "folder"}},
     # Checkpoint format 2, never released. At smaller sizes it decoded JPEGs below 8 kB in a way of its own.
@@ -81,6 +82,12 @@ COMMITS = {
         "adapted": {"data": FOLDER, "sources": SOURCES, "width": 8, "choose_by": "rule"},
         "chosen": {"data": FOLDER, "sources": SOURCES[:1], "width": 8},
         "patches": {"data": FOLDER, "sources": SOURCES[2:], "width": 8, "choose_by": "rule"},
+    },
+    "07ae715b": {
+        "shrunk": RUNS["shrunk"],
+        "adapted": {"data": FOLDER, **TWICE, "choose_by": "rule"},
+        "chosen": {"data": FOLDER, **TWICE, "ignore": "flip"},
+        "fast": {"data": FOLDER, **TWICE, "choose_by": "rule", "fast": True},
     },
 }
 

@@ -7,6 +7,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.head import Candidate, Head, Pairing, Reduced, Sample
 from stopgrad.adaptation.labels import wins
 from stopgrad.adaptation.rule import MIXTURES, WEIGHTINGS, Mixture
@@ -95,16 +96,16 @@ def choose(
     if best.views == "mild":  # the strong views may have hidden what other features are worth
         best = with_features(best)
     best = improved(best, [best._replace(ridge=ridge, power=power) for ridge, power in OTHER_WEIGHTINGS])
-    own = cross_validated(sample.unchanged()(features), labels, groups)
+    frozen = cross_validated(sample.unchanged()(features), labels, groups)
     tried = [one._asdict() | {"score": float(found.mean())} for one, found in hits.items()]
-    tried.append(dict.fromkeys(Candidate._fields) | {"source": 0, "score": float(own.mean())})
+    tried.append(dict.fromkeys(Candidate._fields) | {"source": 0, "score": float(frozen.mean())})
     # the network's own vectors follow none of the settings of the head
     fields = AdaptSettings.model_fields
     free = all(
         getattr(settings, name) == fields[name].default for name in ("layers", "ridge", "power", "width")
     )
-    replaced = settings.rule == 1 and free and not settings.ignore and wins(own, judged(best), groups)
-    return None if replaced else best, tried
+    replaceable = free and not settings.ignore and not rule_options(settings).joins_frozen
+    return None if replaceable and wins(frozen, judged(best), groups) else best, tried
 
 
 def choose_share(

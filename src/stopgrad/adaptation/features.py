@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from stopgrad import progress
+from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.framing import Framing
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.augment import Affine, ColorJitter, RandomResizedCrop
@@ -72,13 +73,8 @@ def pool_of(dataset: Dataset, settings: AdaptSettings) -> Part:
     """Return the images to adapt to: the training part, and a drawn validation part if no labels are used."""
     train, val, partition = dataset.train, dataset.val, dataset.partition
     uses_labels = train.labels is not None and settings.choose_by == "auto"
-    if (
-        uses_labels
-        or settings.rule == 1
-        or settings.data.limit
-        or partition is None
-        or "val" in partition.given
-    ):
+    allowed = rule_options(settings).pools_validation and not (uses_labels or settings.data.limit)
+    if not allowed or partition is None or "val" in partition.given:
         return train
     if train.images is None and val.images is None and not train.is_stream:
         return train.followed_by(val)
@@ -156,15 +152,15 @@ class Features:
         fabric, batch, published = self.cache.fabric, self.passes.batch, self.published_views[: 1 + views]
         shares = Shares(fabric.global_rank, fabric.world_size, fabric.device)
         for number, rows in enumerate(wanted.split(BLOCK)):
-            name, own = f"{title}-{number}-{len(rows)}", rows[:0]
+            name, computed = f"{title}-{number}-{len(rows)}", rows[:0]
             if (features := self.cache.read(name)) is None:
-                own, made = rows[shares.of(len(rows), batch)], torch.empty(0, 0)
-                if len(own):
-                    made = self.of(part, own, range(1 + views), "both", published).flatten(1)
+                computed, made = rows[shares.of(len(rows), batch)], torch.empty(0, 0)
+                if len(computed):
+                    made = self.of(part, computed, range(1 + views), "both", published).flatten(1)
                 features = shares.gather(made, len(rows), batch).unflatten(1, (1 + views, -1))
                 self.save_damaged()
                 self.cache.write(name, features)
-            progress.advance((len(rows) - len(own)) * (1 + views))
+            progress.advance((len(rows) - len(computed)) * (1 + views))
             yield features
 
     def save_damaged(self) -> None:
@@ -197,10 +193,10 @@ class Features:
             self._parts["val"].mark_damaged(in_val[in_val >= 0])
 
     def _view(self, view: int, strength: Strength, size: int) -> Version:
-        own = self.settings
+        settings = self.settings
         mild, strong = (
-            viewed(one, own.seed, view)
-            for one in make_views(size, own.ignore, self.guessed, own.data.spectral)
+            viewed(one, settings.seed, view)
+            for one in make_views(size, settings.ignore, self.guessed, settings.data.spectral)
         )
 
         def both(images: Sequence[Tensor], rows: Tensor) -> Tensor:

@@ -1,9 +1,8 @@
-"""Fit the head of a run: choose on a sample, solve on all images, add the published vector, use any labels.
+"""Feed a run's features to `fit_head`: compute them, cache each step, and describe the result.
 
-Shapes: N images, D features of all layers, K width of the vectors, P that of the published network's.
+Shapes: N images, D features of all layers, K width of the vectors, P that of the frozen network's.
 """
 
-from functools import partial
 from typing import Any, NamedTuple
 
 import torch
@@ -11,16 +10,13 @@ from torch import Tensor
 
 from stopgrad.adaptation import features as cached
 from stopgrad.adaptation import plan, rule
-from stopgrad.adaptation.choice import choose, choose_share, usual
-from stopgrad.adaptation.fast import cheapest
+from stopgrad.adaptation._solving import Choice, Labelled, SolvedHead, choose_features, fit_head
+from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Features
-from stopgrad.adaptation.head import Candidate, Head, Reduced, Sample
-from stopgrad.adaptation.joining import joined
-from stopgrad.adaptation.labels import fit_labels
+from stopgrad.adaptation.head import Candidate, Head, Layout, Reduced, Sample
 from stopgrad.adaptation.stream import streamed
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import Part
-from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import drawn
 from stopgrad.progress import phase
 
@@ -35,14 +31,6 @@ class Embedded(NamedTuple):
     def take(self, rows: Tensor) -> "Embedded":
         """Return only the images ``rows``, in that order."""
         return Embedded(self.images.take(rows), self.adapted[rows], self.unchanged[rows])
-
-
-class Labelled(NamedTuple):
-    """N training images with their features (N, D) and their labels (N,)."""
-
-    images: Part
-    features: Tensor
-    labels: Tensor
 
 
 class Fitted(NamedTuple):
@@ -68,25 +56,25 @@ class Fitted(NamedTuple):
 def fit(features: Features, traits: rule.Traits) -> Fitted:
     """Choose and solve the head. All processes must call it together, and all get the result."""
     settings, sample = features.settings, sample_of(features, traits)
-    labelled = _labelled(features, sample)
+    labelled_images, labelled = _labelled(features, sample) or (None, None)
     teaching = labelled if settings.choose_by == "auto" else None
     with phase("Choosing layers, views and weighting"):
-        choice = features.cache.once("choice", partial(_chosen, sample, traits, teaching, settings))
-    head, about, later = _solved(features, sample, choice, teaching)
-    if settings.fast:
-        with phase("Looking for the cheapest layers"):
-            head, about["fast"] = cheapest(sample, head, about["published_share"])
-    whole, matrix = sample.features[:, 0], None
-    adapted, unchanged = map(torch.cat, zip((head(whole), whole[:, sample.own]), *later, strict=True))
-    if teaching is not None and settings.rule > 1:
-        with phase("Solving with the labels"):
-            solved = fit_labels(head(teaching.features), teaching.labels, teaching.images.groups)
-        about, matrix = about | solved.about, solved.matrix
-        head, adapted = Head(head.centre, head.weight @ matrix, head.bias @ matrix), adapted @ matrix
-    pool, probe = Embedded(features.pool.take(drawn(features.pool, len(adapted))), adapted, unchanged), None
-    if labelled is not None:
-        probe = Embedded(labelled.images, head(labelled.features), labelled.features[:, sample.own].clone())
-    return Fitted(head, sample.own, about, pool, probe, matrix)
+        choice, about = _cached_choice(features, sample, teaching, traits)
+    moments, later = None, list[tuple[Tensor, Tensor]]()
+    if choice.candidate is not None and choice.reduced is not None:
+        moments, later = streamed(features, choice.reduced, choice.candidate.views, sample.frozen)
+    with phase("Solving the head"):
+        solved = fit_head(sample, settings, teaching, choice, moments)
+    head, sampled = solved.head, sample.features[:, 0]
+    frozen = torch.cat([sampled[:, sample.frozen], *(block for _, block in later)])
+    images = features.pool.take(drawn(features.pool, len(frozen)))
+    pool, probe = Embedded(images, solved.vectors(sampled, later), frozen), None
+    if labelled_images is not None and labelled is not None:
+        probe = Embedded(
+            labelled_images, head(labelled.features), labelled.features[:, sample.frozen].clone()
+        )
+    matrix = None if solved.label_map is None else solved.label_map.matrix
+    return Fitted(head, sample.frozen, about | _about(solved, settings), pool, probe, matrix)
 
 
 def sample_of(features: Features, traits: rule.Traits) -> Sample:
@@ -99,10 +87,11 @@ def sample_of(features: Features, traits: rule.Traits) -> Sample:
         blocks = features.blocks("train", features.pool, rows, views)
         for place, block in zip(held.split(cached.BLOCK), blocks, strict=True):
             place.copy_(block)
-    return Sample(features.sources, held, rows, settings.seed, traits.alignment, traits.side)
+    layouts = [Layout.of(source) for source in features.sources]
+    return Sample(layouts, held, rows, settings.seed, traits.alignment, traits.side)
 
 
-def _labelled(features: Features, sample: Sample) -> Labelled | None:
+def _labelled(features: Features, sample: Sample) -> tuple[Part, Labelled] | None:
     """Return labelled training images, at most as many as are sampled. The sample's features are reused."""
     dataset, probe = features.dataset, features.dataset.probe
     if probe.labels is None:
@@ -111,10 +100,11 @@ def _labelled(features: Features, sample: Sample) -> Labelled | None:
         places = (sample.rows < len(probe)).nonzero()[:, 0]
         rows = sample.rows[places]
         if len(rows):
-            return Labelled(probe.take(rows), sample.features[places, 0], probe.labels[rows])
+            images = probe.take(rows)
+            return images, Labelled(sample.features[places, 0], probe.labels[rows], images.groups)
     rows = drawn(probe, len(sample.rows))
     places = torch.full_like(rows, -1)
-    if dataset.probe_rows is not None and features.settings.rule > 1:
+    if dataset.probe_rows is not None and rule_options(features.settings).reuses_features:
         place_of = torch.full((len(features.pool),), -1)
         place_of[sample.rows] = torch.arange(len(sample.rows))
         places = place_of[dataset.probe_rows[rows]]
@@ -122,59 +112,39 @@ def _labelled(features: Features, sample: Sample) -> Labelled | None:
     if missing.any():
         with phase("Computing the features of labelled images", int(missing.sum())):
             found[missing] = torch.cat(list(features.blocks("probe", probe, rows[missing])))[:, 0]
-    return Labelled(probe.take(rows), found, probe.labels[rows])
+    images = probe.take(rows)
+    return images, Labelled(found, probe.labels[rows], images.groups)
 
 
-def _chosen(
-    sample: Sample, traits: rule.Traits, labelled: Labelled | None, settings: AdaptSettings
-) -> dict[str, Any]:
-    """Choose a candidate, and reduce the sample's features for it. The result is made for the cache."""
-    start = usual(settings.layers or (traits.layers if settings.rule == 1 else "mixed"), settings)
-    best: Candidate | None = start
-    tried: list[dict[str, Any]] = []
-    if labelled is not None:
-        best, tried = choose(
-            start, sample, labelled.features, labelled.labels, settings, labelled.images.groups
-        )
-    about = {"chosen_by": "labels" if tried else "rule", "chosen": best and best._asdict(), "tried": tried}
-    if best is None:
-        return {"about": about}
-    reduced = sample.reduced(best)
-    return {"about": about, "head": tuple(reduced.head), "features": reduced.features}
+def _cached_choice(
+    features: Features, sample: Sample, labelled: Labelled | None, traits: rule.Traits
+) -> tuple[Choice, dict[str, Any]]:
+    """Return the choice of the first process, and its entries for the summary."""
 
+    def compute() -> dict[str, Any]:
+        layers: rule.Mixture = "mixed" if rule_options(features.settings).blends_choices else traits.layers
+        best, tried, reduced = choose_features(sample, features.settings, labelled, layers)
+        about = {
+            "chosen_by": "labels" if tried else "rule",
+            "chosen": best and best._asdict(),
+            "tried": tried,
+        }
+        if reduced is None:
+            return {"about": about}
+        return {"about": about, "head": tuple(reduced.head), "features": reduced.features}
 
-def _solved(
-    features: Features, sample: Sample, choice: dict[str, Any], labelled: Labelled | None
-) -> tuple[Head, dict[str, Any], list[tuple[Tensor, Tensor]]]:
-    """Return the head, entries for the summary, and both vectors of the images after the sample."""
-    settings, about = features.settings, choice["about"]
+    saved = features.cache.once("choice", compute)
+    about = saved["about"]
     if not about["chosen"]:
-        return sample.unchanged(), about | {"correlations": [], "published_share": 1.0}, []
-    best, reduced = (
-        Candidate(**about["chosen"]),
-        Reduced(Head(*choice["head"]), choice["features"], sample.rows),
-    )
-    moments, kept = streamed(features, reduced, best.views, sample.own)
-    solution = moments.solve(best.ridge, best.power, settings.width)
-    if not len(solution.correlations):
-        raise UsageError("--data: the images have nothing in common with their views; ignore less")
-    both = reduced.head.then(solution).beside(sample.unchanged())
-    published = sample.features[:, : len(features.published_views), sample.own]
-    small = None if best.views == "mild" else sample.small  # most of its views are strong
-    join = partial(joined, solution(reduced.features[:, 0]), published, width=settings.width, small=small)
-    share = settings.published_share
-    if share is None:
-        share = sample.published_share(bool(settings.ignore)) if settings.rule > 1 else 0.0
-        if labelled is not None and share:
-            share = choose_share(
-                share, join, both(labelled.features), labelled.labels, labelled.images.groups
-            )
-    top, later = join(share), []
-    for name in kept:
-        images, unchanged = features.cache.read(name)
-        later.append((top(torch.cat([solution(images), unchanged], dim=1)), unchanged))
-    return (
-        both.then(top),
-        about | {"correlations": solution.correlations.tolist(), "published_share": share},
-        later,
-    )
+        return Choice(None, about["tried"], None), about
+    reduced = Reduced(Head(*saved["head"]), saved["features"], sample.rows)
+    return Choice(Candidate(**about["chosen"]), about["tried"], reduced), about
+
+
+def _about(solved: SolvedHead, settings: AdaptSettings) -> dict[str, Any]:
+    return {
+        "correlations": [] if solved.modes is None else solved.modes.correlations.tolist(),
+        "published_share": solved.share,
+        **({"fast": solved.fast_tried} if settings.fast else {}),
+        **(solved.label_map.about if solved.label_map else {}),
+    }

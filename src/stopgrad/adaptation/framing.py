@@ -12,6 +12,7 @@ import torch
 from torch import Tensor
 
 from stopgrad import progress
+from stopgrad.adaptation._versions import rule_options
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.borders import BLANK, empty_border, is_worthwhile, outskirts
 from stopgrad.data.sources import Dataset, Part
@@ -44,7 +45,7 @@ class Framing(NamedTuple):
         """Return the framing of complete settings."""
         side = settings.view_size
         margins = tuple(side * percent // 100 for percent in settings.focus or NO_BORDER)
-        return cls(settings.resize, None if settings.rule == 1 else side, margins)
+        return cls(settings.resize, side if rule_options(settings).frames_images else None, margins)
 
     def window(self, size: int) -> Version:
         """Return the version that shows the window at a size."""

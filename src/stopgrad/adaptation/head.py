@@ -15,7 +15,8 @@ from torch.nn.functional import normalize
 from stopgrad.adaptation.features import Strength, is_mild
 from stopgrad.adaptation.rule import Mixture, weight_of
 from stopgrad.adaptation.share import DETAILED, Evidence, confusion, familiarity, recognition
-from stopgrad.networks.adapted import Adapted, Source
+from stopgrad.evaluation._nearest import nearest
+from stopgrad.networks.adapted import Adapted, Family, Source
 from stopgrad.parts.predictors.fixed_point import PairMoments, Solution, leading_axes
 
 RANK = 768
@@ -59,7 +60,7 @@ class Head(NamedTuple):
         kept, columns, start = [], [], 0
         for source in sources:
             layers = []
-            for layer, width in zip(source.name.layers, source.widths(), strict=True):
+            for layer, width in Layout.of(source).widths.items():
                 if self.weight[start : start + width].any():
                     layers.append(layer)
                     columns.append(torch.arange(start, start + width))
@@ -73,6 +74,21 @@ class Head(NamedTuple):
         return network
 
 
+class Layout(NamedTuple):
+    """What the solver knows of a source: its kind, its image size, and the width of each layer, in order."""
+
+    family: Family
+    size: int
+    widths: dict[str, int]
+
+    @classmethod
+    def of(cls, source: Source) -> "Layout":
+        """Return the layout of a source's features."""
+        return cls(
+            source.family, source.name.size, dict(zip(source.name.layers, source.widths(), strict=True))
+        )
+
+
 @dataclass(frozen=True)
 class Sample:
     """The features (N, 1 + V, D) of the training images ``rows`` and of their views.
@@ -80,7 +96,7 @@ class Sample:
     Columns after those of the ``sources`` are the published vector. The last two fields are `rule.Traits`.
     """
 
-    sources: Sequence[Source]
+    sources: Sequence[Layout]
     features: Tensor
     rows: Tensor
     seed: int
@@ -97,7 +113,7 @@ class Sample:
         """For each layer: the number of its source, its name, its columns, and its total deviation."""
         found, start = [], 0
         for number, source in enumerate(self.sources):
-            for layer, width in zip(source.name.layers, source.widths(), strict=True):
+            for layer, width in source.widths.items():
                 columns, start = slice(start, start + width), start + width
                 deviation = float((self.features[:, 0, columns] - self.centre[columns]).norm())
                 deviation /= len(self.rows) ** 0.5
@@ -111,15 +127,15 @@ class Sample:
         return len(self.centre) - int(self.layers[-1][2].stop)
 
     @property
-    def own(self) -> slice:
-        """The columns of the first network's own vector, at its published size if there is such a pass."""
+    def frozen(self) -> slice:
+        """The columns of the frozen network's vector, at its published size if there is such a pass."""
         return slice(-self.published_width, None) if self.published_width else self.layers[0][2]
 
     def unchanged(self) -> Head:
-        """Return the head that gives the columns `own`."""
-        mean = self.centre[self.own].clone()
+        """Return the head that gives the columns `frozen`."""
+        mean = self.centre[self.frozen].clone()
         weight = torch.zeros(len(self.centre), len(mean))
-        weight[self.own] = torch.eye(len(mean))
+        weight[self.frozen] = torch.eye(len(mean))
         return Head(self.centre, weight, mean)
 
     @property
@@ -129,19 +145,19 @@ class Sample:
 
     @cached_property
     def evidence(self) -> Evidence:
-        """What speaks for the columns `own`."""
-        detail = self.side / self.sources[0].name.size if self.side else DETAILED[1]
-        familiar = familiarity(self.features[:, 0, self.own], self.small)
+        """What speaks for the columns `frozen`."""
+        detail = self.side / self.sources[0].size if self.side else DETAILED[1]
+        familiar = familiarity(self.features[:, 0, self.frozen], self.small)
         return Evidence(familiar, confusion(self.small), detail, len(self.rows))
 
     def published_share(self, ignoring: bool = False) -> float:
-        """Return the share of the variance that the rule gives to the columns `own`.
+        """Return the share of the variance that the rule gives to the columns `frozen`.
 
         ``ignoring`` says that the user has named things to ignore. These columns then have a first view.
         """
         if self.sources[0].family == "patches":
             return 0.0
-        wanted = recognition(self.features[:, :2, self.own]) if ignoring else 1.0
+        wanted = recognition(self.features[:, :2, self.frozen]) if ignoring else 1.0
         return self.evidence.share(wanted)
 
     def reduced(self, candidate: Candidate, rank: int = RANK) -> "Reduced":
@@ -163,8 +179,7 @@ class Sample:
                 scale[columns] = weights.get((number, layer), 0.0) / deviation
         used = scale.nonzero()[:, 0] if scale.any() else torch.arange(1)
         rows = self.features.flatten(0, 1).index_select(1, used).sub_(self.centre[used]).mul_(scale[used])
-        torch.manual_seed(self.seed)
-        axes = leading_axes(rows, rank)
+        axes = leading_axes(rows, rank, torch.Generator().manual_seed(self.seed))
         weight = torch.zeros(len(scale), axes.shape[1]).index_copy_(0, used, axes * scale[used, None])
         features = (rows @ axes).unflatten(0, self.features.shape[:2])
         return Reduced(Head(self.centre, weight, torch.zeros(axes.shape[1])), features, self.rows)
@@ -200,12 +215,10 @@ class Pairing:
 
     def neighbours(self, images: Tensor, places: Tensor) -> Tensor:
         """Return the neighbours' rows (B, *) for reduced features (B, R). ``places`` below N are sampled."""
-        return nearest(self._first(images), self._anchors, places)
+        return neighbours_in(self._first(images), self._anchors, places)
 
 
-def nearest(queries: Tensor, sample: Tensor, places: Tensor) -> Tensor:
+def neighbours_in(queries: Tensor, sample: Tensor, places: Tensor) -> Tensor:
     """Return the rows (B, *) of each query's neighbours in the sample, other than its own place."""
-    similar = queries @ normalize(sample).T
-    sampled = ((places >= 0) & (places < len(sample))).nonzero()[:, 0]
-    similar[sampled, places[sampled]] = -torch.inf
-    return similar.topk(min(NEIGHBOURS, len(sample) // IMAGES_A_NEIGHBOUR)).indices
+    count = min(NEIGHBOURS, len(sample) // IMAGES_A_NEIGHBOUR)
+    return nearest(queries, normalize(sample), count, exclude=places, units=True)[1]

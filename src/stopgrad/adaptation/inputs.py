@@ -7,6 +7,7 @@ from functools import partial
 
 from torch import Tensor
 
+from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
 from stopgrad.adaptation.overhead import measure_overhead
@@ -76,10 +77,11 @@ class Inputs:
     def plan(self, started: float, seconds: float | None) -> Plan:
         """Look at the images, measure the speed of this process, and fit the run into the time."""
         data, world, given, focus = self.dataset, self.fabric.world_size, self.given, NO_BORDER
-        if given.rule > 1 and given.trim is None:
+        frames = rule_options(given).frames_images
+        if frames and given.trim is None:
             given = given.but(trim=find_trim(data, seconds and TRIMMING * seconds))
         with phase("Looking at the images", kept=False):
-            if given.rule > 1 and given.focus is None and not (given.fast or self.found[0].is_patches):
+            if frames and given.focus is None and not (given.fast or self.found[0].is_patches):
                 focus = find_focus(data.train, given.resize)
             paces = [self._pace(number) for number in range(len(self.found))]
             pool = pool_of(data, given)
@@ -134,7 +136,7 @@ class Inputs:
                 "--resume: images were added, removed or renamed, or the weights have changed; "
                 "start again with another --out"
             )
-        guessed = traits.ignored(settings.rule) if settings.ignore is None else {}
+        guessed = traits.ignored(settings)
         published = self._published(settings)
         features = Features(sources, published, self.dataset, settings, guessed, self.passes, cache)
         features.restore_damaged()

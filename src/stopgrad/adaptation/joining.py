@@ -1,13 +1,30 @@
-"""Join the solved vectors with those of the published network, so that its knowledge is never lost.
+"""Join the solved vectors with those of the frozen network, so that its knowledge is never lost.
 
-Shapes: N images, V views, P width of the published vectors, M solved modes, K width of the result.
+Shapes: N images, V views, P width of the frozen network's vectors, M solved modes, K width of the result.
+
+Let s be an image's solved vector and f its frozen one, both centred rows, m the mean of the frozen vectors,
+and dev the root of a total variance. For a share a, the encoder's vector is
+
+    h = ([sqrt(1 - a) s / dev(s),  f W] + o) A,        W = sqrt(a) T / dev(f T).
+
+1. R (`_refining`) is the solver's map for the frozen vectors alone.
+2. Few images give a poor R. So T (`_faded`) mixes its inner products with the unchanged ones:
+   T T' = (1 - d) R R' / dev(f R)^2 + d I / dev(f)^2. The doubt is d = 1 / (1 + (N / FEW)^2), or 0 if the user
+   has named what to ignore.
+3. The offset o = [0, d min(1, |m| / dev(f)) m W / |m W|] puts the mean back. With d = a = 1 and
+   |m| <= dev(f), the sum is (f + m) / dev(f), which has the frozen network's cosines.
+4. A holds the K leading eigenvectors of X' X + (FEW / 2) (dev(f)^2 / P) [0, W]' [0, W] + o' o / 4, where X
+   is the bracket of all N images. The second term is the scatter of FEW / 2 unseen images that vary evenly in
+   all P directions, so directions that the sample lacks survive. The third counts o as a quarter of an image.
+
+The form of d and the weights in step 4 are heuristics. These weights change distances only if K < M + P.
 """
 
 import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from stopgrad.adaptation.head import Head, nearest
+from stopgrad.adaptation.head import Head, neighbours_in
 from stopgrad.parts.predictors.fixed_point import PairMoments
 
 RIDGE, POWER = 0.3, 3.0
@@ -32,24 +49,24 @@ def joined(solved: Tensor, published: Tensor, share: float, width: int, small: T
         width: largest K.
         small: (N, 2, P), the same network's vectors of the images and of a view, at a cheaper size.
     """
-    own, modes = published[:, 0], solved.shape[1]
-    both = torch.cat([solved, own], dim=1)
-    if not share or deviation(own) <= 1e-5 * float(own.mean(0).norm()):
+    frozen, modes = published[:, 0], solved.shape[1]
+    both = torch.cat([solved, frozen], dim=1)
+    if not share or deviation(frozen) <= 1e-5 * float(frozen.mean(0).norm()):
         return Head(torch.zeros(both.shape[1]), torch.eye(both.shape[1], modes), torch.zeros(modes))
     centre = both.mean(0)
 
     def weighted(refining: Tensor, share: float) -> Tensor:
         first = torch.eye(modes) * (1 - share) ** 0.5 / deviation(solved)
-        return torch.block_diag(first, refining * share**0.5 / deviation(own @ refining))
+        return torch.block_diag(first, refining * share**0.5 / deviation(frozen @ refining))
 
-    plain = (both - centre) @ weighted(torch.eye(own.shape[1]), max(share, 0.5))
-    refining = _refining(published, nearest(plain, plain, torch.arange(len(plain))), small)
-    doubt = 0.0 if published.shape[1] > 1 else 1 / (1 + (len(own) / FEW) ** 2)
-    weight = weighted(_faded(refining, own, doubt), share)
+    plain = (both - centre) @ weighted(torch.eye(frozen.shape[1]), max(share, 0.5))
+    refining = _refining(published, neighbours_in(plain, plain, torch.arange(len(plain))), small)
+    doubt = 0.0 if published.shape[1] > 1 else 1 / (1 + (len(frozen) / FEW) ** 2)
+    weight = weighted(_faded(refining, frozen, doubt), share)
     # The mean of a few images may lie inside their largest class, whose cosines centring would make random.
-    length = doubt * min(1.0, float(own.mean(0).norm()) / deviation(own))
-    offset = length * normalize(own.mean(0, keepdim=True) @ weight[modes:])
-    unseen = weight[modes:] * deviation(own) * (FEW / 2 / own.shape[1]) ** 0.5
+    length = doubt * min(1.0, float(frozen.mean(0).norm()) / deviation(frozen))
+    offset = length * normalize(frozen.mean(0, keepdim=True) @ weight[modes:])
+    unseen = weight[modes:] * deviation(frozen) * (FEW / 2 / frozen.shape[1]) ** 0.5
     # the offset counts little, so that its axis is kept but does not lead
     axes = _evened(_principal_axes(torch.cat([(both - centre) @ weight, unseen, offset / 2]), width))
     return Head(centre, weight @ axes, offset[0] @ axes)
@@ -62,26 +79,26 @@ def deviation(vectors: Tensor) -> float:
 
 def _refining(published: Tensor, neighbours: Tensor, small: Tensor | None) -> Tensor:
     """Solve for what the published vector of an image shares with those of its neighbours and any views."""
-    own, width = published[:, 0], published.shape[2]
+    frozen, width = published[:, 0], published.shape[2]
     named, moments = published[:, 1:].unbind(1), PairMoments(width)
-    count, change = NAMED / len(named) if named else 1.0, torch.zeros_like(own)
+    count, change = NAMED / len(named) if named else 1.0, torch.zeros_like(frozen)
     if not named and small is not None and deviation(small[:, 0]):
         # a view moves the vector much the same at both sizes, so it needs no pass at the published one
-        change = (small[:, 1] - small[:, 0]) * deviation(own) / deviation(small[:, 0])
+        change = (small[:, 1] - small[:, 0]) * deviation(frozen) / deviation(small[:, 0])
         change -= change.mean(0)
-    for view in named or (own,):
-        moments.add(own - change / 2, view + change / 2, count)
+    for view in named or (frozen,):
+        moments.add(frozen - change / 2, view + change / 2, count)
         for rows in neighbours.T:
-            moments.add(own[rows], view, count / neighbours.shape[1])
-    evenly = own.mean(0) + deviation(own) * torch.cat([torch.eye(width), -torch.eye(width)])
+            moments.add(frozen[rows], view, count / neighbours.shape[1])
+    evenly = frozen.mean(0) + deviation(frozen) * torch.cat([torch.eye(width), -torch.eye(width)])
     moments.add(evenly, evenly, 2 * PRIOR / len(evenly))
     return moments.solve(RIDGE, POWER).weight.float()
 
 
-def _faded(refining: Tensor, own: Tensor, doubt: float) -> Tensor:
+def _faded(refining: Tensor, frozen: Tensor, doubt: float) -> Tensor:
     """Return a map (P, P) whose inner products are the unchanged ones by the share ``doubt``."""
-    refined = refining * (1 - doubt) ** 0.5 / deviation(own @ refining)
-    unchanged = torch.eye(len(refining)) * doubt**0.5 / deviation(own)
+    refined = refining * (1 - doubt) ** 0.5 / deviation(frozen @ refining)
+    unchanged = torch.eye(len(refining)) * doubt**0.5 / deviation(frozen)
     triangle: Tensor = torch.linalg.qr(torch.cat([refined, unchanged], dim=1).T.double()).R.float()
     return triangle.T * torch.where(triangle.diagonal() < 0, -1, 1)
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from itertools import product
 from typing import Any
 
+from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.framing import LOOKED_AT, describe_framing
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import Found, judge_of
@@ -95,7 +96,7 @@ class Plan:
     def published_size(self) -> int:
         """The image size for the published vector; 0 if it needs or gets no pass of its own."""
         given, first = self.given, self.sources[0]
-        if first.is_patches or given.rule == 1 or given.published_share == 0:
+        if first.is_patches or not rule_options(given).joins_frozen or given.published_share == 0:
             return 0
         if given.published_size is not None:
             return given.published_size
@@ -106,7 +107,7 @@ class Plan:
     def settings(self) -> AdaptSettings:
         """The settings with everything that depends on the time."""
         given, size, resize = self.given, self.published_size, self.sources[0].published.encoder.resize
-        sources = [one.settings.but(size=own) for one, own in zip(self.sources, self.sizes, strict=True)]
+        sources = [one.settings.but(size=side) for one, side in zip(self.sources, self.sizes, strict=True)]
         # without the published network, nothing would see the outskirts
         focus = (given.focus or self.focus) if size and not given.fast else NO_BORDER
         side = given.side or (resize.before_crop(size) if resize.fit == "crop" else size) or None
@@ -231,7 +232,7 @@ class Plan:
         lines += describe_framing(self.settings)
         if self.traits is None:
             lines.append("symmetries are guessed once the networks are downloaded")
-        elif self.given.ignore is None and (guessed := " and ".join(self.traits.ignored(self.given.rule))):
+        elif guessed := " and ".join(self.traits.ignored(self.given)):
             lines.append(f"guessed not to matter in these images: {guessed} (if wrong, add --ignore none)")
         lines += self.machine
         left = clock(self.seconds - self.spent)
@@ -272,17 +273,15 @@ class Plan:
 
 def most_kept(settings: AdaptSettings) -> int:
     """Return up to which place the images after the sample keep their vectors."""
-    return 0 if settings.rule == 1 or settings.fast else MOST_KEPT
+    return MOST_KEPT if rule_options(settings).reuses_features and not settings.fast else 0
 
 
 def risks(settings: AdaptSettings, first: Found) -> list[str]:
     """Return a line if complete settings do without the published vector."""
     if first.is_patches:
         return []
-    if settings.rule == 1:
-        return [
-            "These settings are of an earlier release (rule: 1); the result may be worse than the download."
-        ]
+    if not rule_options(settings).joins_frozen:
+        return ["Settings of an earlier release (rule: 1): the result may be worse than the frozen network."]
     if max(settings.published_size or 0, settings.sources[0].size or 0) < first.published.size:
         return ["Time or settings keep the first network below its published size; the result may be worse."]
     return []

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.comparison import compare, pictures
 from stopgrad.adaptation.features import Features, make_views
 from stopgrad.adaptation.fit import Embedded, Fitted
@@ -80,7 +81,7 @@ def _write(
     with phase("Saving the encoder"):
         result = _save(fitted, features.networks, settings, dataset, folder)
         _save_pictures(features, parts["test"], folder)
-        if settings.rule > 1 and not dataset.train.is_stream:
+        if rule_options(settings).reuses_features and not dataset.train.is_stream:
             batches = [(one.images, one.adapted) for one in (fitted.pool, *parts.values())]
             keep_vectors(folder, batches, began, settings.device)
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
@@ -209,10 +210,10 @@ def _save(
 ) -> Prepared:
     """Build the encoder, and write its checkpoint and its export. Each source normalises its own images."""
     network, channels = fitted.head.on(sources).cpu(), dataset.channels
-    own = EncoderSettings(name=network.name, batch_norm="fixed", resize=settings.resize)
-    encoder = Encoder(network, own, channels, settings.view_size, network.head.out_features).eval()
+    architecture = EncoderSettings(name=network.name, batch_norm="fixed", resize=settings.resize)
+    encoder = Encoder(network, architecture, channels, settings.view_size, network.head.out_features).eval()
     facts = DataFacts.of(dataset)._replace(mean=(0.0,) * channels, std=(1.0,) * channels)
-    content = {"settings": checkpoint_settings(settings, own), "data": list(facts), "step": 0}
+    content = {"settings": checkpoint_settings(settings, architecture), "data": list(facts), "step": 0}
     save_checkpoint(folder.checkpoint, content | {"learner": encoder.state_dict(prefix="encoder.")})
     result = Prepared(encoder, facts.mean, facts.std)
     save_export(folder, result, settings, dataset.train)

@@ -11,7 +11,8 @@ import numpy as np
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from stopgrad.config.adapt import Layers
+from stopgrad.adaptation._versions import rule_options
+from stopgrad.config.adapt import AdaptSettings, Layers
 from stopgrad.data.arrangement import ALIGNED, cosines
 from stopgrad.networks.adapted import OUTPUT, Family
 from stopgrad.parts.predictors.fixed_point import POWER, RIDGE
@@ -86,9 +87,11 @@ class Traits(NamedTuple):
         """What the first rule takes not to matter, by the names of ``--ignore``."""
         return tuple(name for name, limit in SYMMETRIC.items() if getattr(self, name) < limit)
 
-    def ignored(self, rule: int) -> dict[str, float]:
-        """Return the share of the strong views that ignore each symmetry, where it is above 0."""
-        if rule == 1:
+    def ignored(self, settings: AdaptSettings) -> dict[str, float]:
+        """Return the share of the strong views that ignore each guessed symmetry, where it is above 0."""
+        if settings.ignore is not None:
+            return {}
+        if not rule_options(settings).blends_choices:
             return dict.fromkeys(self.symmetries, 1.0)
         rotation = float(np.interp(self.rotation, *TURNED))
         # things that lie in any direction can mostly lie on either side
@@ -114,7 +117,7 @@ def _variance(layers: Layers) -> float:
     """Return the total variance of a mixture with one network of each family."""
     families = enumerate(MIXTURES[layers].items())
     return sum(
-        weight_of(layers, number, family, layer) ** 2 for number, (family, own) in families for layer in own
+        weight_of(layers, number, family, layer) ** 2 for number, (family, used) in families for layer in used
     )
 
 

@@ -63,15 +63,17 @@ class Found:
         Raises:
             UsageError: if the weights cannot be read, or the network cannot take this size.
         """
-        own = self.published.encoder
+        architecture = self.published.encoder
         if self.is_patches:
             network: nn.Module = PatchEncoder(channels, size)
         else:
-            encoder = build_encoder(own, channels, size)
-            own, network = encoder.settings, encoder.body
+            encoder = build_encoder(architecture, channels, size)
+            architecture, network = encoder.settings, encoder.body
             if weights:
                 self._read_into(encoder)
-        source = Source(SourceName(own.name, own.stem, size), network.requires_grad_(False), channels)
+        source = Source(
+            SourceName(architecture.name, architecture.stem, size), network.requires_grad_(False), channels
+        )
         source.name = source.name._replace(layers=rule.layers_of(source.family))
         statistics = [for_channels(values, channels) for values in (self.published.mean, self.published.std)]
         _normalise(source, *torch.tensor(statistics))
@@ -149,8 +151,9 @@ def small_images(part: Part, size: int, framing: Framing = MIDDLE) -> Tensor:
 def fit_patches(source: Source, images: Tensor, seed: int) -> None:
     """Compute the weights of the patch features from images in [0, 1] of their size."""
     _normalise(source, images.mean((0, 2, 3)), images.std((0, 2, 3)).clamp(min=1 / 255))
-    torch.manual_seed(seed)
-    source.network.fit(images * source.scale + source.shift)
+    with torch.random.fork_rng(devices=[]):  # torch.svd_lowrank takes no generator
+        torch.default_generator.manual_seed(seed)
+        source.network.fit(images * source.scale + source.shift)
 
 
 def look(

@@ -45,12 +45,11 @@ class Round(NamedTuple):
 
 def streamed(
     features: Features, sample: Reduced, strength: Strength, published: slice
-) -> tuple[PairMoments, list[str]]:
+) -> tuple[PairMoments, list[tuple[Tensor, Tensor]]]:
     """Go through all images and views, or as many as fit before the deadline of the ``features``.
 
     Returns:
-        The moments, and names in the cache. These hold, in order, the reduced features and the columns
-        ``published`` of the images after the sample.
+        The moments, and blocks of the images after the sample: reduced features and columns ``published``.
     """
     cache, stream = features.cache, Stream(features, sample, strength, published)
     result = cache.read("moments")
@@ -60,7 +59,7 @@ def streamed(
         cache.write("moments", result := on_first(cache.fabric, stream.result))
     moments = PairMoments(sample.features.shape[2])
     moments.load_state_dict(result["moments"])
-    return moments, result["kept"]
+    return moments, [cache.read(name) for name in result["kept"]]
 
 
 def views_left_out(features: Features) -> int:

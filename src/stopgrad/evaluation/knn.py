@@ -4,21 +4,16 @@ Wu et al. 2018 (Unsupervised feature learning via non-parametric instance discri
 cosine similarity, and each of the k nearest images votes for its class with weight
 exp(similarity / temperature).
 
-Shapes: Q queries, N images of the bank, D features, K classes, k neighbours, G groups of the bank.
+Shapes: Q queries, N images of the bank, D features, K classes, k neighbours.
 """
 
 import torch
 from torch import Tensor
-from torch.nn import functional
 
 from stopgrad.errors import UsageError
+from stopgrad.evaluation._nearest import QUERIES_AT_ONCE, nearest
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.evaluation.vectors import check_labels, check_vectors
-
-QUERIES_AT_ONCE = 1024
-BANK_AT_ONCE = 16_384
-GROUP = 32
-"""Number of consecutive images of the bank in a group. Groups are compared first, by their best image."""
 
 
 @torch.no_grad()
@@ -35,9 +30,8 @@ def knn_predict(
 
     Ties go to the lowest class index. Of equally similar images, the one with the lower bank index counts as
     nearer. So the result depends neither on the device nor on how the work is split.
-    ``temperature=math.inf`` gives all neighbours the same weight. To save memory, at most
-    ``QUERIES_AT_ONCE * BANK_AT_ONCE`` similarities are computed at once, and the queries and the bank go to
-    ``device`` in parts.
+    ``temperature=math.inf`` gives all neighbours the same weight. To save memory, the queries and the bank
+    go to ``device`` in parts.
 
     Args:
         queries: (Q, D) features.
@@ -119,7 +113,7 @@ def knn_accuracy(
 
 
 def _vote(queries: Tensor, bank: Tensor, labels: Tensor, classes: int, k: int, temperature: float) -> Tensor:
-    similarities, neighbours = _unpack(_nearest_keys(queries, bank, k))
+    similarities, neighbours = nearest(queries, bank, k)
     # Relative to the nearest neighbour: the same winner, and no overflow at low temperatures.
     weights = torch.exp((similarities - similarities[:, :1]) / temperature)
     votes = weights.new_zeros(len(queries), classes)
@@ -128,54 +122,3 @@ def _vote(queries: Tensor, bank: Tensor, labels: Tensor, classes: int, k: int, t
     for weight, candidate in zip(weights.split(1, dim=1), candidates.split(1, dim=1), strict=True):
         votes.scatter_(1, candidate, votes.gather(1, candidate) + weight)
     return votes.argmax(dim=1)
-
-
-def _nearest_keys(queries: Tensor, bank: Tensor, k: int) -> Tensor:
-    """Return the keys (Q, k) of the k nearest images, nearest first; see `_pack`."""
-    directions = functional.normalize(queries.float(), dim=1)
-    best = torch.empty(len(queries), 0, dtype=torch.int64, device=queries.device)
-    for start in range(0, len(bank), BANK_AT_ONCE):
-        part = functional.normalize(bank[start : start + BANK_AT_ONCE].to(queries.device).float(), dim=1)
-        similarities, columns = _candidates(directions @ part.T, k)
-        keys = torch.cat([best, _pack(similarities, columns + start)], dim=1)
-        best = keys.topk(min(k, keys.shape[1]), dim=1).values
-    return best
-
-
-def _candidates(similarities: Tensor, k: int) -> tuple[Tensor, Tensor]:
-    """Choose entries (Q, C) of each row of (Q, N), including the k nearest. Return them and their columns.
-
-    All entries come from the k groups with the best nearest entry; ties go to the first group. No other entry
-    can be among the k nearest, since each of these groups has a nearer one. So keys are needed for a few
-    entries only, which takes a sixth of the time.
-    """
-    groups = similarities.shape[1] // GROUP
-    if groups <= k:
-        return similarities, torch.arange(similarities.shape[1], device=similarities.device)[None]
-    split = groups * GROUP
-    grouped = similarities[:, :split].unflatten(1, (groups, GROUP))
-    order = torch.arange(groups, device=similarities.device)[None]
-    chosen = _unpack(_pack(grouped.amax(dim=2), order).topk(k, dim=1).values)[1]
-    inside = grouped.gather(1, chosen[:, :, None].expand(-1, -1, GROUP)).flatten(1)
-    within = torch.arange(GROUP, device=similarities.device)
-    columns = (chosen[:, :, None] * GROUP + within).flatten(1)
-    rest = torch.arange(split, similarities.shape[1], device=similarities.device)
-    return (
-        torch.cat([inside, similarities[:, split:]], dim=1),
-        torch.cat([columns, rest.expand(len(columns), -1)], dim=1),
-    )
-
-
-def _pack(similarities: Tensor, index: Tensor) -> Tensor:
-    # One int64 per pair. The upper half holds the float's bits, changed so that they sort as integers; the
-    # lower half holds the complement of the bank index. All keys differ, so that top-k has no ties, which
-    # devices could break differently.
-    bits = (similarities + 0.0).view(torch.int32)  # + 0.0: no negative zero
-    ordered = bits ^ ((bits >> 31) & 0x7FFFFFFF)
-    return (ordered.long() << 32) | (0xFFFFFFFF - index)
-
-
-def _unpack(keys: Tensor) -> tuple[Tensor, Tensor]:
-    ordered = (keys >> 32).int()
-    bits = ordered ^ ((ordered >> 31) & 0x7FFFFFFF)
-    return bits.view(torch.float32), 0xFFFFFFFF - (keys & 0xFFFFFFFF)

@@ -1,0 +1,124 @@
+"""Fit a head to features. Nothing here runs a network, touches a file or shows progress.
+
+Shapes: N images, D features of all layers, R reduced features, P width of the frozen network's vector.
+"""
+
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor
+
+from stopgrad.adaptation._versions import rule_options
+from stopgrad.adaptation.choice import choose, choose_share, usual
+from stopgrad.adaptation.fast import cheapest
+from stopgrad.adaptation.head import Candidate, Head, Pairing, Reduced, Sample
+from stopgrad.adaptation.joining import joined
+from stopgrad.adaptation.labels import LabelMap, fit_labels
+from stopgrad.adaptation.rule import Mixture
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.errors import UsageError
+from stopgrad.parts.predictors.fixed_point import PairMoments, Solution
+
+
+class Labelled(NamedTuple):
+    """The features (N, D) and labels (N,) of training images. Those of one group stay in one fold."""
+
+    features: Tensor
+    labels: Tensor
+    groups: Tensor | None = None
+
+
+class Choice(NamedTuple):
+    """The results of `choose`, and the sample as the candidate reduces it."""
+
+    candidate: Candidate | None
+    tried: list[dict[str, Any]]
+    reduced: Reduced | None
+
+
+@dataclass(frozen=True)
+class SolvedHead:
+    """A head, and the results of its steps. ``share`` is that of the frozen network in its variance."""
+
+    without_labels: Head
+    share: float = 1.0
+    modes: Solution | None = None
+    joining: Head | None = None
+    fast_tried: list[dict[str, Any]] = field(default_factory=list)
+    label_map: LabelMap | None = None
+
+    @property
+    def head(self) -> Head:
+        """The map from features to the encoder's vectors."""
+        centre, weight, bias = self.without_labels
+        return Head(centre, self._stretched(weight), self._stretched(bias))
+
+    def vectors(self, features: Tensor, later: list[tuple[Tensor, Tensor]]) -> Tensor:
+        """Return the vectors of features (N, D), and then of ``later`` images, given as (N, R) and (N, P)."""
+        blocks = [self.without_labels(features)]
+        for reduced, frozen in later:
+            assert self.modes is not None
+            assert self.joining is not None
+            blocks.append(self.joining(torch.cat([self.modes(reduced), frozen], dim=1)))
+        return self._stretched(torch.cat(blocks))
+
+    def _stretched(self, vectors: Tensor) -> Tensor:
+        return vectors if self.label_map is None else vectors @ self.label_map.matrix
+
+
+def fit_head(
+    sample: Sample, settings: AdaptSettings, labelled: Labelled | None = None,
+    choice: Choice | None = None, moments: PairMoments | None = None,
+) -> SolvedHead:  # fmt: skip
+    """Solve for what images share with their views, join the frozen network's vector, and use any labels.
+
+    A run with more images than the sample calls `choose_features` first, and then gives that ``choice`` and
+    the ``moments`` of all its pairs.
+    """
+    solved = _solve(
+        sample, settings, labelled, choice or choose_features(sample, settings, labelled), moments
+    )
+    if settings.fast:
+        head, tried = cheapest(sample, solved.head, solved.share)
+        solved = SolvedHead(head, solved.share, solved.modes, fast_tried=tried)
+    if labelled is not None and rule_options(settings).fits_labels:
+        label_map = fit_labels(solved.head(labelled.features), labelled.labels, labelled.groups)
+        solved = replace(solved, label_map=label_map)
+    return solved
+
+
+def choose_features(
+    sample: Sample, settings: AdaptSettings, labelled: Labelled | None, layers: Mixture = "mixed"
+) -> Choice:
+    """Choose layers, views and weighting: the rule's for ``layers``, unless labels find better ones."""
+    start = usual(settings.layers or layers, settings)
+    if labelled is None:
+        return Choice(start, [], sample.reduced(start))
+    best, tried = choose(start, sample, labelled.features, labelled.labels, settings, labelled.groups)
+    return Choice(best, tried, None if best is None else sample.reduced(best))
+
+
+def _solve(
+    sample: Sample, settings: AdaptSettings, labelled: Labelled | None,
+    choice: Choice, moments: PairMoments | None,
+) -> SolvedHead:  # fmt: skip
+    best, _, reduced = choice
+    if best is None or reduced is None:
+        return SolvedHead(sample.unchanged())
+    moments = moments or Pairing(reduced, best.views).moments
+    modes = moments.solve(best.ridge, best.power, settings.width)
+    if not len(modes.correlations):
+        raise UsageError("--data: the images have nothing in common with their views; ignore less")
+    both = reduced.head.then(modes).beside(sample.unchanged())
+    frozen = sample.features[:, : 2 if settings.ignore else 1, sample.frozen]
+    small = None if best.views == "mild" else sample.small  # most of its views are strong
+    join = partial(joined, modes(reduced.features[:, 0]), frozen, width=settings.width, small=small)
+    share = settings.published_share
+    if share is None:
+        share = sample.published_share(bool(settings.ignore)) if rule_options(settings).joins_frozen else 0.0
+        if labelled is not None and share:
+            share = choose_share(share, join, both(labelled.features), labelled.labels, labelled.groups)
+    joining = join(share)
+    return SolvedHead(both.then(joining), share, modes, joining)

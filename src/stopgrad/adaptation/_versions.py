@@ -1,0 +1,36 @@
+"""What each version of the automatic choices does. No other file asks for the setting ``rule``."""
+
+from typing import NamedTuple
+
+from stopgrad.config.adapt import AdaptSettings
+
+
+class RuleOptions(NamedTuple):
+    """The steps in which the versions differ. The defaults are those of the first one."""
+
+    frames_images: bool = False
+    """Find a trim and a focus, and make all views from the square that `embed` sees."""
+    pools_validation: bool = False
+    """Without labels, adapt to the validation images too."""
+    blends_choices: bool = False
+    """Mix layers and symmetries in shares, instead of choosing them by thresholds."""
+    joins_frozen: bool = False
+    """Make the frozen network's vector part of the result. Otherwise labels may choose it instead."""
+    fits_labels: bool = False
+    """Let labels improve the head, besides choosing among candidates."""
+    reuses_features: bool = False
+    """Use the features of an image again: if it has a label, and in `embed`."""
+
+
+VERSIONS = {
+    1: RuleOptions(),
+    2: RuleOptions(
+        frames_images=True, pools_validation=True, blends_choices=True,
+        joins_frozen=True, fits_labels=True, reuses_features=True,
+    ),
+}  # fmt: skip
+
+
+def rule_options(settings: AdaptSettings) -> RuleOptions:
+    """Return the options of a run."""
+    return VERSIONS[settings.rule]
