@@ -7,8 +7,8 @@ import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
-AT_ONCE = 2**23
-"""Number of similarities that are held at a time."""
+from stopgrad.evaluation import _nearest
+
 EXACT = 20_000
 """Most vectors whose pairs are all compared, if faiss is installed."""
 
@@ -21,12 +21,7 @@ def unit(vectors: Tensor, mean: Tensor) -> Tensor:
 
 def nearest(queries: Tensor, bank: Tensor, count: int) -> tuple[Tensor, Tensor]:
     """Return the cosines and the rows (Q, K) of the unit vectors nearest to each query, the best first."""
-    count, step = min(count, len(bank)), max(1, AT_ONCE // len(bank))
-    cosines, rows = torch.empty(len(queries), count), torch.empty(len(queries), count, dtype=torch.int64)
-    for start in range(0, len(queries), step):
-        some = slice(start, start + step)
-        cosines[some], rows[some] = (queries[some] @ bank.T).topk(count)
-    return cosines, rows
+    return _nearest.nearest(queries, bank, count, units=True)
 
 
 class Index:
