@@ -15,7 +15,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from stopgrad.answers.classifier import solve_classes
+from stopgrad.answers.held_out import solve_classes
 from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Ints, Labels
 from stopgrad.answers.model import lead
 from stopgrad.answers.ridge import in_turns

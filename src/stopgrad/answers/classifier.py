@@ -1,108 +1,126 @@
-"""Fit a classifier to few labels, calibrate it, and find labels that the others speak against."""
+"""Fit a classifier to few labels, calibrate it, and find labels that the others speak against.
 
-from typing import NamedTuple
+Shapes: N images, L labelled ones, T classes.
+"""
+
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from sklearn.linear_model import LogisticRegression
 from torch import Tensor
-from torch.nn.functional import one_hot
 
+from stopgrad.answers.calibration import fit_curve
+from stopgrad.answers.held_out import HeldOut, Stretched, hold_out
 from stopgrad.answers.labels import Ints, Labels, Mask
-from stopgrad.answers.model import Model, lead
-from stopgrad.answers.ridge import Solution, from_other_folds, group_folds, in_turns, solve
+from stopgrad.answers.model import Model, chance_of, lead
 from stopgrad.answers.space import Space
-from stopgrad.answers.trust import ByGroups
-from stopgrad.errors import UsageError
+from stopgrad.answers.trust import FEWEST, ByGroups
 
-RIDGE, RIDGES = 0.04, (0.2, 1.0)
-"""The ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
 SHARPNESS = 3.0
 """Factor of the scores in the softmax that ranks labels by doubt."""
 WRONG = 0.9
 """The confidence in another class above which a label is doubtful."""
 FEWEST_WITNESSES = 5
 """Labels that a class needs before one is doubted. Chosen images differ from each other on purpose."""
-PRIOR = ((0.0, 0.4), (0.6, 0.95))
-"""Leads, and how often they are usually right. Each counts as `PRIOR_LABELS` labels in the calibration."""
-PRIOR_LABELS = 10
 
 
 class Fit(NamedTuple):
-    """A classifier, and for each of N images that has a label, what all other labels say about it.
-
-    ``left_out`` is the class that they give it. ``doubt`` goes from 0 to 1, and only ranks.
-    """
+    """A classifier, and for each of N images that has a label, what all other labels say about it."""
 
     model: Model
+    """With groups, its confidence is that for new groups."""
     left_out: Ints
+    """The class that the other labels give."""
     doubt: NDArray[np.float64]
-    doubtful: Mask
+    """From 0 to 1. It only ranks."""
     against: NDArray[np.float64]
-    """The confidence in another class, for doubtful labels; otherwise 0."""
-    by_groups: ByGroups | None = None
+    """The confidence in the class ``instead``, for doubtful labels; otherwise 0."""
+    instead: Ints
+    by_groups: ByGroups | None
+    curve_within: Tensor
+    """The calibration for images whose group has a label."""
+    is_calibrated: bool
+    """False if the encoder has learned nearly all labels for good. The confidence is then kept low."""
 
+    @property
+    def doubtful(self) -> Mask:
+        """The labels that the others contradict."""
+        return self.against > 0
 
-def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
-    """Fit a score for each class to the labels of ``rows``."""
-    return solve(space, rows, *_targets_and_ridge(labels, rows))
-
-
-def _targets_and_ridge(labels: Labels, rows: Tensor) -> tuple[Tensor, float]:
-    ridge = float(np.clip(RIDGE * len(rows) / len(labels.classes), *RIDGES))
-    return one_hot(torch.from_numpy(labels.index)[rows], len(labels.classes)), ridge
+    def confidence(self, leads: Tensor) -> Tensor:
+        """Return the confidence (N,) for the images that were fitted, from their `lead` (N,)."""
+        apart = self.model.confidence(leads)
+        if self.by_groups is None:
+            return apart
+        groups = self.by_groups.groups
+        beside_a_label = torch.isin(groups, groups[torch.from_numpy(self.left_out >= 0)])
+        return chance_of(leads, self.curve_within, len(self.model.classes)).where(beside_a_label, apart)
 
 
 def fit_classes(
-    space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None
-) -> Fit:
-    """Fit all labels. Only those that are ``unseen`` by the encoder calibrate; `UsageError` for one class.
-
-    ``groups`` (N,) numbers the scenes or patients. The confidence is that for new groups, unless most images
-    without a label share their group with one that has a label.
-    """
-    if len(labels.classes) < 2:
-        raise UsageError(
-            f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
-        )
-    rows = in_turns(labels.index)
-    solution, truth = solve_classes(space, labels, rows), torch.from_numpy(labels.index)[rows]
-    scores = solution.left_out
-    testable = truth.bincount()[truth] > 1  # the only label of a class cannot be predicted
-    fair = testable if unseen is None else testable & torch.from_numpy(unseen)[rows]
-    slope, intercept = _calibration(lead(scores)[fair], (scores.argmax(1) == truth)[fair])
-
-    own = torch.arange(len(rows)), truth
-    behind = scores.amax(1) - scores[own]
-    doubtful = np.zeros(len(labels.index), bool)
-    outvoted = (behind > 0) & (torch.sigmoid(slope * behind + intercept) > WRONG)
-    doubtful[rows] = (outvoted & (truth.bincount()[truth] >= FEWEST_WITNESSES)).numpy()
-    against = np.zeros(len(labels.index))
-    against[rows] = torch.sigmoid(slope * behind + intercept).numpy()
-    left_out, doubt = np.full(len(labels.index), -1), np.zeros(len(labels.index))
-    left_out[rows] = scores.argmax(1).numpy()
-    doubt[rows] = ((1 - (SHARPNESS * scores).softmax(1)[own]) * testable).numpy()
-
-    by_groups = None
-    if groups is not None and (fold := group_folds(truth, groups[rows])) is not None:
-        scores = from_other_folds(space, rows, *_targets_and_ridge(labels, rows), fold)
-        by_groups = ByGroups(np.full(len(labels.index), -1), groups)
-        by_groups.predicted[rows] = scores.argmax(1).numpy()
-        beside_a_label = torch.isin(groups, groups[rows]).numpy()[~labels.known]
-        if 2 * beside_a_label.sum() <= len(beside_a_label):
-            folds_of_class = torch.cat([truth[fold == one].unique() for one in fold.unique()]).bincount()
-            fair = fair & (folds_of_class[truth] > 1)
-            slope, intercept = _calibration(lead(scores)[fair], (scores.argmax(1) == truth)[fair])
-    model = Model.of(space, solution, labels.classes, (slope, intercept))
-    return Fit(model, left_out, doubt, doubtful, against * doubtful, by_groups)
+    space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None,
+    stretched: Stretched | None = None,
+) -> Fit:  # fmt: skip
+    """Fit all labels. The arguments and errors are those of `hold_out`."""
+    return fit_from(space, labels, hold_out(space, labels, unseen, groups, stretched))
 
 
-def _calibration(leads: Tensor, right: Tensor) -> tuple[float, float]:
-    """Return slope and intercept of Platt's scaling."""
-    cases = [(one, outcome, 1.0) for one, outcome in zip(leads.tolist(), right.tolist(), strict=True)]
-    for one, share in PRIOR:
-        cases += [(one, True, PRIOR_LABELS * share), (one, False, PRIOR_LABELS * (1 - share))]
-    values, outcomes, weights = np.array(cases).T
-    fitted = LogisticRegression(C=1e3).fit(values[:, None], outcomes, sample_weight=weights)
-    return float(fitted.coef_[0, 0]), float(fitted.intercept_[0])
+def fit_from(space: Space, labels: Labels, held: HeldOut) -> Fit:
+    """Calibrate a solution on its held-out scores."""
+    rows, fair = held.rows, held.fair
+    curve = within = _curve(labels, rows, held.scores, fair)
+    if held.by_groups is not None and held.fair_by_groups is not None:
+        fair = held.fair_by_groups
+        curve = _curve(labels, rows, held.by_groups, fair)
+    witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
+    doubt, against = _doubts(labels, witnesses)
+    return Fit(
+        model=Model.of(space, held.solution, labels.classes, curve.tolist()),
+        left_out=_of_all(labels, rows, held.scores.argmax(1), -1),
+        doubt=_of_all(labels, rows, doubt, 0.0),
+        against=_of_all(labels, rows, against, 0.0),
+        instead=_of_all(labels, rows, witnesses.scores.argmax(1), -1),
+        by_groups=_by_groups(labels, held),
+        curve_within=within,
+        is_calibrated=_can_calibrate(fair),
+    )
+
+
+def _can_calibrate(fair: Tensor) -> bool:
+    return bool(fair.all() or fair.sum() >= FEWEST)
+
+
+def _curve(labels: Labels, rows: Tensor, scores: Tensor, fair: Tensor) -> Tensor:
+    """Calibrate on the ``fair`` (L,) ones of the held-out scores (L, T)."""
+    right = scores.argmax(1) == torch.from_numpy(labels.index)[rows]
+    if not _can_calibrate(fair):
+        return fit_curve(lead(scores)[fair], right[fair], np.full(2, 1 / len(labels.classes)))
+    return fit_curve(lead(scores)[fair], right[fair])
+
+
+def _doubts(labels: Labels, held: HeldOut) -> tuple[Tensor, Tensor]:
+    """Return ``doubt`` and ``against`` (L,) of `Fit`."""
+    scores, truth = held.scores, torch.from_numpy(labels.index)[held.rows]
+    at_label, class_size = (torch.arange(len(truth)), truth), truth.bincount()[truth]
+    behind = scores.amax(1) - scores[at_label]
+    against = chance_of(behind, _curve(labels, held.rows, scores, held.fair), len(labels.classes))
+    doubtful = (behind > 0) & (against > WRONG) & (class_size >= FEWEST_WITNESSES)
+    doubt = 1 - (SHARPNESS * scores).softmax(1)[at_label]
+    return doubt * (class_size > 1), against * doubtful  # the only label of a class cannot be predicted
+
+
+def _by_groups(labels: Labels, held: HeldOut) -> ByGroups | None:
+    if held.groups is None or len(held.groups.unique()) in (1, len(held.groups)):
+        return None
+    if len(held.groups[held.rows].unique()) == 1:  # no label is left to predict this group from
+        return ByGroups(np.full_like(labels.index, -1), held.groups)
+    scores = held.scores if held.by_groups is None else held.by_groups  # None: one label in each group
+    return ByGroups(_of_all(labels, held.rows, scores.argmax(1), -1), held.groups)
+
+
+def _of_all(labels: Labels, rows: Tensor, values: Tensor, otherwise: float) -> NDArray[Any]:
+    """Return a column (N,) with ``values`` (L,) at the ``rows``."""
+    column = np.full(len(labels.index), otherwise)
+    column[rows.numpy()] = values.numpy()
+    return column

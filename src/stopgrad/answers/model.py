@@ -12,6 +12,8 @@ from torch.nn.functional import normalize
 from stopgrad.answers.ridge import Solution
 from stopgrad.answers.space import ATTACHED, Space, attachment, closeness
 
+BATCH = 2048
+
 
 class Model(nn.Module):
     """Turns vectors (N, D) into the `outputs`, (N,) each. Without ``classes``, it is a regression."""
@@ -69,28 +71,38 @@ class Model(nn.Module):
         """The names of what `forward` returns. ``class`` is a position in ``classes``."""
         return [*(("class", "confidence") if self.classes else ("value", "low", "high")), "unfamiliar"]
 
-    def forward(self, vectors: Tensor) -> tuple[Tensor, ...]:
-        """Return the `outputs`."""
-        centred = vectors - self.mean
+    def scores(self, vectors: Tensor) -> Tensor:
+        """Return the scores (N, T), for any number of vectors."""
+        return torch.cat([self._scores_and_cosines(some - self.mean)[0] for some in vectors.split(BATCH)])
+
+    def _scores_and_cosines(self, centred: Tensor) -> tuple[Tensor, Tensor]:
         units = normalize(centred)
         cosines = units @ normalize(self.support).T
         near, attached = (units @ self.anchors.T).topk(min(ATTACHED, len(self.anchors)))
         over_graph = (attachment(near)[..., None] * self.spread[attached]).sum(1)
-        scores = closeness(cosines) @ self.weights + over_graph
+        return closeness(cosines) @ self.weights + over_graph, cosines
+
+    def confidence(self, leads: Tensor) -> Tensor:
+        """Return the chance (N,) that the best class is right, from its `lead` (N,)."""
+        return chance_of(leads, self.calibration, len(self.classes))
+
+    def forward(self, vectors: Tensor) -> tuple[Tensor, ...]:
+        """Return the `outputs`."""
+        centred = vectors - self.mean
+        scores, cosines = self._scores_and_cosines(centred)
         own, theirs = centred.norm(dim=1, keepdim=True), self.support.norm(dim=1)
         far = (own**2 + theirs**2 - 2 * own * theirs * cosines).amin(1) > self.familiar[0] ** 2
         apart = 2 - 2 * cosines.amax(1) > self.familiar[1] ** 2
         unfamiliar = far | apart | (own[:, 0] < self.familiar[2])
-        slope, intercept = self.calibration[0], self.calibration[1]
         if not self.classes:
-            value, half = slope * scores[:, 0] + intercept, self.calibration[2]
+            scale, mean, half = self.calibration.unbind()
+            value = scale * scores[:, 0] + mean
             return value, value - half, value + half, unfamiliar
-        confidence = torch.sigmoid(slope * lead(scores) + intercept).clamp(min=1 / len(self.classes))
-        return scores.argmax(1), confidence, unfamiliar
+        return scores.argmax(1), self.confidence(lead(scores)), unfamiliar
 
     def predict(self, vectors: Tensor) -> dict[str, Tensor]:
         """Return the `outputs` by name, for any number of vectors."""
-        columns = zip(*map(self, vectors.split(2048)), strict=True)
+        columns = zip(*map(self, vectors.split(BATCH)), strict=True)
         return {name: torch.cat(column) for name, column in zip(self.outputs, columns, strict=True)}
 
 
@@ -98,6 +110,11 @@ def lead(scores: Tensor) -> Tensor:
     """Return how far (N,) the best of the scores (N, T) is ahead of the second."""
     best = scores.topk(2).values
     return best[:, 0] - best[:, 1]
+
+
+def chance_of(leads: Tensor, curve: Tensor, classes: int) -> Tensor:
+    """Apply the slope and intercept ``curve`` (2,) to leads (N,). No result is below that of guessing."""
+    return torch.sigmoid(curve[0] * leads + curve[1]).clamp(min=1 / classes)
 
 
 def _shortest(anchors: Tensor, support: Tensor) -> Tensor:

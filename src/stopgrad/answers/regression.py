@@ -5,8 +5,11 @@ import math
 import numpy as np
 import torch
 from numpy.typing import NDArray
+from sklearn.metrics import r2_score
 from torch import Tensor
 
+from stopgrad.answers.held_out import in_unseen_groups
+from stopgrad.answers.labels import Mask
 from stopgrad.answers.model import Model
 from stopgrad.answers.ridge import SUPPORT, from_other_folds, group_folds, in_turns, solve
 from stopgrad.answers.space import Space
@@ -17,12 +20,13 @@ RIDGES = (0.03, 0.3, 3.0)
 
 
 def fit_values(
-    space: Space, values: NDArray[np.float64], groups: Tensor | None = None
+    space: Space, values: NDArray[np.float64], groups: Tensor | None = None, unseen: Mask | None = None
 ) -> tuple[Model, dict[str, float] | None]:
     """Fit ``values`` (N,), NaN where there is none; also return the leave-one-out error.
 
     The model's intervals hold 95 % of these errors. Below `FEWEST` values there are neither.
-    With ``groups`` (N,), such as scenes or patients, whole groups are left out.
+    With ``groups`` (N,), such as scenes or patients, whole groups are left out. Only images that are
+    ``unseen`` (N,) by the encoder are scored, since a class that it has learned may give the value away.
     """
     rows = in_turns(np.where(np.isfinite(values), 0, -1))
     known = torch.from_numpy(values)[rows]
@@ -36,12 +40,15 @@ def fit_values(
         return float((left_out - targets[:SUPPORT]).square().mean())
 
     solution = solve(space, rows, targets, ridge := min(RIDGES, key=loss))
-    if len(rows) < FEWEST:
+    unseen = np.ones(len(values), bool) if unseen is None else unseen
+    fair = torch.from_numpy(in_unseen_groups(unseen, groups))[rows]
+    if fair.sum() < FEWEST:
         return Model.of(space, solution, (), (scale, mean, math.inf)), None
     predicted = solution.left_out
     if groups is not None and (fold := group_folds(torch.zeros_like(rows), groups[rows])) is not None:
         predicted = from_other_folds(space, rows, targets, ridge, fold)
-    errors = (predicted - targets)[:, 0].abs()
-    half = scale * float(errors.kthvalue(math.ceil(0.95 * (len(rows) + 1))).values)
-    error = {"mean_absolute": scale * float(errors.mean()), "r2": 1 - float(errors.square().mean())}
+    errors = (predicted - targets)[fair, 0].abs()
+    half = scale * float(errors.kthvalue(math.ceil(0.95 * (len(errors) + 1))).values)
+    r2 = float(r2_score(targets[fair].numpy(), predicted[fair].numpy()))
+    error = {"mean_absolute": scale * float(errors.mean()), "r2": r2}
     return Model.of(space, solution, (), (scale, mean, half)), error

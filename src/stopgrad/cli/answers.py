@@ -149,7 +149,7 @@ def _classified(result: dict[str, Any]) -> list[str]:
             share = f"  {_interval(one['share'])}" if shares else ""
             lines.append(f"{one['name']:<{width}}{one['labels']:>8,}{one['images']:>9,}{share}")
         lines.append("")
-    accuracy = f"{100 * result['accuracy']['value']:.0f} %. " if result["accuracy"] else ""
+    accuracy = f"{result['headline']}. " if result["accuracy"] else ""
     facts = {"accuracy": accuracy + result["verdict"]}
     if crossed := result["cross_validated"]:
         facts["cross-validated"] = (

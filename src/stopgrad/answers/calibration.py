@@ -1,0 +1,43 @@
+"""From the lead of the best class to the chance that it is right: Platt's scaling, with a prior.
+
+Shapes: N images, L held-out labels, T classes.
+"""
+
+import numpy as np
+import torch
+from scipy.optimize import minimize
+from scipy.special import expit
+from torch import Tensor
+
+PRIOR_LEADS, PRIOR_LABELS = np.array([0.0, 0.6]), 10
+"""Two leads at which the prior says how often a class is right, and as how many labels each counts."""
+USUAL = np.array([0.4, 0.95])
+LEAST_SLOPE = 0.1
+"""Keeps the order of the images, even if the labels show no skill."""
+
+
+def fit_curve(leads: Tensor, right: Tensor, prior: np.ndarray = USUAL) -> Tensor:
+    """Return slope and intercept (2,) of the log-odds, from held-out leads (L,) and which were ``right``."""
+    values = np.concatenate([leads.numpy(), PRIOR_LEADS])
+    inputs = np.stack([values, np.ones_like(values)], axis=1)
+    outcomes = np.concatenate([right.numpy(), prior])
+    weights = np.concatenate([np.ones(len(leads)), np.full(len(prior), PRIOR_LABELS)])
+
+    def loss_and_gradient(curve: np.ndarray) -> tuple[float, np.ndarray]:
+        odds = inputs @ curve
+        return weights @ (np.logaddexp(0, odds) - outcomes * odds), weights * (
+            expit(odds) - outcomes
+        ) @ inputs
+
+    found = minimize(loss_and_gradient, [1, 0], jac=True, bounds=[(LEAST_SLOPE, None), (None, None)])
+    return torch.from_numpy(found.x).float()
+
+
+def probabilities(scores: Tensor, confidence: Tensor) -> Tensor:
+    """Return a softmax of scores (N, T), at the temperature that gives each best class its ``confidence``."""
+    low, high = scores.new_full((len(scores), 1), -10), scores.new_full((len(scores), 1), 20)
+    for _ in range(40):  # bisection of the logarithm of 1 / temperature
+        middle = (low + high) / 2
+        too_flat = (middle.exp() * scores).softmax(1).amax(1, keepdim=True) < confidence[:, None]
+        low, high = middle.where(too_flat, low), high.where(too_flat, middle)
+    return (high.exp() * scores).softmax(1)

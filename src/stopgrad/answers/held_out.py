@@ -1,0 +1,128 @@
+"""Scores of each labelled image that its own label has not shaped, neither in the classifier nor the encoder.
+
+Shapes: N images, D width of their vectors, L labelled images, T classes.
+"""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn.functional import one_hot
+
+from stopgrad.answers.labels import Labels, Mask
+from stopgrad.answers.ridge import SUPPORT, Solution, from_other_folds, group_folds, in_turns, solve
+from stopgrad.answers.space import Space
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.cross_validation import folds
+
+RIDGE, RIDGES = 0.04, (0.2, 1.0)
+"""The ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
+ENOUGH = 200
+"""Number of labels unseen by the encoder that calibrate well enough without the others."""
+
+
+class Stretched(NamedTuple):
+    """How labels have changed the vectors, in `adapt` or `refit`."""
+
+    matrix: Tensor
+    """(D, D), by which the vectors were multiplied."""
+    solve: Callable[[Tensor, Tensor], Tensor]
+    """Returns such a matrix for unchanged vectors (L, D) and their classes (L,)."""
+    inherited: Mask
+    """(N,), the images whose labels remain in the vectors when the matrix is undone."""
+
+
+class HeldOut(NamedTuple):
+    """The ``solution`` for the labels of ``rows`` (L,), and what they get without their own label."""
+
+    rows: Tensor
+    solution: Solution
+    scores: Tensor
+    """(L, T), from the other labels."""
+    fair: Tensor
+    """(L,), where the encoder has not given the label away."""
+    by_groups: Tensor | None = None
+    """(L, T), from the labels of other groups."""
+    fair_by_groups: Tensor | None = None
+    groups: Tensor | None = None
+    """(N,)"""
+    unstretched: "HeldOut | None" = None
+    """The same for the vectors before labels changed them."""
+
+
+def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
+    """Fit a score for each class to the labels of ``rows``."""
+    return solve(space, rows, *_targets_and_ridge(labels, rows))
+
+
+def _targets_and_ridge(labels: Labels, rows: Tensor) -> tuple[Tensor, float]:
+    ridge = float(np.clip(RIDGE * len(rows) / len(labels.classes), *RIDGES))
+    return one_hot(torch.from_numpy(labels.index)[rows], len(labels.classes)), ridge
+
+
+def in_unseen_groups(unseen: Mask, groups: Tensor | None) -> Mask:
+    """Return the images (N,) of the groups from which the encoder has learned no label at all."""
+    return unseen if groups is None else ~np.isin(groups.numpy(), groups.numpy()[~unseen])
+
+
+def hold_out(
+    space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None,
+    stretched: Stretched | None = None,
+) -> HeldOut:  # fmt: skip
+    """Fit all labels, and score each without itself and without its group; `UsageError` for one class.
+
+    ``unseen`` (N,) are the images whose labels have not shaped the encoder, by default all. ``groups`` (N,)
+    numbers the scenes or patients.
+    """
+    if len(labels.classes) < 2:
+        raise UsageError(
+            f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
+        )
+    unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
+    rows = in_turns(labels.index)
+    solution, truth = solve_classes(space, labels, rows), torch.from_numpy(labels.index)[rows]
+    held = HeldOut(rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
+    if groups is not None and (fold := group_folds(truth, groups[rows])) is not None:
+        held = held._replace(
+            by_groups=from_other_folds(space, rows, *_targets_and_ridge(labels, rows), fold),
+            fair_by_groups=torch.from_numpy(in_unseen_groups(unseen, groups))[rows],
+        )
+    if stretched is None or held.fair.all():
+        return held
+    return _unlearned(held, space, labels, stretched)
+
+
+def _unlearned(held: HeldOut, space: Space, labels: Labels, stretched: Stretched) -> HeldOut:
+    """Replace the scores of learned labels by those of folds that each solve the matrix again."""
+    plain = Space(space.vectors @ stretched.matrix.double().inverse().float())
+    targets, ridge = _targets_and_ridge(labels, held.rows)
+    learned = ~held.fair
+    # a random part of many labels is enough, and keeps the graphs of the folds small
+    tested = torch.from_numpy(np.random.default_rng(0).permutation(len(held.rows))[:SUPPORT])
+    rows, truth = held.rows[tested], targets[tested].argmax(1)
+    vectors = plain.vectors[torch.cat([rows, plain.anchors[~torch.isin(plain.anchors, rows)]])]
+
+    def mended(scores: Tensor, fair: Tensor, groups: Tensor | None) -> tuple[Tensor, Tensor]:
+        undone = torch.from_numpy(in_unseen_groups(~stretched.inherited, groups))[rows]
+        wanted = undone & ~fair[tested]
+        fold = folds(truth, None if groups is None else groups[rows])
+        if fair.sum() >= ENOUGH or not fold.any():
+            return scores, fair
+        scores, fair = scores.clone(), fair.clone()
+        for number in fold[wanted].unique():
+            outside, inside = (fold != number).nonzero()[:, 0], ((fold == number) & wanted).nonzero()[:, 0]
+            taught = outside[learned[tested[outside]]]
+            matrix = stretched.solve(vectors[taught], truth[taught]) if len(taught) else None
+            again = Space(vectors if matrix is None else vectors @ matrix)
+            solution = solve(again, outside, targets[tested[outside]], ridge)
+            scores[tested[inside]] = again.kernel(inside, solution.support) @ solution.weights
+            fair[tested[inside]] = True
+        return scores, fair
+
+    scores, fair = mended(held.scores, held.fair, None)
+    if held.by_groups is not None and held.fair_by_groups is not None:
+        by_groups, fair_by_groups = mended(held.by_groups, held.fair_by_groups, held.groups)
+        held = held._replace(by_groups=by_groups, fair_by_groups=fair_by_groups)
+    return held._replace(scores=scores, fair=fair, unstretched=hold_out(plain, labels, ~stretched.inherited))
