@@ -189,3 +189,17 @@ def test_the_package_has_them(name):
     assert getattr(sg, name) is getattr(losses, name)
     assert name in sg.__all__
     assert name in dir(sg)
+
+
+@pytest.mark.parametrize("center", [False, True])
+@pytest.mark.parametrize("residual", [False, True])
+def test_the_decomposed_loss_pulls_towards_the_kept_parts(center, residual):
+    nodes = torch.randn(4, 6, 3, generator=torch.Generator().manual_seed(0)).double().requires_grad_()
+    p1, p2, t1, t2 = torch.nn.functional.normalize(nodes, dim=-1)
+    expected = 0
+    for query, basic, key in ((p1, p2, t2), (p2, p1, t1)):
+        extra = key - basic
+        pull = basic + center * extra.mean(0) + residual * (extra - extra.mean(0))
+        expected -= (query * pull.detach()).sum(1).mean() / 2
+    loss = sg.decomposed_loss(*nodes, center=center, residual=residual)
+    torch.testing.assert_close(torch.autograd.grad(loss, nodes), torch.autograd.grad(expected, nodes))

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from stopgrad.diagnostics.unlabelled import quality
     from stopgrad.explorer.serve import label
     from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe, refit
-    from stopgrad.losses import byol_loss, byol_prime_loss, isoloss, raft_loss
+    from stopgrad.losses import byol_loss, byol_prime_loss, decomposed_loss, isoloss, raft_loss
     from stopgrad.method import Method
     from stopgrad.parts.distances import cosine, euclidean, squared_l2
     from stopgrad.parts.predictors import DirectPred
@@ -42,6 +42,7 @@ __all__ = [
     "classify",
     "compare",
     "cosine",
+    "decomposed_loss",
     "diagnose",
     "duplicates",
     "embed",
@@ -87,6 +88,7 @@ _HOME = {
     "EmaTarget": "stopgrad.parts.target_modules",
     "byol_loss": "stopgrad.losses",
     "byol_prime_loss": "stopgrad.losses",
+    "decomposed_loss": "stopgrad.losses",
     "isoloss": "stopgrad.losses",
     "raft_loss": "stopgrad.losses",
     "cosine": "stopgrad.parts.distances",

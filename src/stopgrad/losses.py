@@ -14,7 +14,7 @@ from torch import Tensor
 from stopgrad.errors import UsageError
 from stopgrad.method import Method
 from stopgrad.parts.distances import Distance
-from stopgrad.parts.gradient import StraightThrough
+from stopgrad.parts.gradient import Decomposed, StraightThrough
 from stopgrad.parts.pairing import raft_pairs
 
 Two = tuple[Tensor, Tensor]
@@ -151,6 +151,41 @@ def byol_prime_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1
     """
     method = Method(pairing=raft_pairs(a, -b), distance="squared-l2")
     return _loss("byol_prime_loss", method, (p1, p2), (p1, p2), (t1, t2))
+
+
+def decomposed_loss(
+    p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, *, center: bool = True, residual: bool = True
+) -> Tensor:
+    """SimSiam's loss, with the centre or the residual of its extra gradient removed.
+
+    With rows of length 1, `byol_loss` pulls p1 towards t2 = p2 + G_e. The pull towards p2 alone leads to a
+    collapse. The extra gradient G_e prevents it, and has two parts: its mean over the batch o_e, and the rest
+    r_e. This loss pulls p1 towards sg(p2 + the kept parts), and p2 likewise. With both parts it is
+    `byol_loss`. Under ``torch.distributed``, o_e is the mean over all ranks.
+
+    Source: Zhang et al. 2022, section 3.3, Table 4.
+
+    Args:
+        p1, p2, t1, t2: (B, D) each. For SimSiam, pass z1, z2 as t1, t2.
+        center: keep o_e, which de-centres the vectors.
+        residual: keep r_e, which de-correlates their dimensions.
+
+    Returns:
+        A scalar. With only one part, the target is not of length 1, so the value can leave [-1, 1].
+
+    Raises:
+        UsageError: if the tensors are not matrices of one shape.
+
+    Examples:
+        >>> import torch
+        >>> p, z = torch.eye(2), torch.tensor([[0.0, 1.0], [0.0, 1.0]])
+        >>> float(decomposed_loss(p, p, z, z))
+        -0.5
+        >>> float(decomposed_loss(p, p, z, z, residual=False))
+        -1.0
+    """
+    method = Method(gradient=Decomposed(center=center, residual=residual))
+    return _loss("decomposed_loss", method, (p1, p2), (p1, p2), (t1, t2))
 
 
 def _loss(name: str, method: Method, z: Two, p: Two, t: Two) -> Tensor:
