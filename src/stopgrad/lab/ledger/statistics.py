@@ -85,7 +85,7 @@ def interval_of_mean(values: Sequence[float]) -> tuple[float, float]:
     level = min(1 - 2 * norm.sf(wide), 1 - 1e-12)
     interval = bootstrap(
         (x,), np.mean, confidence_level=level, n_resamples=RESAMPLES, method="percentile",
-        rng=GENERATOR,
+        random_state=np.random.default_rng(GENERATOR),  # SciPy 1.14 has no `rng`
     ).confidence_interval  # fmt: skip
     return float(interval.low), float(interval.high)
 
