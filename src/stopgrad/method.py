@@ -335,7 +335,7 @@ class SiameseLearner(Learner):
     ) -> Nodes:
         """Compute the method's loss; ``labels`` are not used."""
         h, z, p, t, taught = zip(*branches, strict=True)
-        t = self.target.join(t, indices)
+        p, t = self.predictor.join(z, p), self.target.join(t, indices)
         loss = self.method.loss(z, p, t, self.predictor, self.inverse)
         if self.teacher is not None:
             loss = loss + self.teacher(h, taught, indices)

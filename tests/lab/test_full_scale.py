@@ -42,11 +42,11 @@ STEPS = 4
 COMMANDS = {
     "tian2021": (layouts.imagenet, ("tian2021", "--set=view_size=64"), ("resnet50", "imagenet")),
     "raft2021": (layouts.cifar10, ("raft2021",), ("resnet18", "imagenet")),
-    "zhang2022": (layouts.cifar100, ("zhang2022",), ("resnet18", "cifar")),
+    "zhang2022": (layouts.cifar100, ("zhang2022",), ("resnet18", "solo-learn")),
     "halvagal2023-ray": (
         layouts.cifar10,
         ("halvagal2023", "--executor=ray", "--jobs=2"),
-        ("resnet18", "cifar"),
+        ("resnet18", "solo-learn"),
     ),
     "tiny-imagenet": (
         layouts.tiny_imagenet,
@@ -200,6 +200,20 @@ def test_a_trial_of_version_0_3_is_not_trained_again(name, claim, write, folder,
     assert ("do not compare" in ended.err) == name.startswith("imagenet")
     assert reproduce(claim, *flags, "--set=linear.epochs=2").json["reused"] == 0
     assert reproduce("tian2021-tbl9-60", *flags).json["reused"] == 0
+
+
+@pytest.mark.parametrize("finished", [False, True])
+def test_a_claim_that_was_begun_with_the_earlier_recipe_keeps_it(finished, reproduce, monkeypatch):
+    """Commit 07ae715b wrote this spec."""
+    monkeypatch.setattr("stopgrad.lab.ledger.timing.seconds_of", lambda *_: {})
+    layouts.cifar10(Path())
+    spec = json.loads(Path(__file__).with_name("full_scale_specs.json").read_text())["cifar10-raft"]
+    store, other = TrialStore(DEFAULT), Trial("training", {"method": "byol"})
+    numbers = {measure: 0.0 for _, measure in EXPERIMENTS["raft2021-tbl1"].rule.reads()}
+    path = store.put(other, Result(numbers), 1.0) if finished else store.begin(other) / "trial.json"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"spec": spec}))
+    ended = reproduce("raft2021", "--data-dir=.", "--seeds=1", "--plan", "--json")
+    assert (ended.json["reused"], "the earlier recipe" in ended.err) == (finished, True)
 
 
 def test_one_merged_trial_does_not_hide_the_finished_table_of_version_0_3(reproduce, ran):

@@ -19,6 +19,8 @@ from stopgrad.lab.ledger.schema import EPOCHS, FULL_SCALES, Arm, Experiment
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.zhang2022.tbl6 import bias_to_center
 from stopgrad.networks.encoders import build_encoder
+from stopgrad.runs.processes import launch
+from stopgrad.training.session import Session
 
 from .layouts import cifar10, cifar100, imagenet, packed, tiny_imagenet
 
@@ -73,11 +75,11 @@ def test_the_claims_know_which_scales_are_full():
 def test_the_papers_recipes():
     tian = settings_of(EXPERIMENTS["tian2021-tbl1"], "stl10")["learned"]
     assert (tian.optimizer.lr, tian.optimizer.weight_decay, tian.batch_size) == (0.12, 1e-4, 128)
-    assert (tian.epochs, tian.target.tau, tian.views) == (100, 0.996, "simclr-96-strong")
+    assert (tian.epochs, tian.target.tau, tian.views) == (100, 0.996, "directpred-96")
     assert (tian.projector.hidden, tian.projector.out, tian.projector.hidden_affine) == ((512,), 128, False)
     halvagal = settings_of(EXPERIMENTS["halvagal2023-isoloss"], "cifar10")["IsoLoss"]
-    assert (halvagal.optimizer.lr, halvagal.batch_size, halvagal.target.schedule) == (0.1, 512, "cosine")
-    assert (halvagal.views, halvagal.view_size, halvagal.schedule.warmup_epochs) == ("simclr-32", 32, 10)
+    assert (halvagal.optimizer.lr, halvagal.batch_size, halvagal.target.schedule) == (0.4, 512, "cosine")
+    assert (halvagal.views, halvagal.view_size, halvagal.schedule.warmup_epochs) == ("isoloss-32", 32, 10)
     raft = settings_of(EXPERIMENTS["raft2021-tbl1"], "cifar10")["RAFT, MLP"]
     assert (raft.optimizer.name, raft.optimizer.lr, raft.batch_size) == ("adamw", 3e-4, 128)
     assert (raft.view_size, raft.epochs, raft.predictor.bn) == (96, 300, False)
@@ -89,6 +91,23 @@ def test_the_papers_recipes():
     large = settings_of(EXPERIMENTS["tian2021-tbl9"], "imagenet")["two layers"]
     assert (large.optimizer.name, large.batch_size, large.epochs) == ("lars", 4096, 300)
     assert (large.projector.hidden, large.predictor.hidden, large.projector.out) == ((4096,), 4096, 256)
+
+
+def test_a_scale_takes_the_whole_recipe_of_the_code_of_isoloss():
+    code = SCALES["tiny-imagenet"].changed({"recipe": "isoloss-code"})
+    trial = EXPERIMENTS["halvagal2023-isoloss"].at(code).trials(1)["IsoLoss"][1]
+    settings = resolve(trial.arguments)
+    assert (settings.views, settings.encoder.stem) == ("solo-learn-32", "imagenet")
+    assert (trial.linear["fit"], settings.evaluation.online_lr) == ("online", 0.1)
+
+
+def test_the_papers_train_on_the_validation_images_but_no_probe_does(tmp_path):
+    cifar10(tmp_path)
+    small = scale.named("cifar10", tmp_path).changed({"encoder": {"name": "convnet-s"}, "device": "cpu"})
+    settings = resolve(small.base("halvagal2023") | {"precision": "fp32"})
+    data = Session.open(settings, launch(settings)).dataset
+    assert list(data.train.ids) == [*data.probe.ids, *data.val.ids]
+    assert torch.equal(data.train.images[data.train.labels < 0], data.val.images)
 
 
 def test_imagenet_in_60_epochs_has_one_view_as_the_target():

@@ -53,11 +53,11 @@ def test_a_paper_has_its_recipe():
 @pytest.mark.parametrize(
     ("method", "data", "views", "size"),
     [
-        ("isoloss", "cifar10", "simclr-32", 32),
-        ("isoloss", "stl10", "simclr-96-strong", 96),
-        ("isoloss", "tiny-imagenet", "simclr-32", 64),
-        ("directpred", "stl10", "simclr-96-strong", 96),
-        ("directpred", "cifar10", "simclr-32", 32),
+        ("isoloss", "cifar10", "isoloss-32", 32),
+        ("isoloss", "stl10", "isoloss-96", 96),
+        ("isoloss", "tiny-imagenet", "isoloss-32", 64),
+        ("directpred", "stl10", "directpred-96", 96),
+        ("directpred", "cifar10", "directpred-32", 32),
     ],
 )
 def test_a_papers_recipe_has_the_views_of_each_data_set(method, data, views, size):

@@ -141,7 +141,7 @@ def reproduce(
     with display(not quiet):
         if there is not None and any(experiment.trains for experiment in chosen):
             found = there.found(download)
-            chosen = [e.at(found) if changes else _continued(e, found, results, seeds) for e in chosen]
+            chosen = [_continued(e, found, results, seeds) for e in chosen]
         trials = runner.plan(chosen, seeds, quick)
         at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values()))
         if plan:
@@ -174,17 +174,23 @@ def reproduce(
 def _continued(
     experiment: "Experiment", scale: "Scale", store: "TrialStore", seeds: int | None
 ) -> "Experiment":
-    """Return an experiment at a scale, or at `Scale.former` if the store has more of its trials there."""
+    """Return an experiment at a scale, or at an earlier version of it if the store has more trials there."""
     from stopgrad.progress import warn
 
-    own, former = experiment.at(scale), experiment.at(scale.former())
-    if store.fuller(own, former, seeds) is own:
-        return own
-    warn(
-        f"{experiment.id}: continuing the stored trials, with the settings of version 0.3 and our linear "
-        "probe; for today's protocol, use another --store"
-    )
-    return former
+    earlier = {"the earlier recipe, which differs from the authors' code": scale.unchecked()}
+    if not scale.changes and not scale.linear_changes:
+        earlier["the settings of version 0.3 and our linear probe"] = scale.former()
+    chosen, difference = experiment.at(scale), None
+    for words, version in earlier.items():
+        fuller = store.fuller(chosen, experiment.at(version), seeds)
+        if fuller is not chosen:
+            chosen, difference = fuller, words
+    if difference:
+        warn(
+            f"{experiment.id}: continuing the stored trials, with {difference}; for today's protocol, use "
+            "another --store"
+        )
+    return chosen
 
 
 def _merge(folders: list[Path], store: Path | None, as_json: bool) -> None:

@@ -10,7 +10,7 @@ from stopgrad.config import auto
 from stopgrad.config.facts import Facts
 from stopgrad.config.messages import shortened
 from stopgrad.config.parse import merge
-from stopgrad.config.recipes import RECIPES, STL, recipe_on
+from stopgrad.config.recipes import AS_PUBLISHED, RECIPES, STL, recipe_on
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.invariances import ignoring, read_ignored
 from stopgrad.errors import UsageError
@@ -61,6 +61,9 @@ class Request:
             )
         started = encoder.get("weights") is not None
         recipe = auto.recipe_for(str(changes.get("recipe", "auto")), method, _data(changes), started)
+        if changes.get("recipe") == "paper" and not _complete(changes):
+            # a run's config.yaml must not get the values of settings that are newer than it is
+            recipe = AS_PUBLISHED.get(recipe, recipe)
         return cls(changes, facts, given, method, recipe)
 
     @property
@@ -169,7 +172,8 @@ def section(changes: Nested, name: str) -> Nested:
 def _recipe(request: Request) -> Nested:
     facts, given = request.facts, request.given
     if request.recipe in RECIPES:
-        return recipe_on(request.recipe, _data(given))
+        target = _kind(given, _of_catalogue(request, {}, {}), "target")
+        return recipe_on(request.recipe, _data(given), section(given, "encoder").get("name"), target)
     if facts.images is None or not request.needs_images:
         # any recipe serves to check the user's values, if its parts are of the same kinds
         new = request.needs_images and request.recipe == auto.PHOTOGRAPHS

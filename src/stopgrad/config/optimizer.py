@@ -41,6 +41,12 @@ class OptimizerSettings(Frozen):
     also adapts the learning rate of these weights."""
     clip: float | None = Field(None, gt=0)
     """Maximum length (norm) of the gradient; longer gradients are scaled down. null sets no maximum."""
+    trust_coefficient: float = Field(0.001, gt=0)
+    """lars: the length of a layer's gradient is set to this share of the length of its weights. BYOL and
+    SimCLR use 0.001. solo-learn calls it eta, and uses 0.02 on small images."""
+    trust_clip: bool = False
+    """lars: use the learning rate as an upper limit of each layer's own rate, instead of multiplying the two
+    (LARC). solo-learn calls it clip_lr."""
     predictor: PredictorOptimizerSettings = PredictorOptimizerSettings()
     """A separate learning rate or weight decay for the predictor."""
 
@@ -60,10 +66,21 @@ class ScheduleSettings(Frozen):
     steps; 0 turns it off."""
     final: float = Field(0.0, ge=0, le=1)
     """Learning rate at the end of the run, as a share of optimizer.lr (cosine only)."""
+    warmup_start: float | None = Field(default=None, gt=0, le=1)
+    """Learning rate at the start of the warm-up, as a share of optimizer.lr. null: 1 divided by the length of
+    the warm-up."""
+    interval: Literal["step", "epoch"] = "step"
+    """Whether the learning rate changes after each step or after each epoch."""
 
     def factor(self, step: float, steps: int, steps_per_epoch: int) -> float:
         """Return the learning rate at ``step`` (from 0) of ``steps``, as a share of its peak."""
         warmup = max(round(self.warmup_epochs * steps_per_epoch), WARMUP_STEPS) if self.warmup_epochs else 0
+        if self.interval == "epoch":
+            step, steps = step // steps_per_epoch, math.ceil(steps / steps_per_epoch)
+            warmup = round(self.warmup_epochs)
+        if step < warmup and self.warmup_start is not None:
+            risen = min(step / max(warmup - 1, 1), 1.0)
+            return self.warmup_start + (1 - self.warmup_start) * risen
         if step < warmup:
             return (step + 1) / warmup
         if self.name == "constant":

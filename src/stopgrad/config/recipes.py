@@ -2,15 +2,22 @@
 
 A recipe is a nested dictionary with the structure of `RunSettings`. For target and predictor, it holds the
 defaults of each kind under the name of the kind. ``methods`` holds additional settings of single methods, and
-``datasets`` those of single data sets. ``recipe: paper`` selects the recipe of the method's paper.
+``datasets`` those of single data sets, and ``without_ema`` those for a target of the kind ``same``.
+``recipe: paper`` selects the recipe of the method's paper, in the version of `AS_PUBLISHED` if there is one.
 `stopgrad.config.auto.photographs` makes one for users' own images.
 
 The papers multiply the learning rate by batch / 256. The recipes hold the product, because
 `OptimizerSettings.lr` is never scaled. SGD on a loss that is c times ours is SGD on ours with c times the
 learning rate and 1 / c of the weight decay, and the recipes hold these.
+
+Stored trials refer to recipes by name, so a corrected recipe gets a new name.
 """
 
+from collections.abc import Mapping
 from typing import Any
+
+from stopgrad.config.parse import merge
+from stopgrad.networks.encoders import RESNETS
 
 # Learning rate chosen on the validation images for BYOL and SimSiam; the others were not tuned.
 DIGITS: dict[str, Any] = {
@@ -68,8 +75,8 @@ STL: dict[str, Any] = {
 TINY_IMAGENET: dict[str, Any] = {**CIFAR, "views": "simclr-96", "view_size": 64}
 
 
-# Tian et al. 2021, appendix C: STL-10 and CIFAR-10, SGD 0.03, weight decay 4e-4. What the paper leaves open
-# is as in their code: a constant learning rate, a loss of -2 cos summed over both views (4 times ours), a
+# Tian et al. 2021, appendix C: STL-10 and CIFAR-10, SGD 0.03, weight decay 4e-4. The following are
+# from their code: a constant learning rate, a loss of -2 cos summed over both views (4 times ours), a
 # target that starts from weights of its own, full colour jitter for STL-10, and a projector whose batch
 # normalisation learns no scale.
 DIRECTPRED: dict[str, Any] = {
@@ -123,6 +130,86 @@ ZHANG: dict[str, Any] = {
     "epochs": 1000,
     "batch_size": 256,
 }  # fmt: skip
+
+# The four recipes above are the basis of the short trials. Those below follow each paper's text, and its
+# authors' code where the text is silent. docs/reference/recipes.md gives the source of each value.
+_CIFARS = ("cifar10", "cifar100")
+_CIFAR_MEAN = (0.4914, 0.4822, 0.4465)
+_SOLO_LEARN_STD = (0.247, 0.243, 0.261)
+_IMAGENET_COLOURS = {"mean": (0.485, 0.456, 0.406), "std": (0.229, 0.224, 0.225)}
+_OF_ALL_AUTHORS = {
+    "encoder": {"zero_init_residual": False, "stem_init": "pytorch"},
+    "evaluation": {"hold_out": False},
+}
+
+DIRECTPRED_PAPER = merge(DIRECTPRED, {
+    **_OF_ALL_AUTHORS,
+    "views": "directpred-96",
+    "predictor": {"mlp": {"affine": False}},
+    "datasets": {
+        "cifar10": {"views": "directpred-32", "data": {"mean": _CIFAR_MEAN, "std": (0.2023, 0.1994, 0.2010)}},
+        "cifar100": {"views": "directpred-32"},
+        "stl10": {"data": {"mean": (0.0, 0.0, 0.0), "std": (1.0, 1.0, 1.0)}},
+    },
+})  # fmt: skip
+
+# Their loss is 4 times ours. The floor is the square root of their smallest eigenvalue, 1e-6.
+ISOLOSS_PAPER = merge(ISOLOSS, {
+    **_OF_ALL_AUTHORS,
+    "views": "isoloss-32",
+    "projector": {"hidden": (4096,), "out": 256},
+    "predictor": {"mlp": {"hidden": 4096}, "spectral": {"floor": 1e-3, "timing": "before-view"}},
+    "optimizer": {"lr": 4 * 0.1, "weight_decay": 4e-4 / 4},
+    "schedule": {"warmup_start": 3e-5 / 0.1},
+    "epochs": 1000,
+    "datasets": {
+        **{name: {"encoder": {"stem": "solo-learn"}} for name in _CIFARS},
+        "stl10": {"views": "isoloss-96", "data": {"mean": (0.4914, 0.4823, 0.4466), "std": _SOLO_LEARN_STD}},
+        "tiny-imagenet": {"encoder": {"stem": "cifar-pooled"}, "data": _IMAGENET_COLOURS},
+    },
+})  # fmt: skip
+
+# run_experiments.sh of fmi-basel/implicit-var-reg. With LARS, no learning rate makes up for a factor of the
+# loss, so the pairs have their weights.
+_FOUR_TIMES = [{"query": "p1", "key": "t2", "weight": 2.0}, {"query": "p2", "key": "t1", "weight": 2.0}]
+ISOLOSS_CODE = merge(ISOLOSS_PAPER, {
+    "views": "solo-learn-32",
+    "target": {"ema": {"tau": 0.99}},
+    "predictor": {"spectral": {"rho": 0.998, "floor": 0.0, "solver": "eigh"}},
+    "optimizer": {
+        "name": "lars", "lr": 1.0, "weight_decay": 1e-4, "decay_all": False, "trust_coefficient": 0.02,
+        "trust_clip": True,
+    },
+    "schedule": {"warmup_start": 3e-5},
+    "batch_size": 256,
+    "methods": {
+        **{name: {"pairing": _FOUR_TIMES} for name in ("isoloss", "isoloss-euclidean", "directpred")},
+        "byol": {"pairing": _FOUR_TIMES, "optimizer": {"weight_decay": 1e-5}},
+    },
+    "without_ema": {
+        "predictor": {"spectral": {"rho": 0.5}},
+        "optimizer": {"name": "sgd", "lr": 0.1, "decay_all": True},
+        "schedule": {"warmup_start": 3e-5 / 0.1},
+    },
+    "datasets": {"stl10": {"views": "solo-learn-96"}, "tiny-imagenet": {"encoder": {"stem": "imagenet"}}},
+})  # fmt: skip
+
+RAFT_PAPER = merge(RAFT, {
+    **_OF_ALL_AUTHORS,
+    "views": "raft-96",
+    "target": {"ema": {"init": "independent"}},
+    "datasets": {name: {"data": _IMAGENET_COLOURS} for name in _CIFARS},
+})  # fmt: skip
+
+ZHANG_PAPER = merge(ZHANG, {
+    **_OF_ALL_AUTHORS,
+    "views": "zhang2022-32",
+    "schedule": {"interval": "epoch", "warmup_start": 0.003 / 0.5},
+    "datasets": {
+        name: {"encoder": {"stem": "solo-learn"}, "data": {"mean": _CIFAR_MEAN, "std": _SOLO_LEARN_STD}}
+        for name in _CIFARS
+    },
+})  # fmt: skip
 
 IMAGENET: dict[str, Any] = {
     "views": "byol-224",
@@ -223,6 +310,11 @@ RECIPES: dict[str, dict[str, Any]] = {
     "isoloss": ISOLOSS,
     "raft": RAFT,
     "zhang2022": ZHANG,
+    "directpred-paper": DIRECTPRED_PAPER,
+    "isoloss-paper": ISOLOSS_PAPER,
+    "isoloss-code": ISOLOSS_CODE,
+    "raft-paper": RAFT_PAPER,
+    "zhang2022-paper": ZHANG_PAPER,
     "simsiam": SIMSIAM,
     "byol": BYOL,
     "simclr": SIMCLR,
@@ -235,6 +327,9 @@ RECIPES: dict[str, dict[str, Any]] = {
     "zhang2022-narrow": _narrow(ZHANG, 64),  # the width for which the limit of a collapsed rank was chosen
 }
 
+AS_PUBLISHED = {name: f"{name}-paper" for name in ("directpred", "isoloss", "raft", "zhang2022")}
+"""The recipe of a paper's short trials -> the one that was checked against its authors' code."""
+
 OF_DATA: dict[str, str] = {
     "digits": "digits",
     "cifar10": "cifar",
@@ -244,7 +339,17 @@ OF_DATA: dict[str, str] = {
 }
 
 
-def recipe_on(name: str, data: str) -> dict[str, Any]:
-    """Return one of the `RECIPES` as it is for a data set."""
-    recipe = dict(RECIPES[name])
-    return recipe | recipe.pop("datasets", {}).get(data, {})
+def recipe_on(name: str, data: str, encoder: object = None, target: str | None = None) -> dict[str, Any]:
+    """Return one of the `RECIPES` as it is for a data set, the user's encoder and a kind of target."""
+    recipe = merge(RECIPES[name], for_data(name, data, encoder))
+    recipe.pop("datasets", None)
+    without_ema = recipe.pop("without_ema", {})
+    return merge(recipe, without_ema) if target == "same" else recipe
+
+
+def for_data(name: str, data: str, encoder: object = None) -> Mapping[str, Any]:
+    """Return what a recipe changes for a data set. Its stem is left out if the user's encoder has none."""
+    changes = dict(RECIPES[name].get("datasets", {}).get(data, {}))
+    if encoder not in (None, *RESNETS):
+        changes.pop("encoder", None)
+    return changes

@@ -57,6 +57,9 @@ class EvaluationSettings(Frozen):
     online_lr: float | None = Field(None, gt=0)
     """Learning rate of the classifier that is trained beside the encoder, as in solo-learn: by SGD with the
     run's schedule, on features as they are. null trains it by Adam on standardised features."""
+    hold_out: bool = True
+    """cifar10, cifar100, stl10 and tiny-imagenet: keep the validation images out of the training. false
+    trains on them too, as the papers do, but without their labels, and only if there is no data.limit."""
 
 
 class StoredSettings(Frozen):
@@ -108,7 +111,9 @@ class RunSettings(StoredSettings):
     """Which images to learn from."""
     views: str | Views
     """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, moderate,
-    simclr-32, simclr-96, simclr-96-strong, byol-224, or a full list of operations."""
+    simclr-32, simclr-96, simclr-96-strong, byol-224, or a full list of operations. The papers' recipes use
+    directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96, zhang2022-32, solo-learn-32 and
+    solo-learn-96."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
     encoder: EncoderSettings

@@ -5,7 +5,7 @@ Legend: B images, V views, C channels, H W image, S view size.
 
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import Self
+from typing import Literal, Self
 
 import torch
 from pydantic import Field, model_validator
@@ -32,6 +32,8 @@ from stopgrad.data.augment import (
 from stopgrad.errors import UsageError, unknown
 from stopgrad.frozen import Frozen
 from stopgrad.resize import PLAIN, Resize, resize_square
+
+_Interpolation = Literal["bilinear", "bicubic"]
 
 _CACHED_VALUES = 1 << 20
 """Number of values that a CPU processes at a time: four megabytes, which fit into its cache."""
@@ -294,25 +296,32 @@ def _moderate(size: int) -> Views:
     return Views(first=ops, second=ops, size=size)
 
 
-def _simclr(size: int, strength: float = 0.5, blur: bool = True) -> Views:
+def _simclr(
+    size: int,
+    strength: float = 0.5,
+    blur: float = 0.5,
+    smallest: float = 0.2,
+    interpolation: _Interpolation = "bilinear",
+) -> Views:
     colour = 0.8 * strength
     ops: tuple[AnyOp, ...] = (
-        RandomResizedCrop(size=size, scale=(0.2, 1.0), flip=0.5),
+        RandomResizedCrop(size=size, scale=(smallest, 1.0), flip=0.5, interpolation=interpolation),
         ColorJitter(brightness=colour, contrast=colour, saturation=colour, hue=0.2 * strength, p=0.8),
         Grayscale(p=0.2),
     )
-    ops = (*ops, GaussianBlur(kernel=_tenth(size), p=0.5)) if blur else ops
+    ops = (*ops, GaussianBlur(kernel=_tenth(size), p=blur)) if blur else ops
     return Views(first=ops, second=ops, size=size)
 
 
-def _byol_224(size: int) -> Views:
+def _byol(size: int, blurred: bool = True, interpolation: _Interpolation = "bilinear") -> Views:
     def ops(blur: float, solarize: float) -> tuple[AnyOp, ...]:
         chain: tuple[AnyOp, ...] = (
-            RandomResizedCrop(size=size, scale=(0.08, 1.0), flip=0.5),
+            RandomResizedCrop(size=size, scale=(0.08, 1.0), flip=0.5, interpolation=interpolation),
             ColorJitter(brightness=0.4, contrast=0.4, saturation=0.2, hue=0.1, p=0.8),
             Grayscale(p=0.2),
-            GaussianBlur(kernel=_tenth(size), p=blur),
         )
+        if blurred:
+            chain = (*chain, GaussianBlur(kernel=_tenth(size), p=blur))
         return (*chain, Solarize(p=solarize)) if solarize else chain
 
     return Views(first=ops(1.0, 0.0), second=ops(0.1, 0.2), size=size)
@@ -329,10 +338,18 @@ _PRESETS: dict[str, tuple[Callable[[int], Views], int]] = {
     "mild-unflipped": (partial(_mild, smallest=0.7, flip=0.0), 32),
     "mild-turned": (partial(_mild, smallest=0.6, more=(QuarterTurns(),)), 32),
     "moderate": (_moderate, 32),
-    "simclr-32": (partial(_simclr, blur=False), 32),
+    "simclr-32": (partial(_simclr, blur=0.0), 32),
     "simclr-96": (_simclr, 96),
     "simclr-96-strong": (partial(_simclr, strength=1.0), 96),
-    "byol-224": (_byol_224, 224),
+    "byol-224": (_byol, 224),
+    "directpred-32": (partial(_simclr, blur=0.0, smallest=0.08), 32),
+    "directpred-96": (partial(_simclr, strength=1.0, blur=1.0, smallest=0.08), 96),
+    "isoloss-32": (partial(_simclr, blur=0.0, smallest=0.08, interpolation="bicubic"), 32),
+    "isoloss-96": (partial(_simclr, strength=1.0, smallest=0.08, interpolation="bicubic"), 96),
+    "raft-96": (partial(_simclr, strength=1.0, smallest=0.08), 96),
+    "zhang2022-32": (partial(_simclr, blur=0.0, interpolation="bicubic"), 32),
+    "solo-learn-32": (partial(_byol, blurred=False, interpolation="bicubic"), 32),
+    "solo-learn-96": (partial(_byol, interpolation="bicubic"), 96),
 }
 
 
@@ -350,6 +367,8 @@ def preset(name: str, size: int | None = None) -> Views:
     - ``simclr-96``: the same with blur.
     - ``simclr-96-strong``: the same with colour jitter at full strength.
     - ``byol-224``: the two different views of Grill et al. 2020 (BYOL), table 6.
+    - ``directpred-32``, ``directpred-96``, ``isoloss-32``, ``isoloss-96``, ``raft-96``, ``zhang2022-32``,
+      ``solo-learn-32``, ``solo-learn-96``: those of the papers' recipes, see docs/reference/recipes.md.
 
     Raises:
         UsageError: for an unknown name.

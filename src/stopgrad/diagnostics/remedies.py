@@ -449,9 +449,11 @@ def _other_view(settings: Settings) -> dict[str, Any]:
 def _stronger(settings: Settings) -> dict[str, Any]:
     """Choose the usual views for the size, or those with the strongest colour jitter if the run has them."""
     views, small = settings.get("views"), settings.get("view_size", 32) <= 64
-    if views in ("simclr-32", "simclr-96", "byol-224"):
+    if views in ("simclr-96-strong", "directpred-96", "isoloss-96", "raft-96"):
+        return {}
+    if str(views).endswith(("-32", "-96", "-224")):  # the papers' other views
         return {"views": "simclr-96-strong"}
-    return {} if views == "simclr-96-strong" else {"views": "simclr-32" if small else "simclr-96"}
+    return {"views": "simclr-32" if small else "simclr-96"}
 
 
 CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {

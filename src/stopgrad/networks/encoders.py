@@ -4,9 +4,10 @@ Shapes: B batch, C channels, S image side in pixels, D output features (``Encode
 """
 
 import re
-from typing import Any, Literal, Self
+from typing import Any, Literal, Self, cast
 
 import torch
+from pydantic import Field
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
@@ -59,6 +60,13 @@ class EncoderSettings(Frozen):
     but max-pooling halves the sides. solo-learn, lightly: the cifar stems of these libraries, with a padding
     of 2 or without activation. auto: that of the starting weights, or else cifar for images of up to 48
     pixels and imagenet for larger ones."""
+    # Cached vectors are found by the repr of these settings. How the weights started does not concern them.
+    stem_init: Literal["he", "pytorch"] = Field(default="he", repr=False)
+    """How the convolution of a cifar stem is drawn. he: as the other convolutions. pytorch: by PyTorch's
+    default, which is about twice as large, as in solo-learn and the code of Tian et al. 2021."""
+    zero_init_residual: bool = Field(default=True, repr=False)
+    """resnet18 and resnet50: start the last batch normalisation of each block with a scale of 0, as timm
+    does. false starts it at 1, as torchvision does."""
     first_layer: Literal["random", "whitened", "patches"] = "random"
     """How the first convolution starts. random: with random filters. whitened: its filters are the main
     patterns of your images, at equal strength. A new network then learns faster. patches: they are clusters
@@ -108,6 +116,17 @@ class Encoder(nn.Module):
                     module.eval()
         return self
 
+    def adjust_initial_weights(self) -> None:
+        """Apply ``stem_init`` and ``zero_init_residual`` to weights that timm has just drawn."""
+        if self.settings.name not in RESNETS:
+            return
+        if self.settings.stem in CIFAR_STEMS and self.settings.stem_init == "pytorch":
+            cast(nn.Conv2d, self.body.conv1).reset_parameters()
+        if not self.settings.zero_init_residual:
+            for module in self.modules():
+                if isinstance(module, _BatchNorm):
+                    module.reset_parameters()
+
     def forward(self, images: Tensor) -> Tensor:
         """Features (B, D) of normalised images (B, C, S, S)."""
         features: Tensor = self.body(images)
@@ -146,7 +165,9 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
     else:
         raise unknown("encoder.name", settings.name, KNOWN)
     width = _measure_width(body, settings.name, channels, image_size)
-    return Encoder(body, settings, channels, image_size, width)
+    encoder = Encoder(body, settings, channels, image_size, width)
+    encoder.adjust_initial_weights()
+    return encoder
 
 
 def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[str, Any]]:

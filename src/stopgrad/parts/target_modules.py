@@ -454,6 +454,9 @@ def _draw_anew(network: nn.Module) -> None:
         if callable(reset := getattr(module, "reset_parameters", None)):
             reset()
     _draw_as_libraries_do(network)
+    for module in network.modules():
+        if callable(adjust := getattr(module, "adjust_initial_weights", None)):  # our `Encoder`
+            adjust()
     for name, weight in network.named_parameters():
         # parameters that start as a constant, such as a bias of 0, are the same in every draw
         if torch.equal(weight, before[name]) and weight.min() < weight.max():

@@ -46,7 +46,13 @@ def build_optimizer(
     if settings.name == "muon":
         return Muon(groups, settings.lr, settings.momentum, each)
     lars = require("timm.optim", "vision").Lars
-    return lars(groups, lr=settings.lr, momentum=settings.momentum)
+    return lars(
+        groups,
+        lr=settings.lr,
+        momentum=settings.momentum,
+        trust_coeff=settings.trust_coefficient,
+        trust_clip=settings.trust_clip,
+    )
 
 
 def set_learning_rate(optimizer: torch.optim.Optimizer, factor: float) -> float:

@@ -9,7 +9,7 @@ from torch.optim.swa_utils import update_bn
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batches
-from stopgrad.data.sources import Dataset, load_dataset
+from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.method import Learner, Method
@@ -24,6 +24,8 @@ from stopgrad.training.solved_layers import solve_encoder
 from stopgrad.training.teacher import looked_at
 
 FIRST_LAYERS = {"whitened": whiten_first_layer, "patches": pattern_first_layer}
+NO_VALIDATION = ("cifar10", "cifar100", "stl10", "tiny-imagenet")
+"""Data sets whose validation images we take from the official training images."""
 
 
 @dataclass
@@ -45,6 +47,8 @@ class Session:
         with fabric.rank_zero_first():  # it may have to download, or to index a folder
             dataset = load_dataset(settings.fitted_data)
         dataset.fill_cache()
+        if not settings.evaluation.hold_out and not settings.data.limit and dataset.name in NO_VALIDATION:
+            dataset = _training_on_validation(dataset)
         return cls.of(settings, fabric, dataset, start)
 
     @classmethod
@@ -108,3 +112,13 @@ class Session:
         twin = build_learner(self.settings, self.facts).to(self.fabric.device)
         twin.load_state_dict(self.learner.state_dict())
         return twin
+
+
+def _training_on_validation(dataset: Dataset) -> Dataset:
+    """Append the validation images to the training images, without labels: no probe may learn these."""
+    train, val = dataset.train, dataset.val
+    assert train.images is not None
+    assert val.images is not None
+    labels = None if train.labels is None else torch.cat([train.labels, torch.full((len(val),), -1)])
+    both = ArrayPart(torch.cat([train.images, val.images]), labels, [*train.ids, *val.ids], train.damaged)
+    return replace(dataset, train=both)

@@ -38,6 +38,8 @@ class RandomResizedCrop(Op):
     """Average over pixels when shrinking, which looks smoother and takes longer."""
     flip: Probability = 0.0
     """Probability of mirroring the crop left to right. Same effect as a horizontal_flip, but faster."""
+    interpolation: Literal["bilinear", "bicubic"] = "bilinear"
+    """How the crop is resized. bicubic is sharper and slower, and always averages as with antialias."""
 
     def sample(self, draws: Draws, height: int, width: int) -> Params:
         """``box``: int64 (B, 4) of top, left, height, width; ``flip``: bool (B,)."""
@@ -68,6 +70,9 @@ class RandomResizedCrop(Op):
         height, width = images.shape[-2:]
         y = resample.centres(top, tall, self.size, torch.zeros_like(flip))
         x = resample.centres(left, wide, self.size, flip)
+        if self.interpolation == "bicubic":
+            rows, columns = resample.cubics(y, top, tall, height), resample.cubics(x, left, wide, width)
+            return resample.separable(images, rows, columns).clamp_(0.0, 1.0)
         # without averaging, bilinear sampling is four times as fast at 224 x 224 as matrix products
         if not self.antialias or max(height, width) <= self.size:
             return resample.bilinear(images, y, x, box)
@@ -81,10 +86,13 @@ class RandomResizedCrop(Op):
     def crop_each(self, images: Sequence[Tensor], params: Params) -> Tensor:
         """Do `crop` for B images with their parameters: (B, C, S, S)."""
         size, pieces = (self.size, self.size), []
+        antialias = self.antialias or self.interpolation == "bicubic"
         for image, box, flip in zip(images, params["box"].tolist(), params["flip"].tolist(), strict=True):
             top, left, height, width = box
             piece = image[None, :, top : top + height, left : left + width]
-            piece = interpolate(piece, size, mode="bilinear", align_corners=False, antialias=self.antialias)
+            piece = interpolate(
+                piece, size, mode=self.interpolation, align_corners=False, antialias=antialias
+            )
             pieces.append(piece.flip(-1) if flip else piece)
         return torch.cat(pieces)
 

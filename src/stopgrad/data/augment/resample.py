@@ -1,4 +1,4 @@
-"""Bilinear resampling of a batch, with a different geometry for each image.
+"""Resampling of a batch, with a different geometry for each image.
 
 Legend: B images, C channels, H W source, S target size.
 """
@@ -43,15 +43,29 @@ def triangles(centre: Tensor, start: Tensor, length: Tensor, source: int) -> Ten
     The weights form a triangle, which is wider the more the image is shrunk, and is cut off at the crop's
     edges. The result is that of torch's ``interpolate(antialias=True)``.
     """
+    rows = _distances(centre, start, length, source)
+    rows = torch.sub(torch.ones((), device=rows.device), rows, out=rows).clamp_(min=0.0)
+    return rows.div_(rows.sum(2, keepdim=True))
+
+
+def cubics(centre: Tensor, start: Tensor, length: Tensor, source: int) -> Tensor:
+    """Return weights like `triangles`, but of Pillow's bicubic filter: Keys' kernel with a = -1/2."""
+    x = _distances(centre, start, length, source).clamp_(max=2.0)
+    near = (1.5 * x - 2.5) * x * x + 1
+    far = -0.5 * (x - 1) * (x - 2) ** 2
+    rows = torch.where(x < 1, near, far)
+    return rows.div_(rows.sum(2, keepdim=True))
+
+
+def _distances(centre: Tensor, start: Tensor, length: Tensor, source: int) -> Tensor:
+    """Return the distances (B, S, source) from centres to source pixels, in pixels of the coarser grid."""
     spread = (length / centre.shape[1]).clamp(min=1.0).unsqueeze(1)
     pixel = torch.arange(source, device=start.device, dtype=torch.float32).expand(len(start), -1)
     first = start.unsqueeze(1)
     outside = (pixel < first) | (pixel >= first + length.unsqueeze(1))
     # a pixel outside the crop is infinitely far from every centre
     pixel = (pixel / spread).masked_fill_(outside, torch.inf)
-    rows = torch.sub((centre / spread).unsqueeze(2), pixel.unsqueeze(1)).abs_()
-    rows = torch.sub(torch.ones((), device=rows.device), rows, out=rows).clamp_(min=0.0)
-    return rows.div_(rows.sum(2, keepdim=True))
+    return torch.sub((centre / spread).unsqueeze(2), pixel.unsqueeze(1)).abs_()
 
 
 def separable(images: Tensor, rows: Tensor, columns: Tensor) -> Tensor:

@@ -35,8 +35,10 @@ BYOL = Protocol(fit="nesterov", epochs=80, batch_size=1024, lr=0.8, schedule="co
 # Halvagal et al. 2023, appendix D: frozen features of all labelled images. They name no optimiser.
 HALVAGAL = Protocol(fit="lbfgs")
 
-# Shi et al. 2020, appendix C, give epochs and rate. Optimiser and batch are those of their pretraining.
-RAFT = Protocol(fit="adam", epochs=100, lr=5e-4)
+# Shi et al. 2020, appendix C, give epochs and rate. The rest is from eval/eval.py of WOWNICE/RAFT.
+RAFT = Protocol(fit="adam", epochs=100, lr=5e-4, batch_size=512, inputs="crops")
+RAFT_ASSUMED = Protocol(fit="adam", epochs=100, lr=5e-4)
+"""That of stored trials which were made before the comparison with their code."""
 
 # Zhang et al. 2022, appendix A.1: solo-learn's online classifier.
 ZHANG = Protocol(fit="online", lr=0.1)

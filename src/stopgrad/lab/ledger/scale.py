@@ -18,8 +18,10 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from stopgrad.config.layers import section
 from stopgrad.config.messages import describe
 from stopgrad.config.parse import merge
+from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
 from stopgrad.data.sources import survey
 from stopgrad.data.sources.finding.folder_index import index_folder
 from stopgrad.data.sources.settings import DataSettings
@@ -29,10 +31,11 @@ from stopgrad.data.sources.standard.imagenet import ILSVRC, images_in
 from stopgrad.data.sources.standard.stl10 import STL10
 from stopgrad.data.sources.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
-from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, Protocol
+from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, RAFT, RAFT_ASSUMED, ZHANG, Protocol
 from stopgrad.progress import warn
 
 FOLDER = "folder"
+ISOLOSS_CODE = "isoloss-code"
 DIGEST = 12
 """Digits of the hash that tells folders of images apart."""
 SPLIT_RULES = 2
@@ -59,6 +62,8 @@ class Scale:
         changes: the user's changes to all ``bases``, see `changed`.
         corrections: for each paper, the changes to its ``bases`` since version 0.3, see `former`.
         replaces_arms: whether `Experiment.arms_at` can change the settings of an arm. In 0.3 it could not.
+        as_published: whether long runs use the recipes of `AS_PUBLISHED`, see `unchecked`.
+        linear_changes: the user's changes that ``protocols`` contain.
     """
 
     name: str
@@ -75,6 +80,8 @@ class Scale:
     changes: Mapping[str, Any] = field(default_factory=dict)
     corrections: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     replaces_arms: bool = True
+    as_published: bool = True
+    linear_changes: Mapping[str, Any] = field(default_factory=dict)
 
     def base(self, paper: str, claim: str = "") -> dict[str, Any]:
         """Return the settings that all arms of a paper's experiments share, or those of one claim."""
@@ -84,16 +91,39 @@ class Scale:
         base = {"data": {"name": self.data, "dir": place, **rules}, **COMMON}
         base = merge(base, self.bases.get(claim, self.bases[paper]))
         base = merge(base, self.corrections.get(paper, {}))
+        if self.as_published and not self.short:
+            base = merge(base, self._of_authors(base))
         if (protocol := self.protocols.get(paper)) and protocol.fit == "online":
             base = merge(base, {"evaluation": {"online_lr": protocol.lr}})
         return merge(base, self.changes)
+
+    def _of_authors(self, base: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the changes to a base that make it the authors' recipe.
+
+        What depends on the data is spelled out, because a folder may stand in for the named data set.
+        """
+        name = self.changes.get("recipe", AS_PUBLISHED.get(base["recipe"]))
+        if name not in (*AS_PUBLISHED.values(), ISOLOSS_CODE):
+            return {}
+        changes = {"recipe": name, **for_data(name, self.name, section(self.changes, "encoder").get("name"))}
+        recipe = recipe_on(name, self.name)
+        if recipe["view_size"] == base["view_size"]:  # otherwise the authors have no views for such images
+            changes["views"] = recipe["views"]
+        return changes
+
+    def unchecked(self) -> "Scale":
+        """Return the scale as it was before its recipes were checked against the authors' code."""
+        protocols = dict(self.protocols)
+        if protocols.get("raft2021") == RAFT.but(**self.linear_changes):
+            protocols["raft2021"] = RAFT_ASSUMED.but(**self.linear_changes)
+        return replace(self, as_published=False, protocols=protocols)
 
     def former(self) -> "Scale":
         """Return the scale of version 0.3, to find and complete the trials that it has stored.
 
         It used our own linear probe, read ImageNet like any folder, and shortened no arm on photographs.
         """
-        scale = replace(self, protocols={}, corrections={}, replaces_arms=False)
+        scale = replace(self, protocols={}, corrections={}, replaces_arms=False, as_published=False)
         if self.data != ILSVRC:
             return scale
         return replace(scale, data=FOLDER, dir=None if self.dir is None else images_in(self.dir))
@@ -112,11 +142,14 @@ class Scale:
             raise UsageError("--set linear: needs a full scale, and the form linear.epochs=2")
         if "fit" in linear:
             raise UsageError("--set linear.fit: the kind of a paper's evaluation cannot be changed")
+        protocols = dict(self.protocols)
+        if changes.get("recipe") == ISOLOSS_CODE and ZHANG in protocols.values():
+            protocols["halvagal2023"] = ZHANG  # their code has solo-learn's online classifier too
         try:
-            protocols = {paper: own.but(**linear) for paper, own in self.protocols.items()}
+            protocols = {paper: protocol.but(**linear) for paper, protocol in protocols.items()}
         except ValidationError as error:
             raise UsageError(f"--set linear.{describe(error, Protocol)}") from None
-        return replace(self, protocols=protocols, changes=changes)
+        return replace(self, protocols=protocols, changes=changes, linear_changes=linear)
 
     def found(self, download: bool = False) -> "Scale":
         """Return the scale with the data that lie in ``dir``; download the official archive if asked to.

@@ -119,8 +119,17 @@ class TrialStore:
         return sum(self.get(trial) is not None for trial in trials)
 
     def fuller(self, own: Experiment, former: Experiment, seeds: int | None = None) -> Experiment:
-        """Return the version of an experiment that has more finished trials; ``own`` in a tie."""
-        return own if own == former or self.count(own, seeds) >= self.count(former, seeds) else former
+        """Return the version of an experiment that has more finished, or else stopped, trials.
+
+        In a tie it is ``own``.
+        """
+
+        def progress(experiment: Experiment) -> tuple[int, int]:
+            trials = [trial for arm in experiment.trials(seeds).values() for trial in arm.values()]
+            return self.count(experiment, seeds), sum(trial.identity in stopped for trial in trials)
+
+        stopped = {_identity(path) for path in self.folder.glob(f"{UNFINISHED}/*/{SPEC}")}
+        return own if own == former else max(own, former, key=progress)
 
     def is_current(self, trial: Trial, record: Record) -> bool:
         """Return whether a record of a trial was made by this source code, in this environment."""

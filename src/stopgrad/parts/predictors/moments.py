@@ -50,10 +50,13 @@ class Moments(nn.Module):
             sums: for every average, the sum of its statistic over these samples.
         """
         self.steps += 1
-        fresh = 1 / self.steps if self.rho == "mean" else 1 - self.rho if self.steps > 1 else 1.0
+        fresh = 1 / self.steps if self.rho == "mean" else self._weight_of_newest(self.rho)
         for name, mean in joint_means(sums, count).items():
             average = self.get_buffer(name)
             average.lerp_(mean.to(average.dtype), fresh)
+
+    def _weight_of_newest(self, rho: float) -> float:
+        return 1 - rho if self.steps > 1 else 1.0
 
     def get_extra_state(self) -> Tensor:
         """Return the number of steps taken, which is counted on the CPU."""
@@ -69,6 +72,16 @@ class Moments(nn.Module):
         if rho == "mean":
             return f"{name} = mean of {batch} over the steps"
         return f"{name} <- {rho:g} {name} + {1 - rho:g} {batch}"
+
+
+class DebiasedMoments(Moments):
+    """Averages that start at zero and are divided by the sum of their weights, as those of Adam.
+
+    The first batch then counts no more than the following ones, which matters if rho is near 1.
+    """
+
+    def _weight_of_newest(self, rho: float) -> float:
+        return (1 - rho) / (1 - rho**self.steps)
 
 
 def joined(views: Sequence[Tensor]) -> Tensor:

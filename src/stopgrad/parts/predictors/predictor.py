@@ -45,6 +45,10 @@ class Predictor(nn.Module):
         """W_p (D, D) of a predictor p = W_p z (+ b). None for other predictors, and before W_p is set."""
         return None
 
+    def join(self, z: Sequence[Tensor], p: Sequence[Tensor]) -> tuple[Tensor, ...]:
+        """Return the predictions for the loss, given all views' projections and their ``forward`` outputs."""
+        return tuple(p)
+
     def after_step(self, z: Sequence[Tensor], t: Sequence[Tensor] = ()) -> None:
         """Update the predictor after the optimiser's step.
 

@@ -5,14 +5,15 @@ s_j its eigenvalues and s_max the largest of them.
 """
 
 from collections.abc import Sequence
+from copy import deepcopy
 from typing import Any, ClassVar, Literal, Self
 
 import torch
 from pydantic import Field, model_validator
 from torch import Tensor
 
-from stopgrad.parts.precision import eigenvectors
-from stopgrad.parts.predictors.moments import Moments, Rho, joined
+from stopgrad.parts.precision import eigenvectors, full_precision, one_thread
+from stopgrad.parts.predictors.moments import DebiasedMoments, Moments, Rho, joined
 from stopgrad.parts.predictors.predictor import ClosedForm, PredictorOptions
 from stopgrad.parts.predictors.square_root import square_root, top_eigenvalue
 
@@ -124,12 +125,23 @@ class Spectral(SpectralRule):
     noise: float = Field(0.0, ge=0)
     """Make W_p asymmetric, as the authors' code can: add (N - N^T) / k at step k (from 1). N is drawn once,
     with independent normal entries of this standard deviation."""
+    timing: Literal["after-step", "before-view"] = "after-step"
+    """When a batch enters Fhat, if freq is 1. after-step: both views together, after the optimiser's step, as
+    in the code of Tian et al. 2021. before-view: each view before it is predicted, so rho applies once for
+    each view, as in the code of Halvagal et al. 2023."""
+
+    @property
+    def before_view(self) -> bool:
+        """Whether W_p is computed anew for each view."""
+        return self.timing == "before-view" and self.freq == 1
 
     def build(self, dim: int) -> "DirectPred":
         return DirectPred(dim, **dict(self))
 
     def equation(self) -> str:
         every = "step" if self.freq == 1 else f"{self.freq} steps"
+        if self.before_view:
+            every = "view, with that view in Fhat"
         noise = f", plus {self.noise:g} (N - N^T)/step" if self.noise else ""
         follows = Moments.equation(self.rho, "Fhat", "E[z z^T]")
         centred = f", {Moments.equation(self.rho, 'm', 'E[z]')}" if self.centred else ""
@@ -146,6 +158,8 @@ class DirectPred(ClosedForm):
     accumulate gradients, pass the projections of all partial batches. It detaches them itself. ``forward``
     never changes the predictor. Under ``torch.distributed`` the correlation is averaged over the ranks, so
     that every rank has the same predictor as a single process with the joint batch.
+
+    With ``timing="before-view"``, take the predictions from ``join((z1, z2), (p1, p2))``.
 
     Args:
         dim: width D of the projections.
@@ -168,7 +182,8 @@ class DirectPred(ClosedForm):
         shapes: dict[str, tuple[int, ...]] = {"correlation": (dim, dim)}
         if rule.centred:
             shapes["mean"] = (dim,)
-        super().__init__(dim, dim, rule.freq, Moments(rule.rho, **shapes))
+        averages = DebiasedMoments if rule.before_view else Moments
+        super().__init__(dim, dim, rule.freq, averages(rule.rho, **shapes))
         self.rule = rule
         if rule.noise:
             normal = torch.randn(dim, dim)
@@ -179,17 +194,39 @@ class DirectPred(ClosedForm):
         """Fhat (D, D), uncentred."""
         return self.moments.get_buffer("correlation")
 
+    def join(self, z: Sequence[Tensor], p: Sequence[Tensor]) -> tuple[Tensor, ...]:
+        if not (self.rule.before_view and self.training):
+            return tuple(p)
+        moments = deepcopy(self.moments)  # only `after_step` changes the predictor: a pass may be repeated
+        predictions = []
+        for view in z:
+            with full_precision(view.device), one_thread(self.linear.weight):
+                self._add(moments, [view])
+                weight = self._weight(moments)
+            predictions.append(torch.nn.functional.linear(view, weight))
+        return tuple(predictions)
+
     def observe(self, z: Sequence[Tensor], t: Sequence[Tensor]) -> None:
+        if self.rule.before_view:
+            for view in z:
+                self._add(self.moments, [view])
+        else:
+            self._add(self.moments, z)
+
+    def solve(self) -> Tensor:
+        return self._weight(self.moments)
+
+    def _add(self, moments: Moments, z: Sequence[Tensor]) -> None:
         joint = joined(z)
         sums = {"correlation": joint.T @ joint}
         if self.rule.centred:
             sums["mean"] = joint.sum(dim=0)
-        self.moments.update(len(joint), **sums)
+        moments.update(len(joint), **sums)
 
-    def solve(self) -> Tensor:
-        f = self.correlation
+    def _weight(self, moments: Moments) -> Tensor:
+        f = moments.get_buffer("correlation")
         if self.rule.centred:
-            mean = self.moments.get_buffer("mean")
+            mean = moments.get_buffer("mean")
             f = f - torch.outer(mean, mean)
         weight = self.rule.weight(f)
-        return weight + self.get_buffer("skew") / self.moments.steps if self.rule.noise else weight
+        return weight + self.get_buffer("skew") / moments.steps if self.rule.noise else weight
