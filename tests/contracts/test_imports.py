@@ -19,7 +19,7 @@ PACKAGE = Path(stopgrad.__file__).parent
 # each other. A new top-level module or folder needs a place here.
 LAYERS = (
     ("_compat", "version", "errors", "frozen", "files", "citations", "progress", "ranks", "devices", "shell"),
-    ("diagnostics", "resize", "yaml_files", "stored"),
+    ("diagnostics", "resize", "yaml_files", "stored", "results"),
     ("parts", "networks", "data", "run"),
     ("method",),
     ("catalog", "exports", "losses", "lightning"),
