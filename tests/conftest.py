@@ -28,6 +28,8 @@ from numpy.typing import NDArray
 from PIL import Image
 from pillow_heif import register_heif_opener
 
+from . import offline
+
 # as in `make test`, and before torch is imported: with a process a core, more threads wait for each other
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 gc.disable()  # until the tests are collected, see `pytest_collection_finish`
@@ -53,6 +55,13 @@ def pytest_collection_finish() -> None:
     gc.freeze()
     gc.set_threshold(20_000)
     gc.enable()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _no_metadata_requests() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        offline.guard(patch)
+        yield
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -4,6 +4,7 @@ import os
 import sys
 from concurrent.futures import Future
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -28,6 +29,32 @@ def test_trials_that_can_use_a_gpu_ask_for_one_if_there_is_any(cluster, gpus, mo
         control(0),
     ]
     assert list(map(Ray(4).submit, trials)) == [gpus, gpus, gpus, 0, 0]
+
+
+@pytest.mark.parametrize("address", [None, "", "local"])
+def test_a_cluster_of_our_own_takes_no_step_that_asks_a_metadata_server(address, monkeypatch):
+    """Ray's own code decides what to start, but each process is a stand-in."""
+    from ray._private.accelerators.tpu import TPUAcceleratorManager
+    from ray._private.node import Node
+
+    def init(**_):
+        node = Mock(_gcs_address=None, _gcs_client=None, all_processes={})
+        node.get_log_file_names.return_value = ("out", "err")
+        node.start_api_server = lambda **options: Node.start_api_server(node, **options)
+        Node.start_head_processes(node)
+        tpus = TPUAcceleratorManager.get_current_node_num_accelerators()
+        started.append((node.start_gcs_server.call_count, dashboard.call_count, tpus))
+
+    started, dashboard = [], Mock(return_value=("", None))
+    monkeypatch.setattr("ray.init", init)
+    monkeypatch.setattr("ray._private.services.start_api_server", dashboard)
+    monkeypatch.setattr(TPUAcceleratorManager, "get_current_node_num_accelerators", lambda: 4)
+    monkeypatch.delenv("RAY_ADDRESS", raising=False)
+    if address is not None:
+        monkeypatch.setenv("RAY_ADDRESS", address)
+    Ray(2)
+    init()
+    assert started == [(1, 0, 0), (1, 1, 4)]
 
 
 @pytest.mark.parametrize(("named", "gpus"), [("", ["0", "1"]), ("5, GPU-ab12", ["5", "GPU-ab12"])])

@@ -10,8 +10,10 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
+from contextlib import contextmanager
 from dataclasses import dataclass
 from unittest.mock import patch
 
@@ -150,7 +152,8 @@ class Ray:
         self._mine = not self._ray.is_initialized()
         if self._mine:
             size = {} if "RAY_ADDRESS" in os.environ else {"num_cpus": count, "include_dashboard": False}
-            self._ray.init(**size, runtime_env={"env_vars": _ENVIRONMENT}, log_to_driver=False)
+            with _without_metadata_requests():
+                self._ray.init(**size, runtime_env={"env_vars": _ENVIRONMENT}, log_to_driver=False)
         self._attempt = self._ray.remote(num_cpus=1, max_retries=0)(attempt)
         # the worker ends with its trial, which frees the GPU's memory
         self._attempt_on_gpu = self._ray.remote(num_cpus=1, num_gpus=1, max_retries=0, max_calls=1)(attempt)
@@ -179,6 +182,18 @@ def executor_named(name: str) -> type[Processes] | type[Ray]:
     if name not in EXECUTORS:
         raise unknown("--executor", name, list(EXECUTORS))
     return EXECUTORS[name]
+
+
+@contextmanager
+def _without_metadata_requests() -> Iterator[None]:
+    """Keep a new Ray cluster from asking the clouds' metadata servers. Ray has no option for that.
+
+    It asks in the dashboard's process, which starts even without dashboard and usage statistics, and if it
+    finds a TPU. Trials need neither. If Ray renames one of these functions, this fails before Ray starts.
+    """
+    count_tpus = "ray._private.accelerators.tpu.TPUAcceleratorManager.get_current_node_num_accelerators"
+    with patch("ray._private.node.Node.start_api_server"), patch(count_tpus, return_value=0):
+        yield
 
 
 def _begin() -> None:
