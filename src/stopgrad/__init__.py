@@ -10,6 +10,7 @@ from stopgrad._compat import imports as _old_names
 from stopgrad.version import VERSION
 
 if TYPE_CHECKING:
+    from stopgrad.answers.estimators import Classifier, Regressor
     from stopgrad.collection.classify import classify
     from stopgrad.collection.labelling import suggest
     from stopgrad.collection.similar import duplicates, search
@@ -31,11 +32,13 @@ __version__ = VERSION
 _old_names.install()
 
 __all__ = [
+    "Classifier",
     "DirectPred",
     "EmaTarget",
     "Method",
     "Monitor",
     "PairMoments",
+    "Regressor",
     "adapt",
     "byol_loss",
     "byol_prime_loss",
@@ -74,6 +77,8 @@ _HOME = {
     "label": "stopgrad.explorer.serve",
     "suggest": "stopgrad.collection.labelling",
     "classify": "stopgrad.collection.classify",
+    "Classifier": "stopgrad.answers.estimators",
+    "Regressor": "stopgrad.answers.estimators",
     "search": "stopgrad.collection.similar",
     "duplicates": "stopgrad.collection.similar",
     "diagnose": "stopgrad.postmortem.diagnose",

@@ -29,6 +29,10 @@ class Stretch(NamedTuple):
     share: float
     ridge: float
 
+    def solve(self, vectors: Tensor, labels: Tensor) -> Tensor:
+        """Return the matrix (K, K) for vectors (N, K) with their labels (N,)."""
+        return _matrices(vectors, labels, [self])[0]
+
 
 USUAL, NONE = Stretch(0.7, 0.3), Stretch(0.0, 0.3)
 STRETCHES = (USUAL, NONE, Stretch(0.35, 0.3), Stretch(0.9, 0.3), Stretch(0.7, 0.03), Stretch(0.7, 3.0))
@@ -68,7 +72,7 @@ def fit_labels(vectors: Tensor, labels: Tensor, groups: Tensor | None = None) ->
         "stretch": best._asdict(),
         "stretches": [one._asdict() | {"score": float(found.mean())} for one, found in hits.items()],
     }
-    return LabelMap(_matrices(vectors, labels, [best])[0], about)
+    return LabelMap(best.solve(vectors, labels), about)
 
 
 def held_out_hits(vectors: Tensor, labels: Tensor, groups: Tensor | None) -> dict[Stretch, Tensor]:
