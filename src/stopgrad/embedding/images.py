@@ -12,6 +12,7 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad.data.sources import (
+    AllImages,
     ArrayPart,
     Dataset,
     DataSettings,
@@ -62,10 +63,10 @@ class Images:
         kind = settings.name.partition(":")[0]
         listed = folder_of(settings) or kind == "webdataset" or (kind == "hf" and not settings.streaming)
         if (named and not is_data_set(settings.name)) or (part == "all" and listed):
-            return cls._of_files(settings)
+            return cls.of(load_all(settings))
         dataset = load_dataset(settings, in_memory=False)
         if part == "all":
-            return cls._joined(dataset) if dataset.partition is None else cls._of_files(settings)
+            return cls._joined(dataset) if dataset.partition is None else cls.of(load_all(settings))
         images, notes = getattr(dataset, part), () if dataset.partition is None else dataset.partition.notes
         split = np.full(len(images), SPLIT_NAMES.index(part), np.int8)
         counts = f"{len(images):,} of {sum(len(getattr(dataset, name)) for name in PARTS):,}"
@@ -75,8 +76,8 @@ class Images:
         return cls(images, dataset.classes, split, dataset.skipped, (*notes, f"these are {which}"), part)
 
     @classmethod
-    def _of_files(cls, settings: DataSettings) -> "Images":
-        found = load_all(settings)
+    def of(cls, found: AllImages) -> "Images":
+        """Take all images of a folder."""
         notes, oblong = found.partition.notes, found.partition.oblong
         return cls(
             found.images,

@@ -54,6 +54,8 @@ SPLITS = Format("splits", 1)
 TRIAL = Format("trial", 2)
 CLASSIFIER = Format("classifier", 1)
 CONFIRMED = Format("confirmed labels", 1)
+RECORD = Format("record of labels", 1)
+LEARNED = Format("learned labels", 1)
 SWEEP = Format("sweep", 1)
 CACHE = Format("cache", 3)
 

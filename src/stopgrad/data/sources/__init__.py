@@ -111,6 +111,7 @@ class AllImages:
     split: NDArray[np.int8]
     skipped: tuple[Skipped, ...]
     partition: Partition
+    found: Found | None = None
 
 
 def is_data_set(name: str) -> bool:
@@ -222,7 +223,8 @@ def load_all(settings: DataSettings) -> AllImages:
     split = partition.split
     notes = tuple(note for note in found.notes if not note.startswith(BY_BLOCKS))
     partition = replace(partition, reading_notes=notes)
-    return AllImages(images, tuple(partition.names) or None, split[split >= 0], found.skipped, partition)
+    classes = tuple(partition.names) or None
+    return AllImages(images, classes, split[split >= 0], found.skipped, partition, found)
 
 
 def load_folder_part(

@@ -35,7 +35,7 @@ from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.data.sources.storage import exists, place_of
-from stopgrad.data.sources.stores import Store
+from stopgrad.data.sources.stores import Files, Store
 from stopgrad.data.sources.tiles.cutting import cut, suggested_tiles, with_large_scenes
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.data.sources.tiles.store import Tiles
@@ -71,13 +71,17 @@ def find_folder(settings: DataSettings) -> Found:
     store: Store
     if settings.tile and len(rows):
         tiles, checks, left_out = cut(index, rows, settings)
-        table = _table(index, rows.tolist(), settings, tiles)
+        table = table_of(index.store, index.tables, rows.tolist(), settings, tiles)
         members = {
             one: array("q", chain.from_iterable(map(tiles.rows_of, own))) for one, own in members.items()
         }
         store, rows, skipped = tiles, np.arange(len(tiles)), [*skipped, *left_out]
     else:
-        store, checks, table = index.store, index.checks, _table(index, rows.tolist(), settings)
+        store, checks, table = (
+            index.store,
+            index.checks,
+            table_of(index.store, index.tables, rows.tolist(), settings),
+        )
         notes += suggested_tiles(index, rows)
     notes += [*layout.notes, *table.notes]
     if "label" not in table.columns:
@@ -183,11 +187,13 @@ def _matcher(pattern: str) -> re.Pattern[str]:
     return re.compile("|".join(map(fnmatch.translate, forms)), re.IGNORECASE)
 
 
-def _table(index: Index, rows: list[int], settings: DataSettings, tiles: Tiles | None = None) -> LabelTable:
-    """Read the table that the settings name, or those that lie in the folder under a usual name."""
-    root = index.store.root
+def table_of(
+    store: Files, tables: Sequence[str], rows: list[int], settings: DataSettings, tiles: Tiles | None = None
+) -> LabelTable:
+    """Read the table that the settings name, or those of the folder's ``tables`` that have a usual name."""
+    root = store.root
     if settings.labels is None:
-        files = [root / path for path in index.tables if path.rpartition("/")[2].lower() in FOUND_BY_ITSELF]
+        files = [root / path for path in tables if path.rpartition("/")[2].lower() in FOUND_BY_ITSELF]
     elif settings.labels == NONE:
         files = []
     else:
@@ -200,7 +206,7 @@ def _table(index: Index, rows: list[int], settings: DataSettings, tiles: Tiles |
         if rows and settings.labels != NONE and (name := settings.label or group):
             raise UsageError(f"data: '{name}' names a column, but there is no table; add --labels FILE")
         return LabelTable()
-    paths = Texts(compress(index.store.paths, np.isin(np.arange(len(index.store)), rows)))
+    paths = Texts(compress(store.paths, np.isin(np.arange(len(store)), rows)))
     if channels := settings.channel_files:  # a row may name any channel, or the image as a whole
         names = (
             name for path in paths for name in (*settings.files_of(path), without_channel(path, channels))

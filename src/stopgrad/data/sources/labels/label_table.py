@@ -40,12 +40,13 @@ class LabelTable:
     """What tables say.
 
     Attributes:
-        columns: for "label", "split" and "group", if there is such a column, its value by image.
+        columns: for "label", "split", "group" and "asked", if there is such a column, its value by image.
         rows_without_file: how many rows name no image.
         notes: what was guessed or left out.
         measurements: the value by image, if the labels are measurements. Their column is empty then.
         title: the heading of the labels.
         minus_one: the images with the label -1, which is no class, but may be a measurement.
+        keys: the text by which a row names each image. None are given for rows that name folders.
     """
 
     columns: dict[str, dict[int, str]] = field(default_factory=dict)
@@ -54,6 +55,7 @@ class LabelTable:
     measurements: dict[int, float] = field(default_factory=dict)
     title: str = ""
     minus_one: list[int] = field(default_factory=list)
+    keys: dict[int, str] = field(default_factory=dict)
 
 
 def read_tables(
@@ -88,10 +90,10 @@ def read_tables(
             del table.columns[role]
             table.notes.append(f"the table's column of {role}s is empty")
         elif role in table.columns:
-            table.columns[role] = _one_spelling(role, table.columns[role], table.notes)
+            table.columns[role] = one_spelling(role, table.columns[role], table.notes)
     if "label" in table.columns and (settings.options.label_kinds or settings.label_kind != "auto"):
         try:
-            _take_measurements(table, settings.label_kind)
+            take_measurements(table, settings.label_kind)
         except UsageError as error:
             raise UsageError(f"{some(map(str, files))}: {error}") from error
         _resolve_lists(table, as_classes=settings.label_kind == "classes")
@@ -183,6 +185,8 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
     first = list(islice(rows, LOOKED_AT))
     header, first = find_header(first, files, settings)
     columns = find_columns(header, [cells for _, cells in first], files, settings)
+    if "asked" in header and header.index("asked") not in columns.places.values():
+        columns.places["asked"] = header.index("asked")
     lines, notes = array("q"), columns.notes
     values: dict[str, list[str]] = {role: [] for role in (*columns.places, *columns.marks)}
     for line, cells in chain(first, rows):
@@ -220,6 +224,7 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
     if lost:
         table.rows_without_file += len(lost)
         notes.append(f"{counted(len(lost), 'row')} without a file: {some(lost)}")
+    table.keys.update((row, name) for row, name in zip(images, names, strict=True) if row != MISSING)
     for role, cells in values.items():
         column, meant = table.columns.setdefault(role, {}), meanings(role, set(cells))
         for row, name, line, cell in zip(images, names, lines, cells, strict=True):
@@ -227,7 +232,7 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
                 continue
             if value is None:
                 raise UsageError(f"line {line}: the split '{some([cell])}' is not train, val, test or empty")
-            if same(column.setdefault(row, value)) != same(value):
+            if same(column.setdefault(row, value)) != same(value) and role != "asked":
                 raise UsageError(
                     f"line {line}: {some([name])} has the {role} '{some([value])}', but "
                     f"'{some([column[row]])}' in an earlier row; keep one row for each image"
@@ -244,7 +249,7 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
     return notes
 
 
-def _take_measurements(table: LabelTable, kind: str) -> None:
+def take_measurements(table: LabelTable, kind: str) -> None:
     """Move the labels to ``table.measurements``, if that is what they are."""
     labels, title = table.columns["label"], some([table.title])
     if kind == "measurements" or (kind == "auto" and are_measurements(labels.values(), table.title)):
@@ -282,7 +287,7 @@ def _resolve_lists(table: LabelTable, as_classes: bool) -> None:
     table.columns["label"] = {row: name for row, cell in labels.items() if (name := names.get(cell, cell))}
 
 
-def _one_spelling(role: str, column: dict[int, str], notes: list[str]) -> dict[int, str]:
+def one_spelling(role: str, column: dict[int, str], notes: list[str]) -> dict[int, str]:
     """Give the values that differ only in letter case their most common spelling, and numbers their zeros."""
 
     def key(value: str) -> str:
