@@ -54,6 +54,8 @@ class RunFolder:
         self.label_table = path / "refit-labels.jsonl"
         self.neighbours = path / "neighbours.npz"
         self.known_vectors = path / "known-vectors"
+        self.cheap_head = path / "cheap-head.pt"
+        self.cheap_vectors = path / "cheap-vectors"
         self.sheet = path / "views.png"
         self.report = path / "report.html"
         self.tensorboard = path / "tensorboard"

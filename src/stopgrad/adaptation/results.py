@@ -11,6 +11,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.adaptation._versions import rule_options
+from stopgrad.adaptation.cheap_head import fit_cheap_head
 from stopgrad.adaptation.comparison import compare, pictures
 from stopgrad.adaptation.features import Features, make_views
 from stopgrad.adaptation.fit import Embedded, Fitted
@@ -84,6 +85,8 @@ def _write(
         if rule_options(settings).reuses_features and not dataset.train.is_stream:
             batches = [(one.images, one.adapted) for one in (fitted.pool, *parts.values())]
             keep_vectors(folder, batches, began, settings.device)
+            if (cheap := fit_cheap_head(result.encoder, fitted.pool.images, fitted.pool.adapted)) is not None:
+                cheap.save(folder)
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
         spread, views = _measure(features, result, h, labelled="probe" in parts)

@@ -59,6 +59,15 @@ class OutputCache:
         for own, vectors in self._rows_of_output(records, useful):
             store.add(folder, own, vectors)
 
+    def copy_new_into(self, store: VectorStore, folder: Path) -> None:
+        """Give ``store`` all vectors of the output whose keys it lacks. This waits for no lock."""
+        if not self.out.is_file() or (records := load_records(before := self._record(self.out))) is None:
+            return
+        new = list(self._rows_of_output(records, store.find(records["key"]) < 0))
+        if new and self._record(self.out) == before:  # no other command has replaced the output meanwhile
+            for own, vectors in new:
+                store.add(folder, own, vectors)
+
     @contextmanager
     def locked(self) -> Iterator[None]:
         """While open, other commands for the same file wait. The lock ends with the process."""

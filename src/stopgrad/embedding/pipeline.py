@@ -21,6 +21,7 @@ from stopgrad.embedding.keys import fingerprint, keys_of
 from stopgrad.embedding.output_cache import AGAIN, OutputCache
 from stopgrad.embedding.squares import Squares
 from stopgrad.embedding.uploaded import cache_for
+from stopgrad.embedding.vector_store import Records
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
@@ -119,20 +120,28 @@ def _compute(
 def _write(
     images: Images, unreadable: dict[int, str], cache: OutputCache, keys: Ints, backup: bool, thumbnails: bool
 ) -> dict[str, Any]:
-    damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
+    check_readable(images, unreadable)
     kept = np.delete(np.arange(len(keys)), list(unreadable))
-    if not len(kept):
-        example = f" ({damaged[0].path}: {damaged[0].reason})" if damaged else ""
-        raise NothingReadable(f"embed: no image can be read{example}")
     records = cache.store.records()[cache.store.find(keys[kept])]
     with cache.replacing(records, backup) as path:
         width = write_blocks(path, cache.store.blocks(keys[kept]), images.rows(kept, thumbnails))
+    return describe(images, kept, records, unreadable) | {"width": width, "backup": cache.backup}
+
+
+def check_readable(images: Images, unreadable: dict[int, str]) -> None:
+    """Raise `NothingReadable` if all rows are ``unreadable``."""
+    if len(unreadable) == len(images.part):
+        example = f" ({images.part.name(0)}: damaged: {unreadable[0]})" if unreadable else ""
+        raise NothingReadable(f"embed: no image can be read{example}")
+
+
+def describe(images: Images, kept: Ints, records: Records, unreadable: dict[int, str]) -> dict[str, Any]:
+    """Return what reading has shown about the rows ``kept``, which have these records, and the others."""
+    damaged = [Skipped(images.name(row), f"damaged: {reason}") for row, reason in sorted(unreadable.items())]
     cut = [images.name(row) for row in kept[records["cut"]]]
     return {
         "images": len(kept),
-        "width": width,
         "part": images.selection,
-        "backup": cache.backup,
         "content_in_border": cut,
         "skipped": [asdict(file) for file in (*images.skipped, *damaged)],
         "notes": [*images.notes, *images.range_notes(kept, records["loss"]), *_border_notes(cut)],

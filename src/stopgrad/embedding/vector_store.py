@@ -36,9 +36,11 @@ class VectorStore:
     def collect(self, folder: Path) -> None:
         """Take in the pieces of a folder, if it exists."""
         for file in sorted(folder.glob("*.piece")):
+            if file in self._files or file.name.startswith("."):  # a hidden one is still being written
+                continue
             if (records := load_records(file)) is not None:
                 self._files[file] = records
-        self._sorted.clear()
+                self._sorted.clear()
 
     def copy(self) -> "VectorStore":
         """Return the pieces so far. Searching a copy that gets no new ones sorts the keys only once."""
@@ -79,12 +81,16 @@ class VectorStore:
 
     def blocks(self, keys: Ints, by: By = "key") -> Iterator[Floats]:
         """Yield the vectors of ``keys`` in order, some megabytes at a time. All must have been saved."""
-        files, places = list(self._files), self.find(keys, by)
+        return self.blocks_at(self.find(keys, by))
+
+    def blocks_at(self, places: Ints) -> Iterator[Floats]:
+        """Do `blocks` for positions in `records`."""
+        files = list(self._files)
         assert places.min() >= 0
         starts = np.cumsum([0, *map(len, self._files.values())])
         numbers = np.searchsorted(starts, places, side="right") - 1
         width = np.load(files[numbers[0]], mmap_mode="r")["vector"].shape[1]
-        for first in range(0, len(keys), step := rows_at_once(width)):
+        for first in range(0, len(places), step := rows_at_once(width)):
             at, among = places[first : first + step], numbers[first : first + step]
             block = np.empty((len(at), width), np.float32)
             for number in np.unique(among):

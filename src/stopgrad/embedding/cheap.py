@@ -1,0 +1,177 @@
+"""The cheap encoder of an adapted run: early layers of one of its networks, on small images, and a head.
+
+The head predicts the full encoder's vectors. The network is the full encoder's own, and is not stored again.
+
+Shapes: N images, C channels, S side, F features, A principal axes, D width of the vectors.
+"""
+
+import copy
+from contextlib import closing
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from stopgrad import progress
+from stopgrad.data.sources import Part
+from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.views import scaled
+from stopgrad.embedding.squares import Squares
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.forward import Forward
+from stopgrad.networks.adapted import Adapted, Source
+from stopgrad.networks.encoders import Encoder
+from stopgrad.resize import Resize
+from stopgrad.run import RunFolder
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.stored.checkpoint import load_tensors, save_tensors
+from stopgrad.stored.formats import Format
+
+SIZE = 80
+"""Side in pixels of the network's images."""
+LAYERS = ("1a1", "2a1", "3a1", "1c1", "2c1", "3c1", "2c2", "3c2")
+BATCH = 32
+CHEAP_HEAD = Format("cheap head", 1)
+
+
+class CheapHead(NamedTuple):
+    """What a run stores of its cheap encoder.
+
+    Attributes:
+        source, size, layers: the number of the full encoder's source, and how it is read.
+        centre, scale: (F,), which standardise the features.
+        weight, bias: (F, D) and (D,), from these to the vectors.
+        axes, limit: the arguments of `novelty`, and its largest usual result.
+        ids: the images that the head was fitted to.
+        full: their full vectors (N, D).
+        held_out: their cheap vectors (N, D), each from a head that was fitted without that image.
+    """
+
+    source: int
+    size: int
+    layers: tuple[str, ...]
+    centre: Tensor
+    scale: Tensor
+    weight: Tensor
+    bias: Tensor
+    axes: Tensor
+    limit: Tensor
+    ids: list[str]
+    full: Tensor
+    held_out: Tensor
+
+    @classmethod
+    def read(cls, folder: RunFolder) -> "CheapHead | None":
+        """Return the head of a run, or None if it has none; `UsageError` if the file is damaged."""
+        if not folder.cheap_head.is_file():
+            return None
+        _, content = load_tensors(folder.cheap_head, CHEAP_HEAD)
+        if set(content) != set(cls._fields):
+            raise UsageError(f"{folder.cheap_head}: not a cheap head of stopgrad")
+        return cls(**content)
+
+    def save(self, folder: RunFolder) -> None:
+        """Write the head into a run."""
+        save_tensors(folder.cheap_head, CHEAP_HEAD, self._asdict())
+
+    def then(self, matrix: Tensor) -> "CheapHead":
+        """Return the head for a full encoder whose vectors are multiplied by a matrix (D, D)."""
+        weight, bias = self.weight @ matrix, self.bias @ matrix
+        return self._replace(
+            weight=weight, bias=bias, full=self.full @ matrix, held_out=self.held_out @ matrix
+        )
+
+
+class EarlyLayers(nn.Module):
+    """Reads a source on smaller images: (N, C, S, S) in [0, 1] -> (N, F). S is the attribute ``side``.
+
+    ``full_side`` is the side of the images that the source's margins refer to.
+    """
+
+    def __init__(
+        self, source: Source, full_side: int, size: int = SIZE, layers: tuple[str, ...] = LAYERS
+    ) -> None:
+        super().__init__()
+        top, bottom, left, right = source.name.margins
+        window = full_side - max(top + bottom, left + right)
+        self.side = round(size * full_side / window)
+        margins = tuple(margin * self.side // full_side for margin in source.name.margins)
+        self.source = copy.deepcopy(source).to(memory_format=torch.channels_last)
+        self.source.name = source.name._replace(size=size, margins=margins)
+        self.source.use(layers)
+
+    def forward(self, images: Tensor) -> Tensor:
+        """Return the signed square roots of the features, in which a few strong ones dominate less."""
+        features = torch.cat(self.source(images.contiguous(memory_format=torch.channels_last)), dim=1)
+        return features.sign() * features.abs().sqrt()
+
+    def of(self, part: Part, resize: Resize) -> tuple[Ints, Tensor]:
+        """Return the rows of a part that can be read, and their features. Nothing is cached."""
+        nothing = np.empty(0, np.int64)
+        squares = Squares(part, np.arange(len(part)), self.side, _quick(resize), True, b"", nothing)
+        forward, rows = Forward(self.source.scale.device), list[int]()
+        features = [torch.empty(0, sum(self.source.widths()))]
+        with closing(squares.read()) as reads:
+            for read in reads:
+                if read.new:
+                    rows += [seen.row for seen in read.new]
+                    features += [forward(self, scaled(batch)) for batch in read.pixels.split(BATCH)]
+                progress.advance(len(read.new) + len(read.unreadable))
+        return np.array(rows, np.int64), torch.cat(features)
+
+
+class CheapNetwork(nn.Module):
+    """Images (N, C, S, S) in [0, 1] -> (N, D + 1): the vectors, and a novelty that is usually below 1."""
+
+    centre: Tensor
+    scale: Tensor
+    weight: Tensor
+    bias: Tensor
+    axes: Tensor
+    limit: Tensor
+
+    def __init__(self, layers: EarlyLayers, head: CheapHead) -> None:
+        super().__init__()
+        self.layers = layers
+        for name in ("centre", "scale", "weight", "bias", "axes", "limit"):
+            self.register_buffer(name, getattr(head, name))
+
+    def forward(self, images: Tensor) -> Tensor:
+        """Return the vectors with their novelty."""
+        features = (self.layers(images) - self.centre) * self.scale
+        novel = novelty(features, self.axes) / self.limit
+        return torch.cat([features @ self.weight + self.bias, novel[:, None]], dim=1)
+
+
+def novelty(features: Tensor, axes: Tensor) -> Tensor:
+    """Return the distances (N,) of centred features (N, F) from the span of orthonormal axes (F, A).
+
+    The head maps any image to a mixture of those it knows, so its vectors cannot show that an image is new.
+    """
+    distances: Tensor = (features - features @ axes @ axes.T).norm(dim=1)
+    return distances
+
+
+def sources_of(encoder: Encoder) -> list[Source]:
+    """Return the sources of an adapted encoder. Other encoders have none."""
+    if not isinstance(encoder.body, Adapted):
+        return []
+    return [source for source in encoder.body.sources if isinstance(source, Source)]
+
+
+def with_cheap_encoder(loaded: LoadedRun, head: CheapHead) -> LoadedRun:
+    """Return a run that embeds with its `CheapNetwork`."""
+    full = loaded.encoder
+    layers = EarlyLayers(sources_of(full)[head.source], full.image_size, head.size, head.layers)
+    network = CheapNetwork(layers, head).to(loaded.embedder.device).eval()
+    settings = full.settings.but(resize=_quick(full.settings.resize))
+    encoder = Encoder(network, settings, full.channels, layers.side, full.width + 1)
+    embedder = replace(loaded.embedder.for_encoder(encoder), batch_size=BATCH)
+    return replace(loaded, encoder=encoder, embedder=embedder)
+
+
+def _quick(resize: Resize) -> Resize:
+    """Return the same framing with the interpolation that torch computes, which is faster than Pillow's."""
+    return resize.but(interpolation="bilinear")

@@ -1,0 +1,39 @@
+"""A flat folder of three kinds of pictures, and a run with a cheap head that has seen a third of them."""
+
+import shutil
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.networks.encoders import EncoderSettings, build_encoder
+
+
+@pytest.fixture(scope="session")
+def waves(tmp_path_factory):
+    """The kind is the number of the file modulo 3."""
+    folder, random = tmp_path_factory.mktemp("waves"), np.random.default_rng(0)
+    y, x = np.mgrid[:32, :32]
+    for i in range(150):
+        wave = 30 * np.sin((x, y, x + y)[i % 3] * 0.6 + random.uniform(0, 6))
+        colour = random.uniform(70, 110, 3) + 60 * np.eye(3)[i % 3]
+        pixels = wave[..., None] + colour + random.normal(0, 3, (32, 32, 3))
+        Image.fromarray(pixels.astype(np.uint8)).save(folder / f"{i:03}.png")
+    return folder
+
+
+@pytest.fixture(scope="session")
+def adapted_to_waves(waves, tmp_path_factory):
+    folder, model = tmp_path_factory.mktemp("cheap"), "timm/test_resnet"
+    torch.manual_seed(0)
+    torch.save(build_encoder(EncoderSettings(name=model), 3, 32).body.state_dict(), folder / "weights.pt")
+    sources = [{"weights": str(folder / "weights.pt"), "model": model, "size": 32}]
+    sg.adapt(waves, folder / "run", sources=sources, images=50, views=1, width=6, ignore="none", quiet=True)
+    return folder / "run"
+
+
+@pytest.fixture
+def cheap_run(adapted_to_waves, tmp_path):
+    return shutil.copytree(adapted_to_waves, tmp_path / "run")
