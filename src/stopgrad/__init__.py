@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from stopgrad.collection.classify import classify
     from stopgrad.collection.labelling import suggest
     from stopgrad.collection.similar import duplicates, search
+    from stopgrad.data.sources.objects import Images
     from stopgrad.diagnostics.monitor import Monitor
     from stopgrad.diagnostics.preflight import preflight
     from stopgrad.diagnostics.unlabelled import quality
@@ -35,6 +36,7 @@ __all__ = [
     "Classifier",
     "DirectPred",
     "EmaTarget",
+    "Images",
     "Method",
     "Monitor",
     "PairMoments",
@@ -83,6 +85,7 @@ _HOME = {
     "duplicates": "stopgrad.collection.similar",
     "diagnose": "stopgrad.postmortem.diagnose",
     "compare": "stopgrad.postmortem.compare",
+    "Images": "stopgrad.data.sources.objects",
     "Method": "stopgrad.method",
     "Monitor": "stopgrad.diagnostics.monitor",
     "preflight": "stopgrad.diagnostics.preflight",

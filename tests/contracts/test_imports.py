@@ -20,7 +20,7 @@ PACKAGE = Path(stopgrad.__file__).parent
 LAYERS = (
     ("_compat", "version", "errors", "frozen", "files", "citations", "progress", "ranks", "devices", "shell"),
     ("diagnostics", "resize", "yaml_files", "stored", "results"),
-    ("parts", "networks", "data", "run"),
+    ("parts", "networks", "data", "run", "_caller"),
     ("method",),
     ("catalog", "exports", "losses", "lightning"),
     ("config",),

@@ -43,8 +43,17 @@ def pixels_of(picture: "str | Path | Image | Values | Tensor", reading: Reading)
             ):
                 form = inspect_image(str(picture), reading.pillow_only)[2]
         elif isinstance(picture, np.ndarray):
+            if picture.ndim > 3 and len(picture) > 1 and reading.stack == "auto" and not reading.spectral:
+                raise ValueError(
+                    f"takes one picture, but the shape {picture.shape} holds {len(picture)}; write "
+                    "torch.stack([encoder.transform(image) for image in images])"
+                )
             raster = from_array(picture)
             pixels, form = raster.pixels(reading, losses.append), raster.form
+        elif not hasattr(picture, "getbands"):
+            raise ValueError(
+                f"takes one picture: a path, a PIL image or an array, not {type(picture).__name__}"
+            )
         elif reading.channel_files and len(picture.getbands()) == 1:
             raise ValueError("this is only one of the channels; give the path of its file")
         else:
@@ -56,6 +65,12 @@ def pixels_of(picture: "str | Path | Image | Values | Tensor", reading: Reading)
         raise UsageError(f"{name}: {error}") from error
     if form is not None and (lost := form.losses(reading).get("bands")):
         warnings.warn(f"transform: {lost}", stacklevel=3)
+    if form is not None and isinstance(picture, np.ndarray) and (frames := form.under(reading).frames) > 1:
+        warnings.warn(
+            f"transform: the array is read as one picture with {frames} slices (see data.stack); if it is a "
+            "batch, transform each of its images",
+            stacklevel=3,
+        )
     if lost := _of_range(losses, reading):
         warnings.warn(f"transform: {lost}", stacklevel=3)
     return torch.from_numpy(pixels)

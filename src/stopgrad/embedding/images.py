@@ -25,6 +25,7 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.range_losses import RangeLoss
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.objects import PYTHON
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
@@ -57,11 +58,14 @@ class Images:
 
         If no part is ``asked`` for, it is the test part, with a warning for data that the user has named.
         """
-        part = "test" if asked is None else asked
+        usual: PartName = "all" if settings.name.startswith(f"{PYTHON}:") else "test"
+        part = usual if asked is None else asked
         if part not in (*PARTS, "all"):
             raise unknown("part", part, [*PARTS, "all"])
         kind = settings.name.partition(":")[0]
-        listed = folder_of(settings) or kind == "webdataset" or (kind == "hf" and not settings.streaming)
+        listed = (
+            folder_of(settings) or kind in ("webdataset", PYTHON) or (kind == "hf" and not settings.streaming)
+        )
         if (named and not is_data_set(settings.name)) or (part == "all" and listed):
             return cls.of(load_all(settings))
         dataset = load_dataset(settings, in_memory=False)

@@ -23,6 +23,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.decoding.failures import raise_if_machine
 from stopgrad.data.sources.decoding.formats.raster import Raster
 from stopgrad.data.sources.storage import absolute, open_file, stamp_of
+from stopgrad.networks._given import MODULE
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.version import VERSION
 
@@ -46,6 +47,11 @@ def fingerprint(
     network, options = (loaded.encoder.settings, modules), (layer, precision, fast)
     described = (VERSION, decoding, embedder.size, embedder.resize, facts.mean, facts.std, network, options)
     digest = hashlib.sha256(repr(described).encode())
+    if loaded.encoder.settings.name.startswith(MODULE):  # its code may have changed, so its output counts
+        shape = (1, facts.channels, embedder.size, embedder.size)
+        noise = torch.randn(shape, generator=torch.Generator().manual_seed(0))
+        with torch.no_grad():
+            digest.update(loaded.encoder(noise.to(embedder.device)).half().cpu().numpy().tobytes())
     for weights in (*model.parameters(), *model.buffers()):
         digest.update(weights.detach().cpu().contiguous().flatten().view(torch.uint8).numpy().data)
     return digest.digest()

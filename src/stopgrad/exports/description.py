@@ -7,6 +7,7 @@ from torch import nn
 
 from stopgrad.exports.encoder import PretrainedEncoder
 from stopgrad.exports.raw_input import RawInput
+from stopgrad.networks._given import MODULE
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
     CIFAR_STEMS,
@@ -82,7 +83,7 @@ def not_for_timm(settings: EncoderSettings) -> str | None:
     """Say what timm cannot do to give an encoder's vectors; None if it can give them."""
     if settings.stem in CIFAR_STEMS:
         return f"build {settings.name} with a CIFAR stem"
-    if settings.name.startswith((CONVNET_S, ADAPTED)):
+    if settings.name.startswith((CONVNET_S, ADAPTED, MODULE)):
         return f"build {settings.name}"
     if "mlp_layer" in arguments_of(settings.name):
         return "read mlp_layer from a file"

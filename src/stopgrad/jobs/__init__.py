@@ -9,6 +9,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation import refit as refitting
 from stopgrad.adaptation.request import Names, settings_for, sources_of
@@ -22,11 +24,12 @@ from stopgrad.data.sources import (
 )
 from stopgrad.data.sources.tiles.scan import scans_limited
 from stopgrad.embedding.images import PartName
-from stopgrad.errors import MissingExtra, UsageError, local_output, names_checked
-from stopgrad.jobs.arguments import Data, changes_of, data_settings
+from stopgrad.errors import MissingExtra, UsageError, local_output
+from stopgrad.jobs.arguments import Data, changes_of, data_settings, job
 from stopgrad.jobs.encoders import export, load_encoder
 from stopgrad.jobs.vectors import all_images as all_images
 from stopgrad.jobs.vectors import embed, probe
+from stopgrad.networks._given import MODULE
 from stopgrad.progress import display, phase
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.resize import Fit
@@ -54,12 +57,12 @@ __all__ = [
 log = logging.getLogger(__name__)
 
 
-@names_checked()
+@job(labels=True)
 def adapt(
-    data: str | Path | Mapping[str, Any] | None = None,
+    data: Data = None,
     out: str | Path | None = None,
     *,
-    labels: str | Path | None = None,
+    labels: Any = None,
     tile: int | None = None,
     time: str | float | None = None,
     weights: Names = None,
@@ -79,9 +82,11 @@ def adapt(
     Labels are not needed. If there are any, those of the training images choose and improve the head.
 
     Args:
-        data: a folder of images, the name of a data set, or a mapping with the fields of `DataSettings`.
+        data: a folder of images, images in Python (see `Images`), the name of a data set, or a mapping with
+            the fields of `DataSettings`.
         out: run folder; by default a new one in ``runs/``.
         labels: a table of file names and labels, and perhaps splits and groups. It may leave images out.
+            Give a file, a DataFrame or a mapping; for images in Python also one label for each.
         tile: cut large scenes into tiles of this many pixels, and use these as the images.
         time: time limit for everything but downloads: "90s", "5m" or a number of seconds. Image sizes and the
             numbers of images and views are chosen to fit. A resumed run keeps them.
@@ -106,6 +111,8 @@ def adapt(
         UsageError: for bad input; the message is one line.
         PeerLost: if another process of the run has ended; the run can be resumed.
     """
+    if str(model).startswith(MODULE):
+        raise UsageError("adapt: model takes names of networks; train your own module with sg.pretrain")
     changes = changes_of({**locals(), "weights": None, "model": None}, settings)
     if sources := sources_of(weights, model):
         changes["sources"] = sources
@@ -123,15 +130,15 @@ def adapt(
     return Summary(summary)
 
 
-@names_checked()
+@job(labels=True)
 def pretrain(
-    data: str | Path | Mapping[str, Any] | None = None,
+    data: Data = None,
     method: str | None = None,
     out: str | Path | None = None,
     *,
-    labels: str | Path | None = None,
+    labels: Any = None,
     tile: int | None = None,
-    model: str | None = None,
+    model: str | nn.Module | None = None,
     weights: str | Path | None = None,
     ignore: str | Sequence[str] | None = None,
     fit: Fit | None = None,
@@ -161,14 +168,14 @@ def pretrain(
     images.
 
     Args:
-        data: a folder of images, the name of a data set, or a mapping with the fields of `DataSettings`;
-            "digits" by default.
+        data: the images, as for `adapt`; "digits" by default.
         method: a name from the catalogue (`stopgrad methods`); by default the best one for these images.
         out: run folder; by default a new one in ``runs/``, named after data, method and seed.
         labels: a table of labels, as for `adapt`. They are used for evaluation only.
         tile: the size of tiles, as for `adapt`.
         model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
-            "convnet-s", or "timm/NAME". The default, "auto", suits the images and the device.
+            "convnet-s", or "timm/NAME". The default, "auto", suits the images and the device. Or your own
+            module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.
         ignore: what does not matter in the images, as for `adapt`. It is added to the usual views.
@@ -206,6 +213,8 @@ def pretrain(
         PeerLost: if another process of the run has ended; the last checkpoint is kept.
     """
     changes = changes_of({**locals(), "fit": None}, settings)
+    if str(model).startswith(MODULE):  # no recipe replaces its first layer
+        changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
     if fit is not None:
         changes = merge({"encoder": {"resize": {"fit": fit}}}, changes)
     local_output(out)
@@ -244,7 +253,7 @@ def pretrain(
     return Summary(summary)
 
 
-@names_checked()
+@job()
 def refit(
     run: str | Path,
     labels: str | Path,

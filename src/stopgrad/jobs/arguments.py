@@ -1,20 +1,61 @@
 """Turn the arguments of the jobs into settings."""
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+import inspect
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from functools import wraps
 from pathlib import Path
-from typing import Any
+from typing import Any, ParamSpec, TypeAlias, TypeVar
 
+from torch import nn
+
+from stopgrad._caller import state_kept
 from stopgrad.config import flags
 from stopgrad.config.parse import merge
 from stopgrad.data.sources import (
     DataSettings,
 )
 from stopgrad.data.sources.finding.data_names import data_name
+from stopgrad.data.sources.objects import ImagesLike, as_data, is_object
+from stopgrad.errors import names_checked
+from stopgrad.networks._given import as_model
+from stopgrad.progress import display
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import LoadedRun
 
-Data = str | Path | Mapping[str, Any] | None
+Data: TypeAlias = ImagesLike
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+def job(labels: bool = False) -> Callable[[Callable[P, R]], Callable[P, R]]:
+    """Decorate a public function, so that it leaves its caller's state alone and takes objects.
+
+    It gets names in place of the images in ``data`` and of a module in ``model``. With ``labels``, that
+    argument becomes a part of ``data``.
+    """
+
+    def decorate(function: Callable[P, R]) -> Callable[P, R]:
+        signature = inspect.signature(function)
+
+        @wraps(function)
+        def with_names(*args: P.args, **kwargs: P.kwargs) -> R:
+            call = signature.bind(*args, **kwargs)
+            given = call.arguments
+            with names_checked(), state_kept(), ExitStack() as names:
+                if isinstance(given.get("model"), nn.Module):
+                    given["model"] = names.enter_context(as_model(given["model"]))
+                table = given.get("labels") if labels else None
+                if is_object(given.get("data")) or not isinstance(table, str | Path | None):
+                    with display(not given.get("quiet")):
+                        given["data"] = names.enter_context(as_data(given.get("data"), labels=table))
+                    if labels:
+                        given["labels"] = None
+                return function(*call.args, **call.kwargs)
+
+        return with_names
+
+    return decorate
 
 
 def changes_of(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, Any]:

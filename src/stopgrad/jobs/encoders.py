@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad.data.sources import (
     DataSettings,
     load_all,
@@ -10,9 +12,9 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.decoding.failures import FileForbidden
 from stopgrad.data.sources.finding.data_names import data_name, folder_of
 from stopgrad.data.sources.storage import Place, is_folder
-from stopgrad.errors import ReadFailure, UsageError, local_input, local_output, names_checked
+from stopgrad.errors import ReadFailure, UsageError, local_input, local_output
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
-from stopgrad.jobs.arguments import data_settings
+from stopgrad.jobs.arguments import data_settings, job
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display
 from stopgrad.report.answer import student_command
@@ -21,12 +23,14 @@ from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.stored.exports import export_files
 
 
-@names_checked()
+@job()
 def export(
     run: str | Path,
     format: Format = "safetensors",
     out: str | Path | None = None,
     data: str | Path | None = None,
+    *,
+    model: nn.Module | None = None,
 ) -> dict[str, Any]:
     """Write a run's encoder in a format for other programs, and check the files by reading them back.
 
@@ -37,6 +41,7 @@ def export(
             program) or "onnx".
         out: folder to write to; by default ``exported`` in the run folder.
         data: a folder of images for which the export's example is written and checked; by default the run's.
+        model: the module of a run that has trained your own, see `load_encoder`.
 
     Raises:
         UsageError: if the format cannot hold the architecture, or the check fails.
@@ -82,8 +87,8 @@ def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Place]:
         return []
 
 
-@names_checked()
-def load_encoder(path: str | Path) -> PretrainedEncoder:
+@job()
+def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> PretrainedEncoder:
     """Load a trained encoder, ready to use: in eval mode, on the CPU, with its ``transform``.
 
         encoder = sg.load_encoder("runs/mine")
@@ -92,6 +97,7 @@ def load_encoder(path: str | Path) -> PretrainedEncoder:
     Args:
         path: a run folder, for the encoder that the run exported; or the folder or weights file that
             `export` wrote as "safetensors" or "timm".
+        model: if `pretrain` was given your own module, one with the same layers. A copy gets the weights.
 
     Raises:
         UsageError: if ``path`` holds no encoder, or a damaged one.

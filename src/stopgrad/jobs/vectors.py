@@ -6,6 +6,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad.config.auto import Precision
 from stopgrad.data.sources import (
     DataSettings,
@@ -15,10 +17,10 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.storage import place_of
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding.images import Images, PartName
-from stopgrad.errors import UsageError, names_checked
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
-from stopgrad.jobs.arguments import Data, data_settings
+from stopgrad.jobs.arguments import Data, data_settings, job
 from stopgrad.progress import display
 from stopgrad.run import Run
 from stopgrad.runs.images import what_was_read
@@ -27,14 +29,15 @@ from stopgrad.runs.processes import connect, has_peers
 from stopgrad.runs.seen_labels import without_few_labels, without_seen
 
 
-@names_checked()
+@job(labels=True)
 def probe(
     run: str | Path,
     data: Data = None,
     data_dir: str | Path | None = None,
     device: str = "auto",
     *,
-    labels: str | Path | None = None,
+    labels: Any = None,
+    model: nn.Module | None = None,
 ) -> dict[str, Any]:
     """Evaluate a run's encoder with kNN and linear probes, on the run's data or on another labelled set.
 
@@ -68,14 +71,15 @@ def probe(
     }
 
 
-@names_checked()
+@job(labels=True)
 def embed(
     run: str | Path,
     out: str | Path,
     data: Data = None,
     data_dir: str | Path | None = None,
     *,
-    labels: str | Path | None = None,
+    labels: Any = None,
+    model: nn.Module | None = None,
     part: PartName | None = None,
     layer: Layer = "h",
     device: str = "auto",
@@ -93,9 +97,10 @@ def embed(
     Args:
         run: a run folder, for the encoder that the run exported; or one of its checkpoints.
         out: file to write, or its URL in a bucket. After an error there is no partial file.
-        data: a folder, whose images are all embedded, or the name of a data set; by default the run's data.
+        data: a folder or images in Python, which are all embedded, or a data set; by default the run's data.
         data_dir: folder with the archive of a named data set.
         labels: a table of labels, as for `adapt`. Images without one get the label -1.
+        model: the module of a run that has trained your own, see `load_encoder`.
         part: which part of a named data set or of the run's data, or "all"; by default "test".
         layer: "h" for the encoder's features, "z" for the projections.
         device: "auto", "cpu", "cuda" or "mps".

@@ -3,6 +3,7 @@
 Shapes: B batch, C channels, S image side in pixels, D output features (``Encoder.width``).
 """
 
+import copy
 import re
 from typing import Any, Literal, Self, cast
 
@@ -14,6 +15,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line, require, unknown
 from stopgrad.frozen import Frozen
+from stopgrad.networks._given import MODULE, template_of
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
@@ -159,6 +161,8 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
         body = _convnet_s(channels, image_size)
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
         body = timm_model(settings.name, channels, image_size)
+    elif settings.name.startswith(MODULE):
+        body = copy.deepcopy(template_of(settings.name))
     elif settings.name.startswith(ADAPTED):
         modes, sources = parse_name(settings.name)
         body = Adapted([_source(name, channels) for name in sources], modes)

@@ -107,7 +107,7 @@ class PatchEncoder(nn.Module):
         directions = (vectors / deviations.sqrt())[:, :width]
         # each feature is a mixture of all directions: then standardising the features changes little, and
         # weak directions stay weak
-        mixture, _ = torch.linalg.qr(torch.randn(width, width, device=images.device))
+        mixture, _ = torch.linalg.qr(torch.randn(width, width, device="cpu").to(images.device))
         linear.weight.zero_()  # a few images fill only the first rows
         linear.weight[:width] = mixture @ directions.T
         linear.bias.copy_(-linear.weight @ mean)

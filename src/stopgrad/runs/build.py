@@ -57,7 +57,7 @@ def build_learner(settings: RunSettings, facts: DataFacts, start: Start | None =
 
 
 def _fresh_learner(settings: RunSettings, facts: DataFacts) -> Learner:
-    torch.manual_seed(settings.seed)
+    torch.default_generator.manual_seed(settings.seed)  # torch.manual_seed would seed the caller's GPUs too
     encoder = build_encoder(settings.encoder, facts.channels, settings.view_size)
     method = settings.full_method
     if not isinstance(method, Supervised):

@@ -1,8 +1,10 @@
 """The images of a run: store their splits, and follow these when the run is resumed or used."""
 
 import logging
+import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
@@ -11,6 +13,7 @@ from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
+from stopgrad.data.sources.objects.labels import tables_folder
 from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
 from stopgrad.data.sources.storage import is_folder
@@ -22,11 +25,16 @@ from stopgrad.run import RunFolder
 
 log = logging.getLogger(__name__)
 
+GIVEN_LABELS = "given-labels.csv"
+"""A run's copy of labels that were given as a DataFrame or a mapping."""
+
 
 def store_splits(folder: RunFolder, dataset: Dataset, settings: DataSettings) -> None:
     """Write the splits of a run that has none yet. Call it before the settings are written."""
     if not (folder.config.exists() and folder.splits.exists()):
         keep_splits(folder.splits, dataset.partition, settings.workers)
+        if settings.labels and Path(settings.labels).parent == tables_folder():
+            shutil.copyfile(settings.labels, folder.path / GIVEN_LABELS)
 
 
 def what_was_read(dataset: Dataset, fit: Fit = "squeeze") -> dict[str, Any] | None:
@@ -90,8 +98,9 @@ def run_data(
     settings = moved(own, asked) if same else asked
     if folder_of(settings) is not None:
         settings = settings.cut_as(own)
-    if same and folder.label_table.is_file():  # it moves with the run
-        settings = settings.but(labels=str(folder.label_table))
+    for table in (folder.path / GIVEN_LABELS, folder.label_table):  # they move with the run
+        if same and table.is_file():
+            settings = settings.but(labels=str(table))
     if same and asked is not own:  # images that the user names are read whole
         settings = settings.but(image_size=asked.image_size, limit=asked.limit)
     settings = (

@@ -6,6 +6,7 @@ from typing import Literal
 
 from torch import nn
 
+from stopgrad._caller import state_kept
 from stopgrad.config.adapt import AdaptSettings, stored_settings
 from stopgrad.config.auto import Precision
 from stopgrad.config.machine import resolve_device
@@ -51,6 +52,7 @@ class LoadedRun:
         return nn.Sequential(self.encoder, self.learner.projector)
 
 
+@state_kept()
 def load_run(
     path: Path, device: str = "auto", precision: Precision | None = None, fabric: Fabric | None = None
 ) -> LoadedRun:

@@ -17,6 +17,7 @@ from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.published import MOST, published_start
+from stopgrad.networks._given import MODULE, template_of
 from stopgrad.progress import display, phase
 from stopgrad.run import RunFolder
 from stopgrad.runs.build import DataFacts
@@ -27,7 +28,7 @@ from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch, peers
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.starting_weights import Start, read_start, saved_start
-from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
+from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint, restore_weights
 from stopgrad.training.compiled import check_compile
 from stopgrad.training.finish import finish
 from stopgrad.training.first_batch import check_first_batch
@@ -84,6 +85,10 @@ def run(
         start: Start | None = saved_start(folder.start)
     else:
         start = read_start(settings)
+        if settings.encoder.name.startswith(MODULE) and not new and folder.start.exists():
+            restore_weights(
+                template_of(settings.encoder.name), saved_start(folder.start).encoder, folder.start
+            )
     fabric = launch(settings)  # no process writes before all have read the folder
     limit = None
     with freed_memory_kept(), peers(fabric), display(show_progress) as shown, as_it_began(folder):

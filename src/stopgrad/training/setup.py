@@ -10,6 +10,7 @@ from stopgrad.config.schema import facts_of
 from stopgrad.data.sample import Sample
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.files import write_text
+from stopgrad.networks._given import MODULE
 from stopgrad.networks.depthwise import speed_up_depthwise
 from stopgrad.progress import display, warn
 from stopgrad.run import Run, RunFolder
@@ -164,6 +165,8 @@ def _open_folder(session: Session, folder: RunFolder, fresh: bool, note: str) ->
     folder.path.mkdir(parents=True, exist_ok=True)
     if session.start is not None and fresh:
         save_start(session.learner, folder.start)  # the original file is not needed any more
+    elif fresh and session.settings.encoder.name.startswith(MODULE):
+        save_start(session.as_before(None), folder.start)  # a resumed run may get a module with other weights
     store_splits(folder, session.dataset, session.settings.data)
     write_text(folder.config, session.settings.to_yaml())
     run_logger(folder)

@@ -22,6 +22,7 @@ from stopgrad.data.sources.finding.folder import find_folder
 from stopgrad.data.sources.finding.folder_index import has_images, listed_once, within_command
 from stopgrad.data.sources.finding.huggingface import find_huggingface
 from stopgrad.data.sources.finding.webdataset import find_webdataset
+from stopgrad.data.sources.objects import PYTHON, find_objects
 from stopgrad.data.sources.parts import ArrayPart, FilePart, Part
 from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.data.sources.skipped import Skipped
@@ -70,6 +71,7 @@ DATASETS: dict[str, Callable[[DataSettings], Loaded | Found]] = {
     ILSVRC: find_imagenet,
     "hf": find_huggingface,
     "webdataset": find_webdataset,
+    PYTHON: find_objects,
 }
 
 IMAGENET_MEAN, IMAGENET_STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
@@ -301,7 +303,9 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
     if settings.name not in DATASETS:
         is_folder = settings.dir is None and (is_url(settings.name) or os.path.isdir(settings.name))
         if settings.dir is not None or (not is_folder and get_close_matches(settings.name.lower(), DATASETS)):
-            raise unknown("data", settings.name, [*DATASETS, "or a folder's path"])
+            raise unknown(
+                "data", settings.name, [*(name for name in DATASETS if name != PYTHON), "or a folder's path"]
+            )
         settings = settings.model_copy(update={"name": "folder", "dir": Path(settings.name)})
     elif settings.dir is None and has_images(Path(kind)):
         log.warning("data %s: this is the data set; for the folder of that name, write ./%s", kind, kind)
@@ -311,11 +315,13 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         local_input(settings.dir)
     by_header = settings.group in (NONE, *GROUP_TAGS)
     for_folders = [name for name in settings.for_folders if not (name == "group" and by_header)]
-    if settings.name != "folder" and for_folders:
+    if settings.name not in ("folder", PYTHON) and for_folders:
         raise UsageError(f"data.{for_folders[0]}: needs --data FOLDER, not the data set {kind}")
     found = DATASETS[settings.name](settings)
     if isinstance(found, Found):
         found = with_scenes(with_patients(found.settled(settings), settings), settings)
+        if kind == PYTHON and found.skipped:  # the vectors would no longer be in the order of the images
+            raise UsageError(f"image {found.skipped[0].path}: {found.skipped[0].reason}")
         if settings.options.decodes_first:
             found = legacy_rules.without_damaged(found, settings)
     return settings.model_copy(update=_decided(found, settings)), found

@@ -62,7 +62,7 @@ def ignore_signals(worker: int = 0) -> None:
 
 class _Trial(pickle.Pickler):
     def persistent_id(self, item: Any) -> int | None:
-        if getattr(item, "__module__", None) == "__main__":
+        if getattr(item, "__module__", None) == "__main__" or hasattr(type(item), "stays_in_process"):
             raise pickle.PicklingError
         return 0 if isinstance(item, torch.Tensor | np.ndarray) else None  # saves copying them
 

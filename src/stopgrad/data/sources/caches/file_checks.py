@@ -99,7 +99,7 @@ class Checks:
         try:
             for row, found in zip(rows, results, strict=True):
                 # the file may be missing or incomplete only on the machine that has checked it
-                self._record(row, _look(store, row) if isinstance(found, str) and is_helped() else found)
+                self.record(row, _look(store, row) if isinstance(found, str) and is_helped() else found)
                 if (began := time.monotonic()) > due:
                     save()
                     due = began + max(_SECONDS, (time.monotonic() - began) / _SAVING)
@@ -109,7 +109,8 @@ class Checks:
         if rows:
             save()
 
-    def _record(self, row: int, found: Header | str) -> None:
+    def record(self, row: int, found: Header | str) -> None:
+        """Keep the header of a row, or why it is not readable."""
         if isinstance(found, str):
             self.unreadable(row, found)
             return

@@ -1,0 +1,196 @@
+"""Images that are given as Python objects.
+
+Settings hold only text. So `as_data` gives the objects a name, ``python:HASH``, under which `find_objects`
+finds them like any other data set, for as long as the call lasts.
+"""
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import KW_ONLY, dataclass, field, replace
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import numpy as np
+
+from stopgrad.data.sources.assemble import Found, grouped
+from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.labels.label_table import LabelTable, read_tables
+from stopgrad.data.sources.objects.axes import checked
+from stopgrad.data.sources.objects.items import columns_of, items_of
+from stopgrad.data.sources.objects.labels import Cell, as_table, by_position, names_images
+from stopgrad.data.sources.objects.store import Listed, Objects
+from stopgrad.data.sources.settings import NONE, DataSettings
+from stopgrad.data.sources.splits.partition import PARTS
+from stopgrad.data.sources.storage import Url, place_of
+from stopgrad.errors import UsageError
+
+PYTHON = "python"
+ImagesLike: TypeAlias = Any
+"""A folder, the name of a data set, a mapping of data settings, or anything that `Images` takes."""
+
+
+@dataclass(frozen=True, eq=False)
+class Images:
+    """Images in a Python object, with what the object does not say itself. It can stand wherever images can.
+
+        tiles = sg.Images(h5py.File("tiles.h5")["pixels"], axes="NCHW")
+        scans = sg.Images(table, column="path", labels="diagnosis", groups="patient")
+
+    Attributes:
+        images: paths, PIL images or arrays of any sizes; one array, tensor, memory map, HDF5 or Zarr array;
+            a torch or Hugging Face data set; or a DataFrame.
+        axes: the order of the axes of arrays: N for images, H, W, C for channels and Z for slices. It is
+            needed unless images are grey, or have up to four channels in their first or last axis.
+        column: which column or key holds the images, if several could.
+        labels: one for each image, or the name of a column. None, NaN and -1 mean no label. A mapping, a
+            DataFrame or a file may name only some images. By default a data set's own; "none" uses none.
+        groups: the patient, slide or clip of each image, or the name of a column. A group stays in one split.
+    """
+
+    images: Any = field(repr=False)
+    _: KW_ONLY
+    axes: str | None = None
+    column: str | None = None
+    labels: Any = field(default=None, repr=False)
+    groups: Any = field(default=None, repr=False)
+
+
+@dataclass(frozen=True)
+class _Opened:
+    store: Objects | Listed
+    labels: list[Cell]
+    groups: list[Cell]
+
+
+_named: ContextVar[Mapping[str, _Opened]] = ContextVar("named")
+
+
+def is_object(images: ImagesLike) -> bool:
+    """Whether these are the images themselves, and not a place or settings that name them."""
+    if _is_settings(images):
+        return is_object(images.get("name"))
+    return not isinstance(images, str | os.PathLike | Url | None)
+
+
+def _is_settings(images: ImagesLike) -> bool:
+    of_arrays = type(images).__module__.partition(".")[0] in ("h5py", "zarr", "numpy", "datasets")
+    return isinstance(images, Mapping) and not of_arrays
+
+
+@contextmanager
+def as_data(images: ImagesLike, **about: Any) -> Iterator[Any]:
+    """Yield what stands for any images in the argument ``data`` of a job: a name, or a mapping of settings.
+
+    ``about`` has attributes of `Images`.
+
+    Raises:
+        UsageError: if an image cannot be read, or its axes, its column or its label are in doubt.
+    """
+    original, settings = images, dict(images) if _is_settings(images) else {"name": images}
+    images = settings.pop("name", None)
+    given = images if isinstance(images, Images) else Images(images)
+    given = replace(given, **{key: value for key, value in about.items() if value is not None})
+    if (table := _table_of(given)) is not None:
+        settings["labels"], given = table, replace(given, labels=None)
+    name, named = given.images, _named.get({})
+    if is_object(given.images):
+        opened = _open(given)
+        key = opened.store.digest[:16]
+        name, named = f"{PYTHON}:{key}", {**named, key: opened}
+    elif given.labels is not None or given.groups is not None:
+        raise UsageError(
+            "labels and groups: for a folder they must name their files; give a DataFrame or a mapping of "
+            "labels, or give the images as a list of paths"
+        )
+    if name is not None:
+        settings["name"] = name
+    token = _named.set(named)
+    try:
+        yield settings if table is not None or _is_settings(original) else name
+    finally:
+        _named.reset(token)
+
+
+def _table_of(given: Images) -> str | None:
+    """Return ``data.labels``, unless the labels are in the order of the images."""
+    labels = given.labels
+    if isinstance(labels, str | os.PathLike | Url):
+        return None if labels in columns_of(given.images) else str(labels)
+    if (
+        hasattr(labels, "iloc")
+        and labels.ndim == 1
+        and labels.index.equals(getattr(given.images, "index", 0))
+    ):
+        return None  # a column of the images' own table
+    return str(as_table(labels)) if names_images(labels) else None
+
+
+def _open(given: Images) -> _Opened:
+    axes = None if given.axes is None else checked(given.axes)
+    items = items_of(given.images, axes, given.column)
+    if not items.count:
+        raise UsageError("images: there are none")
+    labels, groups = (
+        [] if values is None else by_position(what, values, given.images, items.count)
+        for what, values in (("labels", given.labels), ("groups", given.groups))
+    )
+    if items.paths:
+        return _Opened(Listed(items.paths), labels, groups)
+    store = Objects(items, axes)
+    are_ids = len(set(store.labels)) == len(store)  # some data sets give an index or a name with each image
+    return _Opened(store, labels or ([] if are_ids else store.labels), groups)
+
+
+def find_objects(settings: DataSettings) -> Found:
+    """Return the images that `as_data` has named; `UsageError` if that was in an earlier call."""
+    if (opened := _named.get({}).get(str(settings.dir))) is None:
+        raise UsageError(
+            "these images were given as a Python object, which a run does not store; give them again with "
+            "data=, or name a folder"
+        )
+    allowed = (
+        ("labels", "group", "channel_files") if isinstance(opened.store, Objects) else ("labels", "group")
+    )
+    if refused := [name for name in settings.for_folders if name not in allowed]:
+        raise UsageError(f"data.{refused[0]}: needs a folder of images, not a Python object")
+    store = opened.store.for_range(settings.range) if isinstance(opened.store, Objects) else opened.store
+    table, rows = _labels(opened, settings), range(len(store))
+    labels, groups, splits = (table.columns.get(role, {}) for role in ("label", "group", "split"))
+    of_group = {groups[row]: split for row, split in splits.items() if row in groups}
+    part = np.array([splits.get(row) or of_group.get(groups.get(row, ""), "train") for row in rows])
+    label, names = grouped(map(labels.get, rows), numbers=True)
+    group, group_names = grouped(map(groups.get, rows))
+    measured = np.array([table.measurements.get(row, np.nan) for row in rows]) if table.measurements else None
+    return Found(
+        store, store.checks, {name: np.flatnonzero(part == name) for name in PARTS}, label, names,
+        group=group if group_names else None, group_names=group_names,
+        rows_without_file=table.rows_without_file, notes=tuple(table.notes), measurements=measured,
+    )  # fmt: skip
+
+
+def _labels(opened: _Opened, settings: DataSettings) -> LabelTable:
+    """Return the table that the settings name, or the labels that came with the images; and their groups."""
+    store, table = opened.store, LabelTable()
+    if settings.labels is None:
+        known = {row: label for row, label in enumerate(opened.labels) if label is not None}
+        kinds = set(map(type, known.values()))
+        measured = float in kinds if settings.label_kind == "auto" else settings.label_kind == "measurements"
+        if measured and str not in kinds:
+            table.measurements = {row: float(value) for row, value in known.items()}
+            table.notes.append("the labels are measurements, not classes (see data.label_kind)")
+        else:
+            table.columns["label"] = {row: str(label) for row, label in known.items() if str(label) != "-1"}
+    elif settings.labels != NONE:
+        root = store.root if isinstance(store, Listed) else Path()
+        names = Texts(map(store.name, range(len(store))))
+        table = read_tables([place_of(settings.labels)], root, names, settings)
+    if opened.groups and settings.group != NONE:
+        table.columns["group"] = {
+            row: str(name) for row, name in enumerate(opened.groups) if name is not None
+        }
+    if settings.group not in (None, NONE, *GROUP_TAGS) and "group" not in table.columns:
+        raise UsageError(f"data.group={settings.group}: needs a folder; write sg.Images(images, groups=...)")
+    return table

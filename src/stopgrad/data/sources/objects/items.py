@@ -1,0 +1,148 @@
+"""Take single images out of lists, arrays, data sets and tables. Their libraries are not imported."""
+
+import os
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import torch
+from torch.utils.data import IterableDataset
+
+from stopgrad.data.sources.decoding.decode import SUFFIXES, suffix_of
+from stopgrad.data.sources.objects.axes import check_stack
+from stopgrad.errors import UsageError, unknown
+
+
+@dataclass(frozen=True)
+class Items:
+    """``count`` images. ``get(i)`` returns one with its label or None, and ``classes`` names the labels.
+
+    ``paths`` is given if all images are files.
+    """
+
+    count: int
+    get: Callable[[int], tuple[Any, Any]]
+    classes: Sequence[str] = ()
+    paths: Sequence[str] = ()
+
+
+def is_a(value: object, module: str, name: str) -> bool:
+    """Whether a value has a class of another library. That is impossible unless it has been imported."""
+    return isinstance(value, getattr(sys.modules.get(module), name, ()))
+
+
+def columns_of(table: Any) -> list[Any]:
+    """Return the columns of a DataFrame or a Hugging Face data set; none for other objects."""
+    return list(table.column_names if is_a(table, "datasets", "Dataset") else getattr(table, "columns", ()))
+
+
+def items_of(images: Any, axes: str | None, column: str | None) -> Items:
+    """Open any collection of images; `UsageError` if it is none."""
+    if is_a(images, "datasets", "Dataset"):
+        return _of_huggingface(images, column)
+    if columns := columns_of(images):
+        first = {name: next(iter(images[name]), None) for name in columns}
+        images, column = images[_chosen(columns, _with_images(first), column)], None
+    if isinstance(images, Iterator) or hasattr(images, "to_list"):  # a Series is not indexed by position
+        images = list(images)
+    if _holds_numbers(images):
+        check_stack(images.shape, axes)
+        before = (slice(None),) * (axes or "N").index("N")
+        return Items(images.shape[len(before)], lambda i: (images[(*before, i)], None))
+    _check_indexed(images)
+    paths = []
+    if isinstance(images, list | tuple | np.ndarray) and all(map(_is_path, images)):
+        paths = [os.path.abspath(os.path.expanduser(path)) for path in images]
+    return Items(len(images), lambda i: _unpacked(images[i], column), _classes_of(images), paths)
+
+
+def _holds_numbers(images: Any) -> bool:
+    kind = getattr(getattr(images, "dtype", None), "kind", "O")
+    return isinstance(images, torch.Tensor) or kind in "buifc"
+
+
+def _check_indexed(images: Any) -> None:
+    kind = type(images).__name__
+    if hasattr(images, "keys") and not isinstance(images, torch.utils.data.Dataset):
+        raise UsageError(f"images: choose one entry of this {kind}: {', '.join(map(str, images.keys()))}")
+    if isinstance(images, IterableDataset) or not all(hasattr(images, m) for m in ("__len__", "__getitem__")):
+        advice = "give its .dataset" if hasattr(images, "dataset") else "give a list, an array or a data set"
+        raise UsageError(f"images: {kind} has no images by position; {advice}")
+
+
+def _classes_of(dataset: Any) -> Sequence[str]:
+    """Return the names that torchvision's data sets have for their labels."""
+    while isinstance(dataset, torch.utils.data.Subset):
+        dataset = dataset.dataset
+    names = getattr(dataset, "classes", None)
+    if not isinstance(names, list | tuple) or getattr(dataset, "target_transform", None):
+        return ()
+    return [str(name) for name in names]
+
+
+def _is_path(value: object) -> bool:
+    if isinstance(value, str) and "://" in value:
+        raise UsageError("images: a list cannot hold URLs; give the URL of their folder")
+    return isinstance(value, str | os.PathLike)
+
+
+def _with_images(row: Mapping[Any, Any]) -> list[Any]:
+    """Return the columns of a row that hold pixels, or else those that name image files."""
+    pixels = [
+        name
+        for name, cell in row.items()
+        if getattr(cell, "ndim", 0) >= 2 or is_a(cell, "PIL.Image", "Image") or isinstance(cell, bytes)
+    ]
+    texts = {name: str(cell) for name, cell in row.items() if isinstance(cell, str | os.PathLike)}
+    return pixels or [name for name, text in texts.items() if suffix_of(text) in SUFFIXES]
+
+
+def _chosen(columns: list[Any], suitable: list[Any], column: str | None) -> Any:
+    if column is not None:
+        if column not in columns:
+            raise unknown("images: column", str(column), [str(name) for name in columns])
+        return column
+    if len(suitable) != 1:
+        names = ", ".join(map(str, suitable or columns))
+        raise UsageError(f"images: choose their column with sg.Images(images, column=NAME), one of {names}")
+    return suitable[0]
+
+
+def _unpacked(item: Any, column: str | None) -> tuple[Any, Any]:
+    """Return the image and the label of a data set's item: an image, a tuple or a mapping."""
+    if isinstance(item, Mapping):
+        return item[_chosen(list(item), _with_images(item), column)], item.get("label")
+    if isinstance(item, tuple | list):
+        return item[0], item[1] if len(item) > 1 else None
+    return item, None
+
+
+def _of_huggingface(data: Any, column: str | None) -> Items:
+    library = sys.modules["datasets"]
+
+    def columns(*kinds: type) -> list[str]:
+        return [name for name, feature in data.features.items() if isinstance(feature, kinds)]
+
+    label = next(iter(columns(library.ClassLabel)), None)
+    classes = data.features[label].names if label else ()
+    if data.format["type"] == "custom" or not len(data):  # its transform decides what an image is
+        return Items(len(data), lambda i: _unpacked(data[i], column), classes if label == "label" else ())
+    suitable = columns(library.Image, library.Array2D, library.Array3D) or _with_images(data[0])
+    image = _chosen(data.column_names, suitable, column)
+    feature = data.features[image]
+    rows = data.with_format(None).select_columns([image, label] if label else [image])
+    if isinstance(feature, library.Image) and feature.mode is None:  # Pillow would drop bits and bands
+        rows = rows.cast_column(image, library.Image(decode=False))
+
+    def get(i: int) -> tuple[Any, Any]:
+        row = rows[i]
+        cell = row[image]
+        if isinstance(cell, Mapping):
+            cell = cell["bytes"] or cell["path"]
+        elif isinstance(cell, list):
+            cell = np.array(cell, getattr(feature, "dtype", None))
+        return cell, row.get(label)
+
+    return Items(len(rows), get, classes)

@@ -1,0 +1,232 @@
+"""Python objects as a store of images, and lists of files as one."""
+
+import copy
+import hashlib
+import io
+import os
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from weakref import WeakSet
+
+import numpy as np
+import torch
+
+from stopgrad.data.sources.caches.file_checks import Checks, Ints
+from stopgrad.data.sources.decoding.decode import Source, UnreadableImage, read_header
+from stopgrad.data.sources.decoding.formats.arrays import from_array
+from stopgrad.data.sources.decoding.formats.pillow import from_pillow
+from stopgrad.data.sources.decoding.formats.raster import Raster, Values
+from stopgrad.data.sources.decoding.reading import Range
+from stopgrad.data.sources.objects import axes
+from stopgrad.data.sources.objects.items import Items, is_a
+from stopgrad.data.sources.objects.labels import label_of_item
+from stopgrad.data.sources.stores import Files, Store
+from stopgrad.errors import ReadFailure, UsageError, first_line
+from stopgrad.progress import phase
+
+TRIED = 16
+"""So many images show the order of the axes, and whether a data set changes its images at random."""
+_locks: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
+"""Users' data sets expect one thread at a time. A forked process must not inherit a lock that is held."""
+_opened: "WeakSet[Objects]" = WeakSet()
+
+
+class Listed(Files):
+    """Files in the order of a list. They are named from their common folder on; a repeat gets a number."""
+
+    def __init__(self, paths: Sequence[str]) -> None:
+        try:
+            root = os.path.commonpath(list({os.path.dirname(path) for path in paths}))
+            names = [os.path.relpath(path, root).replace(os.sep, "/") for path in paths]
+        except ValueError:  # several drives
+            root, names = "", list(paths)
+        super().__init__(Path(root), names)
+        self.digest = hashlib.sha256(os.fsencode("\0".join(paths))).hexdigest()
+        self._repeats: dict[int, str] = {}
+        seen = Counter[str]()
+        for row, name in enumerate(names):
+            seen[name] += 1
+            if seen[name] > 1:
+                self._repeats[row] = f" ({seen[name]})"
+        self.checks = Checks.none(len(self))
+        self.checks.complete(self, "Checking images", None, lambda: None)
+        for row, reason in self.checks.reasons.items():
+            raise UsageError(f"image {row}: {paths[row]!r}: {reason}")
+
+    def name(self, row: int) -> str:
+        """Return the path below the common folder."""
+        return super().name(row) + self._repeats.get(row, "")
+
+
+class Objects(Store):
+    """Images that are taken from a user's object whenever they are needed. Their names are their positions.
+
+    An object has no time of modification. So all images are read once, one at a time, and known by a hash of
+    their values from then on.
+
+    Attributes:
+        checks: their sizes and number types.
+        labels: those that came with them.
+        digest: a hash of all of them.
+    """
+
+    place = "images"
+    grows = True
+    stays_in_process = True  # a spawned worker would get a copy of all images
+
+    def __init__(self, items: Items, order: str | None) -> None:
+        self._items, self._order = items, order
+        first = range(min(TRIED, items.count))
+        self._usual = axes.common(getattr(self._item(row)[0], "shape", ()) for row in first)
+        self.checks, self.labels = Checks.none(items.count), list[Any]()
+        self._digests = np.zeros(items.count, np.int64)
+        self._factors, self._brightest = np.zeros(items.count, np.uint8), 0.0
+        with phase("Checking images", items.count, kept=False) as going:
+            for row in range(items.count):
+                self._look_at(row)
+                if row in first:
+                    self.open(row)
+                going.advance()
+        self.digest = hashlib.sha256(self._digests.data).hexdigest()
+        self._range: Range | None = None
+        self._original: Objects | None = None  # keeps it in `_opened`
+        _opened.add(self)
+
+    def __len__(self) -> int:
+        return self._items.count
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Send only the hash. Each process of torchrun has opened the images itself."""
+        return _opened_here, (self.digest, self._range)
+
+    def name(self, row: int) -> str:
+        """Return the position."""
+        return str(row)
+
+    def open(self, row: int) -> Source:
+        """Return the image; `ReadFailure` if it is not the one that was hashed."""
+        source = self._source(row, self._item(row)[0])
+        if _digest_of(source) != self._digests[row]:
+            raise ReadFailure(
+                f"image {row}: has other pixels each time it is read; remove random transforms, "
+                "because stopgrad makes its own views, and do not change images that are in use"
+            )
+        if isinstance(source, Raster) and (factor := int(self._factors[row])):
+            return from_array(np.rint(source.frame(0) * factor).astype(np.uint8), "CYX")
+        return source
+
+    def stamp(self, row: int) -> bytes:
+        """Return the hash of an image."""
+        return b"object %d" % self._digests[row]
+
+    def checksums(self, rows: Ints, workers: int | None) -> Ints:
+        """Return the hashes of some images."""
+        return self._digests[rows]
+
+    def for_range(self, given: Range | None) -> "Objects":
+        """Return the store for a ``data.range``. Unless that has numbers, 8-bit pixels in floats get 8 bits.
+
+        They then give the same vectors as their files. If a range is still to be measured, this must hold
+        for all images, and they must not be dark counts that happen to stay below 256.
+        """
+        store = object.__new__(Objects)
+        vars(store).update(vars(self), checks=copy.deepcopy(self.checks), _range=given, _original=self)
+        types = store.checks.forms[:, 1]
+        all_fit = self._factors[types > 0].all() and self._brightest >= 128
+        if given == "image" or (given is None and all_fit):
+            types[self._factors > 0] = 0
+        else:
+            store._factors = np.zeros_like(self._factors)
+        return store
+
+    def _look_at(self, row: int) -> None:
+        image, label = self._item(row)
+        source = self._source(row, image)
+        self._digests[row] = _digest_of(source)
+        self.labels.append(label_of_item(label, self._items.classes))
+        try:
+            self.checks.record(row, read_header(source))
+        except UnreadableImage as error:
+            raise UsageError(f"image {row}: {error}") from error
+        if isinstance(source, Raster) and source.form.frames == 1:
+            self._factors[row] = factor = _factor_to_8_bits(values := source.frame(0))
+            if factor:
+                self._brightest = max(self._brightest, factor * float(values.max()))
+
+    def _item(self, row: int) -> tuple[Any, Any]:
+        """Return a copy of an image as values, a path or bytes, and its label."""
+        with _locks[os.getpid()]:
+            image, label = self._items.get(int(row))
+            if isinstance(image, torch.Tensor):
+                image = (image.float() if image.dtype == torch.bfloat16 else image).numpy(force=True)
+            if is_a(image, "PIL.Image", "Image"):
+                image = _of_pillow(row, image)
+            elif np.ma.is_masked(image):
+                image = image.filled(0) if image.dtype == np.uint8 else image.astype("f4").filled(np.nan)
+            elif hasattr(image, "__array__") and not isinstance(image, str | bytes):
+                image = np.asarray(image).copy(order="K")
+        return image, label
+
+    def _source(self, row: int, image: Any) -> Raster | io.BytesIO:
+        try:
+            if isinstance(image, np.ndarray):
+                order = axes.of_image(image.shape, self._order, self._usual)
+                raster = from_array(image, order.replace("H", "Y").replace("W", "X"))
+                return replace(raster, form=raster.form._replace(pages=0))  # Z is never taken for bands
+            if isinstance(image, str | os.PathLike):
+                return io.BytesIO(Path(image).read_bytes())
+        except (OSError, ValueError) as error:
+            raise UsageError(f"image {row}: {first_line(error)}") from error
+        if not isinstance(image, Raster | bytes):
+            raise UsageError(
+                f"image {row}: expected a path, a PIL image or an array, got {type(image).__name__}"
+            )
+        return image if isinstance(image, Raster) else io.BytesIO(image)
+
+
+def _of_pillow(row: int, image: Any) -> Raster | str:
+    """Return the values of an image, or its file if Pillow has not read that yet and would keep it."""
+    path = getattr(image, "filename", "")
+    unread = path and getattr(image, "tile", None) and not getattr(image, "is_animated", False)
+    try:
+        if unread and os.path.isfile(path):
+            return os.fsdecode(path)
+        raster = from_pillow(image.copy())
+        values = raster.frame(0)
+    except (OSError, ValueError) as error:
+        raise UsageError(f"image {row}: {first_line(error)}") from error
+    return replace(raster, frame=lambda _: values)
+
+
+def _digest_of(source: Raster | io.BytesIO) -> int:
+    """Return a hash that does not depend on the order of the axes. It is never negative."""
+    if isinstance(source, Raster):
+        form = source.form
+        digest = hashlib.sha256(repr((source.height, source.width, *map(int, form))).encode())
+        for frame in map(source.frame, range(form.frames)):
+            digest.update(frame.dtype.str.encode())
+            digest.update(np.ascontiguousarray(frame.transpose(1, 2, 0)).data)
+    else:
+        digest = hashlib.sha256(source.getvalue())
+    return int.from_bytes(digest.digest()[:8]) >> 1
+
+
+def _factor_to_8_bits(values: Values) -> int:
+    """Return 255 for 8-bit pixels that were divided by it, 1 for those in a wider type, else 0."""
+    is_float = values.dtype.kind == "f"
+    if not (is_float or values.dtype == np.int64) or not 0 <= values.min() <= values.max() <= 255:
+        return 0
+    factor = 255 if is_float and values.max() <= 1 else 1
+    levels = values * factor
+    return factor if np.abs(levels - np.rint(levels)).max() < 1e-3 else 0
+
+
+def _opened_here(digest: str, given: Range | None) -> Objects:
+    for store in list(_opened):
+        if store.digest == digest:
+            return store.for_range(given)
+    raise UsageError("the processes see different images; give the same ones to all of them")

@@ -1,0 +1,166 @@
+"""The jobs on Python objects. Each call must leave the state of this program as it was."""
+
+import copy
+import logging
+import os
+import random
+import shutil
+import signal
+from contextlib import chdir, contextmanager
+from functools import partial
+from itertools import count
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+from safetensors.torch import load_file
+from torch import nn
+from torch.utils.data import TensorDataset
+
+import stopgrad as sg
+from stopgrad.data.sources.objects.labels import tables_folder
+from stopgrad.errors import UsageError
+from stopgrad.exports import Transform
+from stopgrad.run import Run, RunFolder
+from stopgrad.training.trainer import Interrupted
+
+pytestmark = pytest.mark.usefixtures("quick_probes")
+
+LABELS = np.arange(48) % 2
+PIXELS = np.random.default_rng(0).integers(0, 120, (48, 20, 20, 3), np.uint8)
+PIXELS[0::2, ::4] += 130
+PIXELS[1::2, :, ::4] += 130
+DATASET = TensorDataset(torch.from_numpy(PIXELS).permute(0, 3, 1, 2) / 255, torch.from_numpy(LABELS))
+ADAPT = {"sources": [{"weights": "patches", "size": 16}], "width": 8, "quiet": True}
+TRAIN = {"epochs": 2, "projector": {"hidden": [16], "out": 8}, "precision": "fp32", "quiet": True}
+SET_BY_IMPORTS = ("TORCHINDUCTOR_CACHE_DIR", "KMP_")
+"""torch and scikit-learn set these variables when they are first imported."""
+
+
+def backbone(seed, activation=nn.ReLU):
+    with torch.random.fork_rng():
+        torch.manual_seed(seed)
+        return nn.Sequential(nn.Conv2d(3, 8, 3), nn.BatchNorm2d(8), activation(), nn.AdaptiveAvgPool2d(1))
+
+
+MODEL = backbone(0).eval()
+
+
+def state():
+    logger = logging.getLogger("stopgrad")
+    inputs = [PIXELS, LABELS, *DATASET.tensors, *MODEL.state_dict().values()]
+    return {
+        "generators": (random.getstate(), str(np.random.get_state()), torch.get_rng_state().tolist()),  # noqa: NPY002
+        "threads": torch.get_num_threads(),
+        "modes": (torch.is_grad_enabled(), torch.get_default_dtype(), np.geterr()),
+        "signals": [signal.getsignal(number) for number in signal.valid_signals()],
+        "environment": {
+            name: text for name, text in os.environ.items() if not name.startswith(SET_BY_IMPORTS)
+        },
+        "folder": (os.getcwd(), sorted(os.listdir())),
+        "logging": (logger.level, list(logger.handlers)),
+        "inputs": [hash(np.asarray(values).tobytes()) for values in inputs],
+        "model": (MODEL.training, len(MODEL._forward_hooks), [w.grad for w in MODEL.parameters()]),
+    }
+
+
+@contextmanager
+def unchanged(folder):
+    (folder / "here").mkdir()
+    with chdir(folder / "here"), torch.no_grad():
+        torch.manual_seed(12345)
+        before = state()
+        yield
+        assert [name for name, now in state().items() if now != before[name]] == []
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    root = tmp_path_factory.mktemp("images")
+    for i, pixels in enumerate(PIXELS):
+        Image.fromarray(pixels).save(root / f"{i:02}.png")
+    return root
+
+
+@pytest.fixture(scope="module")
+def adapted(tmp_path_factory):
+    with unchanged(root := tmp_path_factory.mktemp("adapted")):
+        assert sg.adapt(PIXELS, root / "run", labels=LABELS, **ADAPT)["knn"] == 1
+    return root / "run"
+
+
+@pytest.fixture(scope="module")
+def trained(tmp_path_factory):
+    with unchanged(root := tmp_path_factory.mktemp("trained")):
+        sg.pretrain(DATASET, "directpred", root / "run", model=MODEL, **TRAIN)
+    return root / "run"
+
+
+def vectors(run, images, **more):
+    sg.embed(run, out := run / "vectors.npz", images, quiet=True, **more)
+    with np.load(out) as file:
+        return file["vectors"]
+
+
+def test_objects_give_the_vectors_of_their_files(adapted, folder):
+    expected = vectors(adapted, folder)
+    for images in (PIXELS, DATASET, list(map(Image.fromarray, PIXELS)), sorted(folder.iterdir())):
+        np.testing.assert_allclose(vectors(adapted, images), expected, atol=1e-4)
+    np.testing.assert_allclose(vectors(adapted, PIXELS[::-1]), expected[::-1], atol=1e-4)
+    np.testing.assert_allclose(vectors(adapted, PIXELS[7:8]), expected[7:8], atol=1e-4)
+    with pytest.raises(UsageError, match="give them again"):
+        vectors(adapted, None)
+
+
+def test_a_run_keeps_labels_that_were_given_as_a_mapping(folder, tmp_path):
+    labels = {f"{i:02}.png": label for i, label in enumerate(LABELS)}
+    sg.pretrain(folder, "simsiam", tmp_path, labels=labels, model=MODEL, **TRAIN)
+    shutil.rmtree(tables_folder())
+    vectors(tmp_path, folder, model=MODEL)
+    with np.load(tmp_path / "vectors.npz") as file:
+        np.testing.assert_array_equal(file["labels"], LABELS)
+
+
+def test_a_backbone_starts_from_its_weights_and_loads_into_another(trained):
+    start = load_file(RunFolder(trained).start)["encoder.body.0.weight"]
+    assert torch.equal(start, MODEL[0].weight)
+    other = backbone(1).eval()
+    encoder = sg.load_encoder(trained / "exported", model=other)
+    assert 0 < (encoder.body[0].weight - start).norm() < start.norm() / 2
+    other.load_state_dict(encoder.body.state_dict())
+    expected = other(torch.stack([encoder.transform(image) for image in PIXELS])).flatten(1).detach()
+    np.testing.assert_allclose(vectors(trained, PIXELS, model=backbone(2)), expected, atol=1e-5)
+    assert (vectors(trained, PIXELS, model=backbone(2, partial(nn.LeakyReLU, 0))) >= 0).all()
+    assert (vectors(trained, PIXELS, model=backbone(2, partial(nn.LeakyReLU, 9))) < 0).any()
+    with pytest.raises(UsageError, match="model=backbone"):
+        sg.load_encoder(trained)
+    with pytest.raises(UsageError, match="do not fit"):
+        sg.load_encoder(trained, model=nn.Flatten())
+
+
+def test_a_backbone_resumes_exactly(trained, tmp_path):
+    steps, stopping = count(), copy.deepcopy(MODEL)
+
+    def stop(module, inputs):
+        if torch.is_grad_enabled() and next(steps) == 2:
+            signal.raise_signal(signal.SIGINT)
+
+    stopping.register_forward_pre_hook(stop)
+    with pytest.raises(Interrupted):
+        sg.pretrain(DATASET, "directpred", tmp_path, model=stopping, **TRAIN)
+    with pytest.raises(UsageError, match="other content"):
+        sg.pretrain(255 - PIXELS, out=tmp_path, labels=LABELS, model=MODEL, resume=True, quiet=True)
+    resumed = sg.pretrain(DATASET, out=tmp_path, model=backbone(1), resume=True, quiet=True)
+    weights = [sg.load_encoder(run, model=MODEL).state_dict() for run in (tmp_path, trained)]
+    torch.testing.assert_close(*weights, rtol=0, atol=0)
+    assert resumed["untrained"] == Run(trained).summary["untrained"]
+
+
+def test_the_transform_does_not_take_a_batch_for_one_picture():
+    transform = Transform(8, (0.5,) * 3, (0.5,) * 3)
+    for batch in (PIXELS, PIXELS.transpose(0, 3, 1, 2), list(PIXELS)):
+        with pytest.raises(UsageError, match="takes one picture"):
+            transform(batch)
+    with pytest.warns(UserWarning, match="48 slices"):
+        transform(PIXELS[..., 0])
