@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from stopgrad.cli.output import Json, at_work, show
+from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.runs import Data, DataDir, Ignore, Labels, Tile, summary_lines, with_assignments
 from stopgrad.config import flags
 
@@ -48,7 +48,7 @@ def adapt(
     plan: Annotated[
         bool, typer.Option("--plan", help="Only print what would be downloaded and done, and in what time.")
     ] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     as_json: Json = False,
     labels: Labels = None,
     fit: Annotated[

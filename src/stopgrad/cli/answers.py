@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from stopgrad.cli.explore import PORT
-from stopgrad.cli.output import Json, at_work, show
+from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.runs import DataSets, Device, Run, Tile, with_sets
 from stopgrad.errors import UsageError
 
@@ -39,6 +39,7 @@ def label(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    quiet: Quiet = False,
 ) -> None:
     """Label a few well-chosen images in the browser."""
     images = with_sets(data, sets, tile)
@@ -49,7 +50,7 @@ def label(
         return
     if suggest is None or out is None:
         raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
-    with at_work():
+    with at_work(quiet):
         from stopgrad.collection import labelling
 
         result = labelling.suggest(run, suggest, out, images, labels=labels, random=random, device=device)
@@ -79,9 +80,10 @@ def classify(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    quiet: Quiet = False,
 ) -> None:
     """Give every image a class, from a few labels or with the saved classifier."""
-    with at_work():
+    with at_work(quiet):
         from stopgrad.collection.classify import classify as job
 
         images = with_sets(data, sets, tile)
@@ -99,9 +101,10 @@ def search(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    quiet: Quiet = False,
 ) -> None:
     """List the images that are most similar to a picture."""
-    with at_work():
+    with at_work(quiet):
         from stopgrad.collection import similar
 
         result = similar.search(run, image, with_sets(data, sets, tile), count=count, device=device)
@@ -118,9 +121,10 @@ def duplicates(
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
+    quiet: Quiet = False,
 ) -> None:
     """List groups of copies, those across splits first. No image is changed."""
-    with at_work():
+    with at_work(quiet):
         from stopgrad.collection import similar
 
         result = similar.duplicates(run, with_sets(data, sets, tile), out=out, device=device)

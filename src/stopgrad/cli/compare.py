@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
-from stopgrad.cli.output import Json, at_work, console, in_words, show, table
+from stopgrad.cli.output import Json, Quiet, at_work, console, in_words, show, table
 from stopgrad.cli.runs import Data, DataDir, Device
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 
@@ -24,9 +24,10 @@ def compare(
     data_dir: DataDir = None,
     device: Device = "auto",
     as_json: Json = False,
+    quiet: Quiet = False,
 ) -> None:
     """Find out which run is better, without labels. The best comes first."""
-    with at_work():
+    with at_work(quiet):
         from stopgrad.postmortem.compare import compare as rank
 
         found = rank(*paths, data=data, data_dir=data_dir, device=device)

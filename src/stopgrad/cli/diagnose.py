@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from stopgrad.cli.output import Json, console, in_words, show, table
+from stopgrad.cli.output import Json, Quiet, console, in_words, show, table
 from stopgrad.cli.runs import Data, DataDir, Device
 
 app = typer.Typer()
@@ -47,14 +47,17 @@ def diagnose(
         bool, typer.Option("--fail-on-collapse", help="Exit with status 1 if a fault is found.")
     ] = False,
     as_json: Json = False,
+    quiet: Quiet = False,
 ) -> None:
     """Find out what is wrong with vectors, a run or a checkpoint. Also says how to fix it."""
     from stopgrad.postmortem.diagnose import diagnose as examine
+    from stopgrad.progress import display
 
-    found = examine(
-        path, key=key, model=model, data=data, data_dir=data_dir, image_size=image_size,
-        device=device, plot=plot,
-    )  # fmt: skip
+    with display(not quiet):
+        found = examine(
+            path, key=key, model=model, data=data, data_dir=data_dir, image_size=image_size,
+            device=device, plot=plot,
+        )  # fmt: skip
     if as_json:
         show(found, True, [])
     else:

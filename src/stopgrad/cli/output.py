@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from rich.table import Table
 
 Json = Annotated[bool, typer.Option("--json", help="Print the result as JSON and nothing else.")]
+Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
 def show(result: dict[str, Any], as_json: bool, lines: list[str], indent: int | None = 2) -> None:

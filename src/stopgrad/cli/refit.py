@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from stopgrad.cli.output import Json, at_work, show
+from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.runs import DataSets, Device, summary_lines, with_assignments
 from stopgrad.config import flags
 
@@ -23,7 +23,7 @@ def refit(
     data: Annotated[str | None, typer.Option(help="Folder of the images. Default: that of the run.")] = None,
     sets: DataSets = None,
     device: Device = "auto",
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     as_json: Json = False,
 ) -> None:
     """Improve an adapted encoder with labels, from the vectors that it has."""

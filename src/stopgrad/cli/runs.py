@@ -5,7 +5,7 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from stopgrad.cli.output import Json, at_work, percent, show
+from stopgrad.cli.output import Json, Quiet, at_work, percent, show
 from stopgrad.config import flags
 from stopgrad.errors import UsageError, nearest
 
@@ -123,7 +123,7 @@ def pretrain(
     plan: Annotated[
         bool, typer.Option("--plan", help="Only print what would be done and how long it would take.")
     ] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    quiet: Quiet = False,
     as_json: Json = False,
     ignore: Ignore = None,
     labels: Labels = None,
@@ -172,12 +172,13 @@ def probe(
     labels: Labels = None,
     sets: DataSets = None,
     tile: Tile = None,
+    quiet: Quiet = False,
 ) -> None:
     """Measure how good a run's encoder is on labelled images.
 
     Prints the accuracies of kNN and of linear probes.
     """
-    with at_work() as jobs:
+    with at_work(quiet) as jobs:
         from stopgrad.data.sources.describe import describe
         from stopgrad.data.sources.skipped import Skipped
         from stopgrad.report.accuracies import ACCURACIES
@@ -238,9 +239,10 @@ def embed(
         bool, typer.Option("--thumbnails", help="Add small pictures to a .parquet file, for embedding-atlas.")
     ] = False,
     tile: Tile = None,
+    quiet: Quiet = False,
 ) -> None:
     """Write the vectors of images to a file, with paths and labels. Run it again to continue or update."""
-    with at_work() as jobs:
+    with at_work(quiet) as jobs:
         result = jobs.embed(
             run,
             out,
@@ -280,9 +282,10 @@ def export(
         Path | None, typer.Option(help="Folder of images to try the example on. Default: that of the run.")
     ] = None,
     as_json: Json = False,
+    quiet: Quiet = False,
 ) -> None:
     """Save a run's encoder for use in other programs. The saved file is checked."""
-    with at_work() as jobs:
+    with at_work(quiet) as jobs:
         result = jobs.export(run, format, out, data)
     lines = [f"{result['model']}  (checked: its vectors differ by at most {result['max_difference']:.1e})"]
     show(result, as_json, [*lines, f"how to use it: {result['description']}", *result["notes"]])
