@@ -19,8 +19,9 @@ from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.networks.heads import build_projector
 from stopgrad.networks.hub import locate
 from stopgrad.networks.timm_names import arguments_of
-from stopgrad.networks.weight_files import file_in, read_weights
-from stopgrad.networks.weights import PRETRAINED, fill_checked, timm_weights
+from stopgrad.networks.transformers_weights import as_timm
+from stopgrad.networks.weight_files import file_in, stored_weights
+from stopgrad.networks.weights import PRETRAINED, REGISTERS, fill_checked, timm_weights
 from stopgrad.shell import quote
 
 
@@ -75,7 +76,8 @@ def read_start(settings: RunSettings) -> Start | None:
     if source is None:
         return None
     encoder = build_encoder(settings.encoder, settings.data.channels or 3, settings.view_size)
-    start, name, data = read_into(encoder, source), settings.encoder.name, settings.data
+    start = read_into(encoder, source, settings.drop_registers)
+    name, data = settings.encoder.name, settings.data
     if (
         data.mean
         and data.std
@@ -93,8 +95,10 @@ def read_start(settings: RunSettings) -> Start | None:
     return replace(start, says=f"{start.says}, and its projector")
 
 
-def read_into(encoder: Encoder, source: str) -> Start:
+def read_into(encoder: Encoder, source: str, drop_registers: bool = False) -> Start:
     """Load the weights from ``source`` into an encoder; for its values see `EncoderSettings.weights`.
+
+    With ``drop_registers``, registers that the encoder lacks are left out with a warning, and not refused.
 
     Raises:
         UsageError: if they cannot be read or do not fit.
@@ -104,12 +108,24 @@ def read_into(encoder: Encoder, source: str) -> Start:
         return Start(source, weights, {}, *fill_checked("timm", encoder, weights), choose_bands=True)
     path, checkpoint, projector = locate(source), of_run(source), {}
     if checkpoint is None:
-        weights = read_weights(file_in(path) if path.is_dir() else path)
+        weights = stored_weights(file_in(path) if path.is_dir() else path)
     else:
         weights, projector = (_part(checkpoint["learner"], name) for name in ("encoder.body", "projector"))
     described = input_of(source, None) if checkpoint is None else checkpoint["settings"]
     choose = "bands" not in arguments_of(described.get("encoder", {}).get("name"))
-    return Start(source, weights, projector, *fill_checked(source, encoder, weights, choose), choose)
+    may_drop = drop_registers and not _registers(encoder.state_dict())
+    dropped = _registers(weights) if may_drop else set()
+    weights = {key: w for key, w in weights.items() if key not in dropped}
+    if checkpoint is None:
+        weights = as_timm(weights)
+    says, doubts = fill_checked(source, encoder, weights, choose)
+    if dropped:
+        doubts += (f"{source}: its registers are left out, which changes its features (see drop_registers)",)
+    return Start(source, weights, projector, says, doubts, choose)
+
+
+def _registers(weights: Mapping[str, Tensor]) -> set[str]:
+    return {key for key in weights if key.rpartition(".")[2] in REGISTERS}
 
 
 def lacks_normalisation(source: str, name: str | None) -> bool:

@@ -9,13 +9,16 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.adaptation.sources import find_sources
-from stopgrad.config.adapt import SourceSettings
+from stopgrad.config.adapt import SourceSettings, validate_adapt
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.published import Published, published_start
 from stopgrad.exports import export_encoder
+from stopgrad.networks.encoders import build_encoder
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.starting_weights import read_start
+from stopgrad.stored.settings import migrate_settings
+from stopgrad.training.teacher import fill_teacher
 
 SHAPE = {"embed_dim": 16, "depth": 1, "num_heads": 2}
 NAME = "timm/vit_small_patch16_224(depth=1,embed_dim=16,num_heads=2)"
@@ -48,6 +51,28 @@ def test_registers_and_gates_are_not_dropped(arguments, tmp_path):
     with pytest.raises(UsageError, match="has registers") as refusal:
         Published.of(file, NAME).frozen()
     assert_computes(Published.of(file, advised_model(refusal.value)), network)
+
+
+def test_runs_of_release_0_3_still_drop_registers_with_a_warning(tmp_path):
+    network = saved(file := str(tmp_path / "a.pt"))
+    torch.save(network.state_dict() | {"register_tokens": torch.ones(1, 4, 16)}, file)
+    old = {"format": 3, "method": "adapt", "sources": [{"weights": file, "model": NAME}]}
+    settings = validate_adapt(migrate_settings(old, "config.yaml"))
+    (found,), _ = find_sources(settings.sources, settings.drop_registers)
+    assert_computes(found.published, network)
+    assert torch.equal(found.load(224, 3).network.cls_token, network.cls_token)
+    assert "registers are left out" in "".join(found.warned)
+
+    weights = {"name": NAME, "weights": file}
+    given = {"data": {"name": "digits"}, "view_size": 32, "encoder": weights, "method": "distil"}
+    training = resolve(migrate_settings(given | {"format": 3}, "config.yaml"))
+    assert "registers are left out" in "".join(read_start(training).doubts)
+    assert_computes(published_start(training), network)
+    teacher = build_encoder(training.encoder, 3, 32)
+    teacher.normalise = lambda *_: None
+    assert "registers are left out" in fill_teacher(teacher, training, (0.5,) * 3, (0.5,) * 3)
+    with pytest.raises(UsageError, match="has registers"):
+        read_start(resolve(migrate_settings(given | {"format": 4}, "config.yaml")))
 
 
 def test_layers_are_named_as_on_a_model_card_and_survive_an_export(tmp_path):

@@ -61,7 +61,7 @@ class Inputs:
             load = partial(load_dataset, data, in_memory=False)
             dataset = found_once(fabric, load, lambda loaded: loaded.train)
             settings = settings.but(data=settings.data.but(**dataset.decided))
-            found, notes = on_first(fabric, partial(find_sources, settings.sources))
+            found, notes = on_first(fabric, partial(find_sources, settings.sources, settings.drop_registers))
         return cls(settings, fabric, dataset, found, notes, Passes(fabric.device, settings.data.workers))
 
     def download(self) -> float:

@@ -84,7 +84,7 @@ class Found:
         known, given = self.published, (self.settings.mean, self.settings.std)
         if any(values and len(values) not in (3, encoder.channels) for values in given):
             raise UsageError(f"{known.name}: mean and std need {encoder.channels} numbers, one a channel")
-        doubts = set(read_into(encoder, known.weights).doubts)
+        doubts = set(read_into(encoder, known.weights, known.drop_registers).doubts)
         if not all(given) and lacks_normalisation(known.weights, known.encoder.name):
             doubts.add(guessed_normalisation(known.name, known.mean, known.std))
         for doubt in sorted(doubts - self.warned):
@@ -92,7 +92,9 @@ class Found:
         self.warned.update(doubts)
 
 
-def find_sources(given: Sequence[SourceSettings]) -> tuple[list[Found], list[str]]:
+def find_sources(
+    given: Sequence[SourceSettings], drop_registers: bool = False
+) -> tuple[list[Found], list[str]]:
     """Find the given sources, or else the default ones that can be had. No weights are downloaded.
 
     Returns:
@@ -102,7 +104,7 @@ def find_sources(given: Sequence[SourceSettings]) -> tuple[list[Found], list[str
         UsageError: if a given source cannot be found.
     """
     if given:
-        return sorted(map(_find, given), key=lambda one: one.is_patches), []
+        return sorted((_find(one, drop_registers) for one in given), key=lambda one: one.is_patches), []
     found, missing = [], {}
     for name in (*DEFAULTS, PATCHES):
         try:
@@ -116,7 +118,7 @@ def find_sources(given: Sequence[SourceSettings]) -> tuple[list[Found], list[str
     return found, [f"Could not get {' and '.join(missing)} ({reason}). Working from {rest}."]
 
 
-def _find(source: SourceSettings) -> Found:
+def _find(source: SourceSettings, drop_registers: bool = False) -> Found:
     name, download = source.weights, None
     local_input(name)
     if name == PATCHES:
@@ -127,7 +129,7 @@ def _find(source: SourceSettings) -> Found:
         raise UsageError(f"--weights {name}: no such file or folder; a model of the hub is hf:OWNER/NAME")
     published = Published.of(name, source.model, download and download.folder)
     published = published._replace(mean=source.mean or published.mean, std=source.std or published.std)
-    return Found(source, published, download)
+    return Found(source, published._replace(drop_registers=drop_registers), download)
 
 
 def judge_of(found: Sequence[Found]) -> int:

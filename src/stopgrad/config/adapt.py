@@ -86,6 +86,8 @@ class AdaptSettings(StoredSettings):
     """Device to compute on. auto uses a GPU if there is one."""
     keep_features: bool = False
     """Keep the folder of cached features after the run has ended."""
+    drop_registers: bool = False
+    """Load weights with register tokens into a network without them, as releases up to 0.3 did."""
 
     @field_validator("trim", "focus", mode="before")
     @classmethod

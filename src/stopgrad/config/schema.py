@@ -155,6 +155,8 @@ class RunSettings(StoredSettings):
     """What is measured, and on which images."""
     checkpoint_minutes: float = Field(10, gt=0)
     """Longest time between two checkpoints, in minutes. A checkpoint is also saved after each epoch."""
+    drop_registers: bool = False
+    """Load weights with register tokens into a network without them, as releases up to 0.3 did."""
 
     @model_validator(mode="after")
     def _whole(self) -> Self:

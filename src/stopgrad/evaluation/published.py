@@ -53,6 +53,7 @@ class Published(NamedTuple):
     size: int
     mean: tuple[float, ...] = IMAGENET_MEAN
     std: tuple[float, ...] = IMAGENET_STD
+    drop_registers: bool = False
 
     @classmethod
     def of(cls, weights: str, model: str | None, folder: Path | None = None) -> "Published":
@@ -76,7 +77,7 @@ class Published(NamedTuple):
         channels = len(self.mean) if {bands, len(self.mean)} <= {1, 3} else bands
         channels = len(arguments_of(self.encoder.name).get("bands", ())) or channels
         encoder = build_encoder(self.encoder, channels, self.size)
-        read_into(encoder, self.weights)
+        read_into(encoder, self.weights, self.drop_registers)
         return Prepared(encoder, self.mean, self.std)
 
 
@@ -91,6 +92,7 @@ def published_start(settings: RunSettings) -> Published | None:
             published = published._replace(mean=settings.data.mean, std=settings.data.std)
     except UsageError:  # a resumed run does not need the original file
         return None
+    published = published._replace(drop_registers=settings.drop_registers)
     own = with_stem(settings.encoder, settings.view_size)
     if own.stem in CIFAR_STEMS or own.name in (CONVNET_S, *SMALL):  # made for small images
         return published._replace(encoder=own, size=settings.view_size)

@@ -60,9 +60,14 @@ def read_weights(path: Path) -> dict[str, Tensor]:
     Raises:
         UsageError: if the file does not exist, has another format, or holds no tensors.
     """
+    return as_timm(stored_weights(path))
+
+
+def stored_weights(path: Path) -> dict[str, Tensor]:
+    """Do `read_weights`, but convert nothing."""
     if not path.is_file():
         raise UsageError(f"{path}: no such file")
-    return as_timm({key: w for shard in shards_of(path) for key, w in _read_shard(shard).items()})
+    return {key: w for shard in shards_of(path) for key, w in _read_shard(shard).items()}
 
 
 def _read_shard(path: Path) -> dict[str, Tensor]:

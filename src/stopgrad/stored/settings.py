@@ -24,6 +24,7 @@ ADDED_IN_3: dict[str, Any] = {
 }
 ADDED_IN_4: dict[str, Any] = {
     "data": {"rules": 3},
+    "drop_registers": True,
 }
 ADDED_TO_ADAPT: dict[int, dict[str, Any]] = {4: {"rule": 1, "fit": "crop"}}
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}

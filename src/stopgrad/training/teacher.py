@@ -134,7 +134,7 @@ def fill_teacher(
         data = {}  # the run's values are the same guess, or the user's correction of it
     own = [for_channels(data.get(key, given), len(given)) for key, given in (("mean", mean), ("std", std))]
     teacher.normalise(own, (mean, std))
-    read = read_into(teacher, chosen.weights)
+    read = read_into(teacher, chosen.weights, settings.drop_registers)
     return "; ".join([f"the teacher: {read.says}", *read.doubts])
 
 
