@@ -12,6 +12,7 @@ import pytest
 import tifffile
 
 import stopgrad as sg
+from stopgrad.data.sources import DataSettings, listed_once, load_all
 from stopgrad.errors import ReadFailure, UsageError
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
@@ -88,6 +89,18 @@ def test_a_server_that_stops_loses_nothing(during, bucket, run, photos, check, s
     assert len(bucket.reads()) <= reads
     assert bucket.get(result["backup"].removeprefix(f"{bucket.url}/")) == b"an earlier file"
     check(photos)
+
+
+def test_an_object_that_is_archived_after_its_check_is_skipped(bucket, run, adapt, photos, monkeypatch):
+    monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
+    url = bucket.fill(photos)
+    with listed_once():
+        assert len(load_all(DataSettings(name=url)).images) == 48
+    bucket.before = lambda request: (403, "InvalidObjectState") if "0003" in request.key else None
+    for result in (sg.embed(run, "v.npz", url), adapt(url, "adapted")):
+        assert [file["path"] for file in result["skipped"]] == ["r/0003.png"]
+    bucket.before = lambda request: None
+    assert sg.embed(run, "v.npz", url).items() >= {"images": 48, "reused": 47, "skipped": []}.items()
 
 
 def test_an_output_that_is_denied_fails_before_the_work(bucket, run, photos, monkeypatch):

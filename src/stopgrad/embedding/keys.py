@@ -19,7 +19,7 @@ import torch
 
 from stopgrad.data.sources import DataSettings, Part
 from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable
 from stopgrad.data.sources.decoding.failures import raise_if_machine
 from stopgrad.data.sources.decoding.formats.raster import Raster
 from stopgrad.data.sources.storage import absolute, open_file, stamp_of
@@ -75,7 +75,7 @@ def content_key(part: Part, i: int, how: bytes) -> int:
     described, files = how, part.files(i)
     for path in files:
         digest = hashlib.sha256()  # hashlib.file_digest clears a buffer that is larger than most tiles
-        with _reading(path), open_file(path) as file:
+        with denied_as_unreadable(part.store), _reading(path), open_file(path) as file:
             while block := file.read(2**16):
                 digest.update(block)
         described += digest.digest() + os.fsencode(os.path.splitext(path)[1])

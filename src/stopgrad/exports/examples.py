@@ -13,7 +13,7 @@ from stopgrad.data.sources import Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, read_image
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.storage import Place, Url, in_bucket, local_copy
-from stopgrad.errors import FileGone
+from stopgrad.errors import FileForbidden, FileGone
 from stopgrad.exports.encoder import Transform
 from stopgrad.exports.file_readers import Reader, own_reader, readers
 from stopgrad.exports.raw_input import RawInput
@@ -94,13 +94,13 @@ def example_for(library: str, transform: Transform, files: Sequence[Place]) -> E
     raw = None if library == "timm" else RawInput.of(reading)
     suitable, squares = readers(reading, raw is not None), {}
     for place in files:
-        if isinstance(place, Url):  # the example reads from a disk
-            for channel in set(reading.files_of(str(place))) - {str(place)}:
-                local_copy(Url(channel))
-        file = local_copy(place)
         try:
+            if isinstance(place, Url):  # the example reads from a disk
+                for channel in set(reading.files_of(str(place))) - {str(place)}:
+                    local_copy(Url(channel))
+            file = local_copy(place)
             pixels = torch.from_numpy(read_image(str(file), reading))
-        except UnreadableImage:  # `embed` skips it too
+        except (UnreadableImage, FileForbidden):  # `embed` skips it too
             continue
         suitable = [reader for reader in suitable if _agrees(reader, file, raw, pixels)]
         squares[file.absolute()] = transform(pixels)
@@ -129,7 +129,7 @@ def sample_files(part: Part, folder: str | Place = ".") -> list[Place]:
             if isinstance(file, Path) and not file.is_file():
                 continue
             height, width, form = inspect_image(path)
-        except (UnreadableImage, FileGone):
+        except (UnreadableImage, FileGone, FileForbidden):
             continue
         if height * width * form.bands * form.frames <= MOST_VALUES:
             files.append(file)

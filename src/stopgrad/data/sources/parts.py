@@ -25,6 +25,7 @@ from stopgrad.data.sources.decoding.decode import (
     Shrink,
     Source,
     UnreadableImage,
+    denied_as_unreadable,
     read_image,
     reading_of,
     shrink_to,
@@ -393,6 +394,10 @@ class FilePart(_Part):
             self.cache.fill(decode, self.workers)
 
     def _from_store(self, row: int, shrink: Shrink | None) -> Pixels:
+        with denied_as_unreadable(self.store):
+            return self._decoded(row, shrink)
+
+    def _decoded(self, row: int, shrink: Shrink | None) -> Pixels:
         if self.size is not None and self.legacy_resize:
             whole = torch.from_numpy(read_image(self.store.open(row), self.reading))
             return legacy_square(whole[None], self.size)[0].numpy()

@@ -170,7 +170,7 @@ def checksum_of(path: str | Place, reading: Reading | None) -> int:
     """Return the checksum of an image's files; -1 if one is missing."""
     files = reading.files_of(str(path)) if reading else [str(path)]
     sums = [_checksum(type(path)(file)) for file in files]  # a `Url` does not rely on an earlier listing
-    return -1 if min(sums) < 0 else sum(place * own for place, own in enumerate(sums, 1))
+    return min(sums) if min(sums) <= 0 else sum(place * own for place, own in enumerate(sums, 1))
 
 
 def _middle(size: int) -> list[tuple[int, int]]:
@@ -180,14 +180,16 @@ def _middle(size: int) -> list[tuple[int, int]]:
 
 
 def _checksum(path: str | Place) -> int:
-    """Return -1 for a file that is missing or forbidden; `ReadFailure` if its disk fails."""
+    """Return -1 for a missing or forbidden file, 0 for a denied object; `ReadFailure` if a disk fails."""
     try:
         with open_file(path) as file:
             size = file.seek(0, os.SEEK_END)
             file.seek(_middle(size)[0][0])
             return zlib.crc32(file.read(CHECKED), size % 2**32)
-    except (FileGone, FileForbidden):
+    except FileGone:
         return -1
+    except FileForbidden:  # it is skipped when it is read, see `denied_as_unreadable`
+        return 0
     except OSError as error:
         if not isinstance(error, FileNotFoundError | NotADirectoryError | PermissionError):
             raise_if_machine(error, path)

@@ -12,7 +12,12 @@ import numpy as np
 
 from stopgrad.data.sources.ahead import announced
 from stopgrad.data.sources.caches.file_checks import Checks, Ints
-from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, open_raster
+from stopgrad.data.sources.decoding.decode import (
+    UnreadableImage,
+    denied_as_unreadable,
+    inspect_image,
+    open_raster,
+)
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR
 from stopgrad.data.sources.decoding.formats.raster import DOUBTFUL, Form, opacity
 from stopgrad.data.sources.decoding.range_losses import FEWEST_LEVELS, RangeLoss, RangeLosses, percentiles
@@ -173,7 +178,7 @@ class _Files:
         votes = []
         for row in self._sample(form, 7) if form.alpha == DOUBTFUL else ():
             try:
-                with open_raster(self.store.open(row)) as raster:
+                with denied_as_unreadable(self.store), open_raster(self.store.open(row)) as raster:
                     values = raster.frame(0)
             except UnreadableImage:
                 continue
@@ -231,7 +236,7 @@ class _Files:
 
         def look(row: int) -> tuple[str, Floats, Floats] | None:
             try:
-                with open_raster(self.store.open(row), reading) as raster:
+                with denied_as_unreadable(self.store), open_raster(self.store.open(row), reading) as raster:
                     values = raster.sample(reading)
                     return raster.form.dtype, extremes(values), percentiles(values)
             except UnreadableImage:  # it is reported when the images are loaded

@@ -56,11 +56,13 @@ from stopgrad.data.sources.decoding.formats.raster import (
 )
 from stopgrad.data.sources.decoding.range_losses import OnLoss
 from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.storage import open_file, open_raw, stamp_of
+from stopgrad.data.sources.storage import in_bucket, open_file, open_raw, stamp_of
 from stopgrad.errors import FileForbidden, FileGone, MissingExtra
 
 if TYPE_CHECKING:
     from PIL.Image import Image
+
+    from stopgrad.data.sources.stores import Store
 
 #: suffixes that runs of releases before 0.4 do not have among their images
 ADDED_SUFFIXES = frozenset({".j2c", ".j2k", ".jp2", ".jpf", ".jpx", ".nii", ".nii.gz"})
@@ -83,6 +85,21 @@ _SMALL_PIXELS = 1 << 22  # a small file that claims more pixels is left to Pillo
 
 class UnreadableImage(Exception):
     """Raised for a file that cannot be decoded. The message is the reason in a few words."""
+
+
+@contextmanager
+def denied_as_unreadable(store: "Store") -> Iterator[None]:
+    """Context in which a denied or archived object of a bucket is an `UnreadableImage`, and so is skipped.
+
+    That can happen after its check, which stays cached because neither its time nor its ETag changes. A
+    denied shard remains an error, since it holds many images.
+    """
+    try:
+        yield
+    except FileForbidden as error:
+        if store.archives or not in_bucket(store.place):
+            raise
+        raise UnreadableImage("denied or archived") from error
 
 
 def printable(path: str) -> str:

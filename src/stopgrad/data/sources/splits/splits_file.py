@@ -122,7 +122,8 @@ class Kept:
         """Return the partition that the run began with; `UsageError` names what makes this impossible."""
         (changed, new), rows = self.changes(found), self.rows_in(found)
         other = np.zeros(len(rows), bool)
-        other[rows >= 0] = found.store.checksums(rows[rows >= 0], workers) != self.checksums[rows >= 0]
+        then, now = self.checksums[rows >= 0], found.store.checksums(rows[rows >= 0], workers)
+        other[rows >= 0] = (then != now) & (then != 0) & (now != 0)  # 0 is unknown
         if changed := [*changed, *self._told("with other content", other)]:
             raise UsageError(
                 f"--resume: {found.store.place} has changed: {', '.join([*changed, *new])}; undo this, or "
