@@ -34,6 +34,15 @@ def test_adapt_and_embed_fail_only_for_their_own_fault(faulty, monkeypatch, quic
         assert check["passed"] == (check["difference"] < 1e-3) == (name != faulty), check
 
 
+@pytest.mark.ci
+def test_vectors_that_embed_cannot_reuse_are_a_fault(monkeypatch, quick_probes):
+    only(monkeypatch, "adapt")
+    monkeypatch.setattr(selftest, "IMAGES", 60)
+    monkeypatch.setattr(plan, "SAMPLE", 30)
+    monkeypatch.setattr("stopgrad.embedding.run_cache.TOLERANCE", -1)
+    assert "cannot reuse" in selftest.selftest()["checks"]["adapt"]["says"]
+
+
 def test_faults_are_found(stopgrad, monkeypatch, quick_probes):
     order, epochs, load = Batches.order, count(), jobs.load_encoder
     monkeypatch.setattr(selftest, "SIDE", 16)

@@ -143,7 +143,10 @@ class _Trial:
 
     def adapt(self) -> float:
         """Adapt on both devices. Modes of equal strength may be rotated, so similarities are compared."""
-        found = self._exported(self._adapted("adapted", self.device))
+        found = self._exported(folder := self._adapted("adapted", self.device))
+        again = jobs.embed(folder.path, self.place / "again.npz", device=self.device, quiet=True)
+        if not again["reused"]:
+            raise RuntimeError("embed cannot reuse the vectors of adapt, because it computes others")
         expected = self._exported(self._adapted("reference", "cpu"))
         return _relative(found @ found.T, expected @ expected.T)
 
