@@ -1,8 +1,12 @@
 """The pixels decide what is a copy, even if all vectors are equal."""
 
+import io
+
 import numpy as np
+import pytest
 import torch
-from PIL import Image
+from PIL import Image, ImageDraw
+from scipy.ndimage import gaussian_filter
 
 from stopgrad.answers import neighbours
 from stopgrad.answers.duplicates import find_groups
@@ -13,11 +17,56 @@ def picture(seed):
     return Image.fromarray(np.random.default_rng(seed).integers(120, 220, (9, 9), np.uint8)).resize((96, 96))
 
 
+def landscape(rng, side):
+    noise = rng.normal(0, 0.4, (3, side, side, 3)) + rng.normal(size=(3, side, side, 1))
+    values = sum(
+        size * gaussian_filter(one, (size, size, 0)) for size, one in zip((1, 3, 8), noise, strict=True)
+    )
+    return (128 + 46 * values / values.std()).clip(0, 255).astype(np.uint8)
+
+
+def compressed(image, quality):
+    image.save(file := io.BytesIO(), "JPEG", quality=quality)
+    return Image.open(file)
+
+
+def found(pictures):
+    pixels = [torch.from_numpy(np.atleast_3d(np.array(one))).permute(2, 0, 1) for one in pictures]
+    digests, sizes = np.array([(hash(one.numpy().tobytes()), one.numel()) for one in pixels]).T
+    return find_groups(torch.ones(len(pixels), 4), small_greys(pixels), digests, sizes, pixels.__getitem__)
+
+
 def groups(pictures):
-    pixels = [np.array(one) for one in pictures]
-    greys = small_greys([torch.from_numpy(one)[None] for one in pixels])
-    found = find_groups(torch.ones(len(pixels), 4), greys, np.array([hash(one.tobytes()) for one in pixels]))
-    return [rows.tolist() for rows in found]
+    return [sorted(group.rows) for group in found(pictures)]
+
+
+@pytest.mark.parametrize(("side", "length", "cameras"), [(96, 20, 3), (300, 12, 1)])
+def test_duplicates_of_a_fixed_camera_are_only_its_empty_frames(side, length, cameras):
+    rng, shots = np.random.default_rng(0), []
+    for _ in range(cameras):
+        view = landscape(rng, side)
+        for i in range(8):
+            shot = Image.fromarray((view + rng.normal(0, 2.5, view.shape)).clip(0, 255).astype(np.uint8))
+            if i % 2 == 0:
+                x, y = rng.integers(0, side - length, 2)
+                ImageDraw.Draw(shot).ellipse((x, y, x + length, y + 0.6 * length), fill=(110, 70, 30))
+            shots.append(compressed(shot, 92))
+    assert groups(shots) == np.arange(1, len(shots), 2).reshape(cameras, 4).tolist()
+
+
+def test_duplicates_in_a_chain_are_each_a_copy_of_the_first():
+    ground = landscape(np.random.default_rng(0), 200)
+    pan = groups([ground[:96, 3 * i : 3 * i + 96] for i in range(30)])
+    assert len(pan) >= 6
+    assert max(3 * (rows[-1] - rows[0]) for rows in pan) <= 96 / 8
+
+
+def test_scores_fall_with_the_change_and_tones_are_no_objects():
+    first = Image.fromarray(landscape(np.random.default_rng(0), 96))
+    tones = [first.convert("L").convert("RGB"), first.point(lambda value: 0.8 * value)]
+    (group,) = found([first, first, compressed(first, 90), compressed(first, 30), *tones])
+    assert group.rows == list(range(6))
+    assert group.scores[0] == group.scores[1] == 1 > group.scores[2] > group.scores[3] > 0.96
 
 
 def test_copies_form_groups_of_any_size_and_turned_images_do_not():

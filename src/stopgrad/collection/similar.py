@@ -1,38 +1,79 @@
 """`stopgrad search` and `stopgrad duplicates`. Both only read the images."""
 
-import hashlib
 import os
+from base64 import b64encode
+from functools import partial
+from html import escape
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import torch
-from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad.answers.duplicates import find_groups
 from stopgrad.answers.neighbours import Index
+from stopgrad.collection._contents import picture, summaries
 from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.tables import check_table, write_result
 from stopgrad.data.pictures import pixels_of
-from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.parallel import in_parallel
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.data.sources.tiles.grid import parsed
+from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
 from stopgrad.errors import UsageError, local_input, names_checked
-from stopgrad.evaluation.copies import SIDE, small_greys
 from stopgrad.exports import Transform
 from stopgrad.jobs import Data
 from stopgrad.progress import display
+from stopgrad.results import TableResult
 from stopgrad.runs.loading import LoadedRun
+
+SHOWN = 50
+"""Most matches whose pictures a notebook shows."""
+
+
+class Matches(TableResult):
+    """The result of `search`. Its table has the columns ``id`` and ``similarity``.
+
+    A notebook shows the pictures of the query and of the matches.
+    """
+
+    query: str
+    matches: list[dict[str, Any]]
+    _jpegs: tuple[bytes | None, ...] = ()
+
+    def _repr_html_(self) -> str:
+        captions = [("query", self.query), *((f"{one['similarity']:.3f}", one["id"]) for one in self.matches)]
+        figures = [_figure(jpeg, *lines) for jpeg, lines in zip(self._jpegs, captions, strict=False)]
+        rest = [f"and {len(captions) - len(figures):,} more"] if len(captions) > len(figures) else []
+        remarks = "".join(f"<p>{escape(line)}</p>" for line in (*rest, *self.notes))
+        # the classes keep a notebook from reading $ in a name as a formula
+        return f'<div class="tex2jax_ignore mathjax_ignore">{"".join(figures)}{remarks}</div>'
+
+
+def _figure(jpeg: bytes | None, title: str, name: str) -> str:
+    source = f"data:image/jpeg;base64,{b64encode(jpeg or b'').decode()}"
+    style = f"display:inline-block;vertical-align:top;margin:4px;width:{SMALL}px;overflow-wrap:anywhere"
+    return (
+        f'<figure style="{style}"><img src="{source}" alt="{escape(name)}" '
+        f'style="width:{SMALL}px;height:{SMALL}px;object-fit:contain">'
+        f"<figcaption><b>{title}</b><br><small>{escape(name)}</small></figcaption></figure>"
+    )
+
+
+class Duplicates(TableResult):
+    """The result of `duplicates`. Its table has a row for each image of a group."""
+
+    out: str | None
+    groups: list[dict[str, Any]]
 
 
 @names_checked()
 def search(
     run: str | Path, image: str | Path, data: Data = None, *,
     count: int = 10, device: str = "auto", quiet: bool = False,
-) -> dict[str, Any]:  # fmt: skip
+) -> Matches:  # fmt: skip
     """Find the images that are most similar to a picture.
 
     Args:
@@ -54,10 +95,14 @@ def search(
         raise UsageError("count: must be at least 1")
     with display(not quiet):
         source = Source.find(run, data, device)
-        query = vector_of(source.loaded, _pixels(source, image))
+        pixels = _pixels(source, image)
         collection = source.embedded()
-    found = matches(collection, Index(collection.vectors), query, count)
-    return {**collection.described(), "query": str(image), "matches": found}
+        found = matches(collection, Index(collection.vectors), vector_of(source.loaded, pixels), count)
+        jpegs = small_jpegs(collection.part, [collection.row_of[match["id"]] for match in found[:SHOWN]])
+    columns = {name: [match[name] for match in found] for name in ("id", "similarity")}
+    result = Matches({**collection.described(), "query": str(image), "matches": found}, columns)
+    result._jpegs = (thumbnail(pixels, SMALL, "JPEG"), *jpegs)
+    return result
 
 
 def _pixels(source: Source, image: str | Path) -> Tensor:
@@ -68,14 +113,19 @@ def _pixels(source: Source, image: str | Path) -> Tensor:
             raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
         return source.images.part[ids.index(name)]
     file = str(below) if not os.path.exists(image) and below.exists() else image
-    return pixels_of(file, source.loaded.reading)
+    return pixels_of(file, query_reading(source))
+
+
+def query_reading(source: Source) -> Reading:
+    """Return how a picture to search by is read: with the bands and the range of the folder."""
+    return source.images.part.reading or source.loaded.reading
 
 
 @names_checked()
 def duplicates(
     run: str | Path, data: Data = None, *,
     out: str | Path | None = None, device: str = "auto", quiet: bool = False,
-) -> dict[str, Any]:  # fmt: skip
+) -> Duplicates:  # fmt: skip
     """Find groups of copies, also resized, recompressed or slightly cropped ones.
 
     ``out`` is a .csv or .parquet file for them, with a row for each image. The other arguments are as for
@@ -84,23 +134,27 @@ def duplicates(
     Returns:
         Under ``groups``, each group's ``ids`` (the largest image first) and ``splits``, whether it lies
         ``across_splits``, and whether its images are ``exact`` copies. Groups across splits come first.
+        ``scores`` are the correlations of each image's edges with those of the first: 1 for the same stored
+        values, and else at most 0.999.
     """
     if out is not None:
         check_table(out)
     with display(not quiet):
         collection = Source.find(run, data, device).embedded()
-        groups = groups_of(collection)
+        groups, lost = _compare(collection, collection.source.settings.workers)
+    rows = [
+        (name, number, split, group["across_splits"], group["exact"], score)
+        for number, group in enumerate(groups, 1)
+        for name, split, score in zip(group["ids"], group["splits"], group["scores"], strict=True)
+    ]
+    names = ("id", "group", "split", "across_splits", "exact", "score")
+    columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
     about = collection.described()
+    about["images"] -= len(lost)
+    about["skipped"] += [{"path": name, "reason": "cannot be read any more"} for name in lost]
     if out is not None:
-        rows = [
-            (name, number, split, group["across_splits"], group["exact"])
-            for number, group in enumerate(groups, 1)
-            for name, split in zip(group["ids"], group["splits"], strict=True)
-        ]
-        names = ("id", "group", "split", "across_splits", "exact")
-        columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
         about["notes"] += write_result(Path(out), columns)
-    return {**about, "out": out and str(out), "groups": groups}
+    return Duplicates({**about, "out": out and str(out), "groups": groups}, columns)
 
 
 @torch.no_grad()
@@ -120,28 +174,19 @@ def matches(collection: Collection, index: Index, query: Tensor, count: int) -> 
 
 def groups_of(collection: Collection, workers: int | None = None) -> list[dict[str, Any]]:
     """Return the ``groups`` of `duplicates`. ``workers`` is as in the data settings."""
-    part, count = collection.part, len(collection.ids)
+    return _compare(collection, workers)[0]
 
-    def read(row: int) -> tuple[NDArray[np.float16], int, int]:
-        try:
-            pixels = part.decode(row)
-        except UnreadableImage as error:
-            raise UsageError(f"{collection.ids[row]}: {error}; it has changed, so start again") from error
-        digest = hashlib.sha256(repr(pixels.shape).encode() + pixels.tobytes()).digest()
-        grey = small_greys([torch.from_numpy(pixels)])[0].half().numpy()
-        return grey, int.from_bytes(digest[:8], signed=True), pixels.size
 
-    greys = np.empty((count, 1, 2 * SIDE, 2 * SIDE), np.float16)
-    digests, sizes = np.empty((2, count), np.int64)
-    for row, found in enumerate(in_parallel(part.announced(read), range(count), "Reading images", workers)):
-        greys[row], digests[row], sizes[row] = found
-    splits, groups = _splits(collection), list[dict[str, Any]]()
-    for members in find_groups(collection.vectors, torch.from_numpy(greys), digests):
-        rows = sorted(members.tolist(), key=lambda row: -sizes[row])
-        own = [splits[row] for row in rows]
-        ids, exact = [collection.ids[row] for row in rows], len(set(digests[rows])) == 1
-        groups.append({"ids": ids, "splits": own, "across_splits": len(set(own)) > 1, "exact": exact})
-    return sorted(groups, key=lambda group: (not group["across_splits"], -len(group["ids"])))
+def _compare(collection: Collection, workers: int | None) -> tuple[list[dict[str, Any]], list[str]]:
+    """Do `groups_of`. Also return the images that have a vector, but can no longer be read."""
+    part, splits, groups = collection.part, _splits(collection), list[dict[str, Any]]()
+    greys, digests, sizes = summaries(part, workers)
+    for rows, scores in find_groups(collection.vectors, greys, digests, sizes, partial(picture, part)):
+        parts = [splits[row] for row in rows]
+        about = {"across_splits": len(set(parts)) > 1, "exact": min(scores) == 1, "scores": scores}
+        groups.append({"ids": [collection.ids[row] for row in rows], "splits": parts, **about})
+    groups.sort(key=lambda group: (not group["across_splits"], -len(group["ids"])))
+    return groups, [collection.ids[row] for row in np.flatnonzero(sizes == 0)]
 
 
 def _splits(collection: Collection) -> list[str | None]:

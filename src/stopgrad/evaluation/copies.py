@@ -83,31 +83,40 @@ def aligned(first: Tensor, second: Tensor) -> Tensor:
 
     It begins at a coarser size than `likeness`, and so undoes a crop of up to a tenth on each side.
     """
-    motion = torch.zeros(len(first), 4)
+    return warped(second, motion_between(first, second, SIDE))
 
-    def moved(images: Tensor) -> Tensor:
-        matrix = torch.cat([torch.diag_embed(1 + motion[:, 2:]), motion[:, :2, None]], dim=2)
-        grid = affine_grid(matrix, list(images.shape), align_corners=False)
-        return grid_sample(images, grid, padding_mode="border", align_corners=False)
+
+def motion_between(first: Tensor, second: Tensor, finest: int) -> Tensor:
+    """Return the shifts and stretches (N, 4) that fit the grey images ``second`` (N, 1, S, S) to ``first``.
+
+    They are refined at doubling sizes, up to ``finest`` pixels. That and S are powers of two.
+    """
 
     def middle(images: Tensor, margin: int) -> Tensor:
         x = images[:, 0, margin:-margin, margin:-margin]
         x = x - x.mean((1, 2), keepdim=True)
         return x / (x.square().mean((1, 2), keepdim=True).sqrt() + 1e-2)
 
-    for side, margin in ((SIDE // 2, MARGIN // 2), (SIDE, MARGIN)):
-        fixed, moving = (
-            middle(avg_pool2d(first, 2 * SIDE // side), margin),
-            avg_pool2d(second, 2 * SIDE // side),
-        )
+    motion, side = torch.zeros(len(first), 4), SIDE // 2
+    while side <= finest:
+        margin, factor = MARGIN * side // SIDE, first.shape[-1] // side
+        fixed, moving = middle(avg_pool2d(first, factor), margin), avg_pool2d(second, factor)
         place = (torch.arange(margin, side - margin) + 0.5) * 2 / side - 1
         down, right = torch.gradient(fixed, spacing=2 / side, dim=(1, 2))
         slopes = torch.stack([right, down, right * place, down * place[:, None]], dim=1).flatten(2)
         solve = torch.linalg.inv(slopes @ slopes.mT + torch.eye(4)) @ slopes
         for _ in range(_STEPS):
-            step = solve @ (fixed - middle(moved(moving), margin)).flatten(1)[..., None]
+            step = solve @ (fixed - middle(warped(moving, motion), margin)).flatten(1)[..., None]
             motion = (motion + step[..., 0]).clamp(-0.25, 0.25)
-    return moved(second)
+        side *= 2
+    return motion
+
+
+def warped(images: Tensor, motion: Tensor, padding: str = "border") -> Tensor:
+    """Apply a `motion_between` to images (N, C, S, S)."""
+    matrix = torch.cat([torch.diag_embed(1 + motion[:, 2:]), motion[:, :2, None]], dim=2)
+    grid = affine_grid(matrix, list(images.shape), align_corners=False)
+    return grid_sample(images, grid, padding_mode=padding, align_corners=False)
 
 
 def edge_correlation(first: Tensor, second: Tensor) -> Tensor:

@@ -1,0 +1,63 @@
+"""Search and duplicates: what is read of a file, the results in Python, and the cheap vectors."""
+
+import io
+import json
+import pickle
+import re
+import shutil
+from base64 import b64decode
+
+import numpy as np
+import pytest
+import tifffile
+from PIL import Image
+
+import stopgrad as sg
+
+from .conftest import paint, rows_of
+
+
+@pytest.mark.parametrize("setting", [{"bands": "3,1,2"}, {"range": (0, 9000)}])
+def test_search_ignores_bands_and_range_no_longer(setting, run, photos, tmp_path):
+    (folder := tmp_path / "tomorrow").mkdir()
+    for i in range(9):
+        tifffile.imwrite(folder / f"{i}.tif", 16 * np.array(Image.open(photos / f"00{i}.png"), np.uint16))
+    found = sg.search(run, shutil.copy(folder / "4.tif", "q.tif"), {"name": folder, **setting})
+    assert found.matches[0] == {"id": "4.tif", "similarity": 1}
+
+
+def test_a_notebook_shows_the_pictures_with_their_names_as_text(run, photos):
+    found = pickle.loads(pickle.dumps(sg.search(run, shutil.copy(photos / "007.png", "a&b'.png"), count=3)))
+    assert found.table.to_dict("records") == found.matches == json.loads(json.dumps(found))["matches"]
+    page = found._repr_html_()
+    assert "<small>a&amp;b&#x27;.png" in page
+    for name, jpeg in zip(["007.png", *found.column("id")], re.findall('base64,(.*?)"', page), strict=True):
+        shown = np.asarray(Image.open(io.BytesIO(b64decode(jpeg))), float)
+        assert np.abs(shown - Image.open(photos / name)).mean() < 4
+
+
+def test_exact_copies_agree_in_all_slices_frames_and_bits(run, tmp_path):
+    folder = paint(tmp_path / "d", range(8))
+    slices = [
+        np.array(Image.open(file).convert("L"))
+        for file in sorted(paint(tmp_path, range(8, 16)).glob("*.png"))
+    ]
+    empty, as_stack = 0 * slices[0], {"photometric": "minisblack", "metadata": {"axes": "ZYX"}}
+    for name, outer, middle in (("a", 0, empty), ("b", 1, empty), ("c", 2, slices[4]), ("d", 3, slices[4])):
+        tifffile.imwrite(
+            folder / f"{name}.tif", np.stack([slices[outer], empty, middle, empty, empty]), **as_stack
+        )
+    tifffile.imwrite(folder / "a2.tif", tifffile.imread(folder / "a.tif"), compression="zlib", **as_stack)
+    for i in range(2):
+        tifffile.imwrite(folder / f"bits{i}.tif", slices[5] * np.uint16(257) + i)
+        later = [Image.fromarray(slices[i])]
+        Image.fromarray(slices[6]).save(folder / f"film{i}.gif", save_all=True, append_images=later)
+    Image.open(folder / "000.png").convert("RGBA").save(folder / "opaque.tif")
+    found = sg.duplicates(run, {"name": folder, "range": (0, 65535)}, out="copies.csv")
+    assert {(*group["ids"], group["exact"], group["scores"][1]) for group in found.groups} == {
+        ("000.png", "opaque.tif", True, 1),
+        ("a.tif", "a2.tif", True, 1),
+        ("bits0.tif", "bits1.tif", False, 0.999),
+        ("film0.gif", "film1.gif", False, 0.999),
+    }
+    assert [float(row["score"]) for row in rows_of("copies.csv")] == found.table["score"].tolist()
