@@ -304,7 +304,7 @@ def test_one_scene_is_split_by_blocks_that_share_no_pixel(folder):
         ("file;x;y;label\na.tif;1.000;0;p\nb.tif;30;0;q", None),
         ("file;x;y;label\na.tif;0;2,000;p\nb.tif;30;0;q", None),
         ("id,label\na.tif/x0_y0_s32,p\nb.tif/x0_y0_s32,q", None),
-        ("file,x,y,label\na.tif,11.58,8.1,p\nb.tif,13.4,2.5,q", None),
+        ("file,x,y,label\na.tif,11.58,8.1,p\nb.tif,13.4,2.5,q", "p--q--"),
     ],
 )
 def test_a_table_names_scenes_tiles_or_pixels(folder, tmp_path, table, expected):

@@ -59,21 +59,26 @@ def draw_scenes(
     overviews = collection.source.loaded.folder.path / "vectors" / "scenes"
     for own in np.split(np.arange(len(rows)), np.flatnonzero(np.diff(tiles.scene[rows])) + 1):
         scene = int(tiles.scene[rows[own[0]]])
-        if tiles.sides[scene].max() <= tiles.size:  # an ordinary image
+        if tiles.sides[scene].max() <= tiles.sizes[scene]:  # an ordinary image
             continue
         overview = _overview(part.take(torch.from_numpy(own)), tiles, rows[own], overviews)
         picture = "\n".join(_picture(tiles, rows[own], kinds[own].tolist(), legend, overview))
         yield tiles.files.paths[scene], picture
 
 
-def _by_class(answers: Sequence[str], classes: Sequence[str]) -> tuple[Legend, Ints]:
-    """Return the legend, and each tile's place in it. A class has the same colour in all scenes."""
+def colours_of(classes: Sequence[str]) -> dict[str, str]:
+    """Return the colour of each class, sorted by name. It is the same in all scenes and formats."""
     colours = list(_OF_CLASSES)
     for number in range(len(colours), len(classes)):  # steps of the golden angle keep hues apart
         shares = colorsys.hsv_to_rgb(number * 0.381966 % 1, 0.65, 0.9 - 0.2 * (number % 3))
         colours.append("#" + bytes(round(255 * share) for share in shares).hex())
+    return dict(zip(sorted(classes), colours, strict=False))
+
+
+def _by_class(answers: Sequence[str], classes: Sequence[str]) -> tuple[Legend, Ints]:
+    """Return the legend of sorted classes, and each tile's place in it."""
     place = {name: number for number, name in enumerate(classes)}
-    return list(zip(classes, colours, strict=False)), np.array([place[name] for name in answers])
+    return list(colours_of(classes).items()), np.array([place[name] for name in answers])
 
 
 def _by_value(values: np.ndarray) -> tuple[Legend, Ints]:
@@ -86,9 +91,7 @@ def _by_value(values: np.ndarray) -> tuple[Legend, Ints]:
 
 
 def _boxes(tiles: Tiles, rows: Ints) -> list[Box]:
-    at = tiles.positions(rows)
-    ends = at["x"], at["y"], at["x"] + at["width"], at["y"] + at["height"]
-    return list(zip(*(end.tolist() for end in ends), strict=True))
+    return [tuple(box) for box in tiles.boxes(rows).tolist()]
 
 
 def _shown_size(height: int, width: int) -> tuple[int, int]:
@@ -124,12 +127,12 @@ def _picture(tiles: Tiles, rows: Ints, kinds: list[int], legend: Legend, overvie
     """Yield the lines of the SVG: a title, the scene, its map, and the legend."""
     scene = tiles.scene[rows[0]]
     height, width = tiles.sides[scene].tolist()
-    across, down = _shown_size(height, width)
-    title = f"{tiles.files.name(scene)}: {width:,} x {height:,} pixels, in tiles of {tiles.size}"
+    size, (across, down) = int(tiles.sizes[scene]), _shown_size(height, width)
+    title = f"{tiles.files.name(scene)}: {width:,} x {height:,} pixels, in tiles of {size}"
     entries = [
         (f"{legend[at][0]} ({count:,})", legend[at][1]) for at, count in sorted(Counter(kinds).items())
     ]
-    if skipped := len(range(0, height, tiles.size)) * len(range(0, width, tiles.size)) - len(rows):
+    if skipped := len(range(0, height, size)) * len(range(0, width, size)) - len(rows):
         entries.append((f"skipped ({skipped:,})", _EMPTY))
     top, map_left, legend_left = 2 * _GAP + _LINE // 2, across + 2 * _GAP, 2 * across + 3 * _GAP
     right = _GAP + max(legend_left + _LINE + max(_length(text) for text, _ in entries), _length(title))
@@ -145,7 +148,7 @@ def _picture(tiles: Tiles, rows: Ints, kinds: list[int], legend: Legend, overvie
     placed = f"translate({map_left} {top}) scale({across / width} {down / height})"
     yield f'<g transform="{placed}" shape-rendering="crispEdges">'
     yield f'<rect width="{width}" height="{height}" fill="{_EMPTY}"/>'
-    for kind, outline in _outlines(_boxes(tiles, rows), kinds, tiles.size).items():
+    for kind, outline in _outlines(_boxes(tiles, rows), kinds, size).items():
         name, colour = legend[kind]
         yield f'<path fill="{colour}" d="{outline}"><title>{_text(name)}</title></path>'
     yield "</g>"

@@ -31,7 +31,7 @@ class MapFolder:
 
     def replace(self, pictures: Iterable[tuple[str, str]]) -> str | None:
         """Write the SVG of each scene, and remove earlier ones. Return the folder; None without pictures."""
-        earlier, backups, drawn = self._listed(), [], None
+        earlier, backups, drawn = self.listed(".svg"), [], None
         # removed first, so that a stop leaves no old picture beside the new table
         others = {name for name in earlier if not self._removed(name)}
         for scene, picture in pictures:
@@ -50,10 +50,11 @@ class MapFolder:
             )
         return drawn
 
-    def _listed(self) -> list[str]:
+    def listed(self, suffix: str) -> list[str]:
+        """Return the paths of the files with a suffix, below the folder."""
         if isinstance(self.place, Path):
-            return [file.relative_to(self.place).as_posix() for file in self.place.rglob("*.svg")]
-        return [name for name in Listing(f"{self.place}/").names if name.endswith(".svg")]
+            return [file.relative_to(self.place).as_posix() for file in self.place.rglob(f"*{suffix}")]
+        return [name for name in Listing(f"{self.place}/").names if name.endswith(suffix)]
 
     def _removed(self, name: str) -> bool:
         with suppress(OSError, ReadFailure):  # many users of a bucket may write, but not delete

@@ -36,7 +36,7 @@ class Rows(NamedTuple):
     split: Text | None
     pictures: Callable[[range], list[bytes | None]] | None = None
     positions: Mapping[str, NDArray[Any]] | None = None
-    """For tiles, the columns (N,) that say where they lie: the text ``file``, and integers."""
+    """For tiles, the columns (N,) that say where they lie: texts, integers and floats."""
 
 
 def rows_at_once(width: int) -> int:
@@ -106,10 +106,10 @@ def _write_npz(path: Path, blocks: Iterable[Floats], width: int, rows: Rows) -> 
         if rows.split is not None:
             texts("splits", rows.split, numbers)
         for name, column in (rows.positions or {}).items():
-            if name == "file":
-                texts("files", column.__getitem__, numbers)
+            if column.dtype == object:
+                texts("files" if name == "file" else name, column.__getitem__, numbers)
             else:
-                array(name, "<i8", (rows.length,), [column])
+                array(name, "<f8" if column.dtype.kind == "f" else "<i8", (rows.length,), [column])
     stamp_npz(path)
 
 
@@ -139,7 +139,7 @@ def _write_parquet(path: Path, blocks: Iterable[Floats], width: int, rows: Rows)
                 columns["image"] = arrow.array(rows.pictures(own), arrow.binary())
             table = arrow.table(columns, metadata=metadata)
             if writer is None:
-                repeated = ["label", "class", "split", "file"]
+                repeated = ["label", "class", "split", "file", "crs"]
                 writer = stack.enter_context(
                     parquet.ParquetWriter(file, table.schema, use_dictionary=repeated)
                 )

@@ -1,7 +1,7 @@
 """What a source has found, and the parts of a data set that are built from it."""
 
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -55,6 +55,8 @@ class Found:
     notes: tuple[str, ...] = ()
     contents: Contents = field(default_factory=Contents)
     measurements: NDArray[np.float64] | None = None
+    polygons: Mapping[int, str] = field(default_factory=dict)
+    """For each tile that a polygon has labelled, a name that it shares with the others of that polygon."""
 
     @property
     def units(self) -> Ints:
@@ -65,6 +67,8 @@ class Found:
     def settled(self, settings: DataSettings) -> "Found":
         """Decide how the images are read, see `settle`, and skip those that cannot be read so."""
         contents = settle(self.store, self.checks, np.concatenate(list(self.rows.values())), settings)
+        if isinstance(self.store, Tiles) and self.store.pixel_size != settings.pixel_size:
+            contents = replace(contents, decided={**contents.decided, "pixel_size": self.store.pixel_size})
         unfit = [Skipped(self.store.name(row), reason) for row, reason in sorted(contents.unfit.items())]
         return replace(
             self,
@@ -184,7 +188,7 @@ def _shape_in_memory(found: Found, rows: Ints, settings: DataSettings) -> tuple[
 def _cache_of_tiles(tiles: Tiles, rows: Ints, settings: DataSettings) -> Shrunk | None:
     """Return the cache for tiles that are slow to read at random. It is filled scene by scene."""
     side = loaded_side(tiles.size, tiles.size, settings.image_size, fit_of(settings)) or tiles.size
-    full = rows[tiles.sides[tiles.scene[rows]].min(1) >= tiles.size]
+    full = rows[tiles.shapes(rows).min(1) == tiles.size]
     return Shrunk(tiles, full, settings.reading, side, fit_of(settings)) if len(full) else None
 
 

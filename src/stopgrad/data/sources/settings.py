@@ -83,13 +83,27 @@ class DataSettings(Reading):
     empty_spread: float | None = Field(default=0.0, ge=0)
     """A tile is skipped as empty if in each band its values differ by at most this much, no-data aside. null
     keeps all tiles."""
+    most_nodata: float = Field(default=0.5, ge=0, le=1)
+    """A tile is skipped if more than this share of a band is no-data. 1 keeps all."""
+    most_glass: float = Field(default=0.9, ge=0, le=1)
+    """A tile of a slide is skipped if more than this share of it is bare glass. 1 keeps all."""
+    pixel_size: float | None = Field(default=None, ge=0, allow_inf_nan=False)
+    """The side of a pixel in metres, such as 10 or 0.5e-6. Scenes with other pixels are cut into tiles that
+    cover the same ground. null takes the median of what the scenes state, and 0 ignores their resolution."""
+    label_cover: float = Field(default=0.5, ge=0, le=0.99)
+    """Polygons, boxes or a raster label a tile if one class covers more than this share of it."""
+    label_crs: str | None = Field(default=None, pattern=r"^(pixels|microns|scene|[A-Za-z]+:\d+)$")
+    """What the coordinates of points and polygons are: pixels, microns, scene for the reference system of the
+    scenes, or a code such as EPSG:4326. null takes it from the file, or else from where they lie."""
+    label_layer: str | None = None
+    """The layer with the labels, if a GeoPackage has several."""
 
     @field_validator("tile", mode="before")
     @classmethod
     def _zero_is_none(cls, value: Any) -> Any:
         return None if value == 0 else value
 
-    @field_validator("labels", "image", "label", "group", mode="before")
+    @field_validator("labels", "image", "label", "group", "label_layer", mode="before")
     @classmethod
     def _as_text(cls, value: Any) -> Any:
         return str(value) if isinstance(value, Path) or type(value) is int else value
@@ -168,7 +182,13 @@ class DataSettings(Reading):
 
     def cut_as(self, other: "DataSettings") -> Self:
         """Return these settings with the tiles of others."""
-        return self.but(tile=other.tile, empty_spread=other.empty_spread)
+        return self.but(
+            tile=other.tile,
+            empty_spread=other.empty_spread,
+            most_nodata=other.most_nodata,
+            most_glass=other.most_glass,
+            pixel_size=other.pixel_size or 0,
+        )
 
     def read_as(self, reading: Reading) -> Self:
         """Return these settings with the reading of a trained encoder. Nothing is left to be measured."""

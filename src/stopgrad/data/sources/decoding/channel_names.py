@@ -5,6 +5,9 @@ import re
 from collections.abc import Sequence
 from functools import cache
 
+BY_RESOLUTION = re.compile(r"\bR\d0m[/\\](?=[^/\\]*$)")
+"""Sentinel-2 keeps its bands in the folders R10m, R20m and R60m, under names that end likewise."""
+
 
 @cache
 def pattern(channels: tuple[str, ...]) -> re.Pattern[str]:
@@ -27,9 +30,15 @@ def channel_paths(path: str, channels: Sequence[str]) -> list[str] | None:
     name, folder = os.path.basename(path), os.path.basename(os.path.dirname(path))
     above, match = path.removesuffix(name), pattern(tuple(channels)).fullmatch(name)
     if match:
-        return [above + match[1] + channel + match[3] for channel in channels]
+        return [_folder_of(channel, above) + match[1] + channel + match[3] for channel in channels]
     top, _, slash = above.rpartition(folder or "/")
     return [top + channel + slash + name for channel in channels] if folder in channels else None
+
+
+def _folder_of(channel: str, above: str) -> str:
+    if (folder := BY_RESOLUTION.search(above)) and (resolution := re.search(r"_(\d0m)$", channel)):
+        return f"{above[: folder.start()]}R{resolution[1]}{above[-1]}"
+    return above
 
 
 def without_channel(path: str, channels: Sequence[str]) -> str:

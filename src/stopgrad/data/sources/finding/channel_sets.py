@@ -2,7 +2,7 @@
 
 import copy
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import replace
 from itertools import islice
 
@@ -65,12 +65,20 @@ def with_joined_channels(index: Index, settings: DataSettings) -> Index:
         raise UsageError(f"data.channel_files={','.join(channels)}: no file of {store.place} has such a name")
     images, skipped = copy.deepcopy(files), []
     images.height[:] = 0
+    types = {
+        paths: tuple(Form(*files.forms[rows[path]]).type for path in paths if path in rows) for paths in sets
+    }
+    counts = Counter(one for one in types.values() if len(one) == len(channels))
     for paths, any_row in sets.items():
         own = [rows.pop(path) for path in paths if path in rows]
         try:
             if len(own) < len(paths):
                 lacking = set(paths) - {store.paths[row] for row in own}
                 raise ValueError(f"lacks {some(sorted(lacking))} of its data.channel_files")
+            if (
+                len(set(types[paths])) > 1 and 2 * counts[types[paths]] <= counts.total()
+            ):  # a band has one range
+                raise ValueError("its data.channel_files differ in number type, unlike those of most images")
             shapes = [(files.height[row], files.width[row], Form(*files.forms[row])) for row in own]
             images.height[own[0]], images.width[own[0]], images.forms[own[0]] = joined_shape(shapes)
         except ValueError as error:

@@ -1,6 +1,7 @@
 """Any folder of images. Its labels, splits and groups come from its subfolders, or from a table."""
 
 import fnmatch
+import glob
 import re
 from array import array
 from collections import defaultdict
@@ -12,12 +13,15 @@ import numpy as np
 
 from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.channel_names import without_channel
 from stopgrad.data.sources.decoding.decode import ADDED_SUFFIXES, printable, suffix_of
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.finding._band_files import suggested_bands
 from stopgrad.data.sources.finding.channel_sets import suggested_channels, with_joined_channels
 from stopgrad.data.sources.finding.folder_index import Index, index_folder
+from stopgrad.data.sources.labels._class_rasters import SUFFIXES as RASTERS
+from stopgrad.data.sources.labels._scene_files import label_files
+from stopgrad.data.sources.labels._shape_labels import POLYGON
 from stopgrad.data.sources.labels.folder_layout import (
     FEWEST_GROUPS,
     Folder,
@@ -34,7 +38,7 @@ from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.splits import legacy_rules
 from stopgrad.data.sources.splits.partition import PARTS
-from stopgrad.data.sources.storage import exists, place_of
+from stopgrad.data.sources.storage import Place, exists, place_of, relative
 from stopgrad.data.sources.stores import Files, Store
 from stopgrad.data.sources.tiles.cutting import cut, suggested_tiles, with_large_scenes
 from stopgrad.data.sources.tiles.grid import file_of
@@ -62,15 +66,18 @@ def find_folder(settings: DataSettings) -> Found:
         )
     index = index_folder(place_of(settings.dir), settings.workers)
     index = with_joined_channels(with_large_scenes(index) if settings.tile else index, settings)
-    images, skipped, notes = _images(index, settings)
+    images, skipped, notes = _images(
+        index, without_label_rasters(settings, settings.labels, index.store.root)
+    )
     layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
-    if not settings.channel_files:
-        notes += suggested_channels(images)
+    channel_notes = [] if settings.channel_files else suggested_channels(images)
     rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
     members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
     store: Store
     if settings.tile and len(rows):
         tiles, checks, left_out = cut(index, rows, settings)
+        grey = rows[index.checks.forms[rows, 0] == 1].tolist()
+        notes += suggested_bands(tiles, grey) or channel_notes
         table = table_of(index.store, index.tables, rows.tolist(), settings, tiles)
         members = {
             one: array("q", chain.from_iterable(map(tiles.rows_of, own))) for one, own in members.items()
@@ -82,7 +89,7 @@ def find_folder(settings: DataSettings) -> Found:
             index.checks,
             table_of(index.store, index.tables, rows.tolist(), settings),
         )
-        notes += suggested_tiles(index, rows)
+        notes += [*channel_notes, *suggested_tiles(index, rows)]
     notes += [*layout.notes, *table.notes]
     if "label" not in table.columns:
         notes += layout.class_notes
@@ -137,6 +144,7 @@ def find_folder(settings: DataSettings) -> Found:
         store, checks, {name: rows[part == number] for number, name in enumerate(PARTS)}, label,
         names, (*index.skipped, *skipped), group if group_names else None, group_names,
         table.rows_without_file, tuple(notes), measurements=measurements,
+        polygons=table.columns.get(POLYGON, {}),
     )  # fmt: skip
 
 
@@ -187,6 +195,21 @@ def _matcher(pattern: str) -> re.Pattern[str]:
     return re.compile("|".join(map(fnmatch.translate, forms)), re.IGNORECASE)
 
 
+def _named(labels: str, root: Place) -> Place:
+    """Return the file of labels by its path from here, or else from the folder of the images."""
+    named = place_of(labels)
+    return root / named if isinstance(named, Path) and not exists(named) and exists(root / named) else named
+
+
+def without_label_rasters(settings: DataSettings, labels: str | Path | None, root: Place) -> DataSettings:
+    """Return settings that do not take the rasters of ``labels`` for scenes, if they lie among these."""
+    if not settings.tile or labels in (None, NONE):
+        return settings
+    rasters = [file for file in label_files(_named(str(labels), root)) if file.suffix.lower() in RASTERS]
+    inside = [glob.escape(path) for file in rasters if (path := relative(file, root))]
+    return settings.but(exclude=tuple(dict.fromkeys([*settings.exclude, *inside])))
+
+
 def table_of(
     store: Files, tables: Sequence[str], rows: list[int], settings: DataSettings, tiles: Tiles | None = None
 ) -> LabelTable:
@@ -197,10 +220,7 @@ def table_of(
     elif settings.labels == NONE:
         files = []
     else:
-        named = place_of(settings.labels)
-        if isinstance(named, Path) and not exists(named) and exists(root / named):
-            named = root / named
-        files = [named]
+        files = [_named(settings.labels, root)]
     if not files or not rows:
         group = None if settings.group in GROUP_TAGS else settings.group_column
         if rows and settings.labels != NONE and (name := settings.label or group):
@@ -212,11 +232,9 @@ def table_of(
             name for path in paths for name in (*settings.files_of(path), without_channel(path, channels))
         )
         paths, rows = Texts(names), np.repeat(rows, len(channels) + 1).tolist()
-
-    def read(names: Texts, owners: Sequence[int], ends: Ints | None = None) -> LabelTable:
-        return read_tables(files, root, names, settings, owners, ends)
-
-    return read(paths, rows) if tiles is None else table_for_tiles(read, tiles, paths, rows)
+    if tiles is None:
+        return read_tables(files, root, paths, settings, rows)
+    return table_for_tiles(files, tiles, paths, rows, settings)
 
 
 def _by_pattern(store: Store, rows: Iterable[int], settings: DataSettings, notes: list[str]) -> Column | None:

@@ -55,7 +55,7 @@ def are_measurements(cells: Collection[str], title: str) -> bool:
     if len(numbers) <= MOST_GRADES and 2 * len(numbers) <= len(matches):
         return False
     if not all(number.lstrip("-+").isdecimal() for number in numbers):
-        return any(_parsed(numbers, point) for point in ".,")
+        return any(parsed_numbers(numbers, point) for point in ".,")
     if said & _OF_CLASSES or len({match["unit"] for match in matches}) > 1:
         return False
     whole = sorted(map(float, numbers))
@@ -76,7 +76,7 @@ def measured(cells: Collection[str]) -> dict[str, float]:
     if len(units := {match["unit"] for match in matches.values()} - {""}) > 1:
         raise UsageError(f"the measurements have several units ({some(sorted(units))}); {advice}")
     numbers = {match["number"] for match in matches.values()}
-    by_point, by_comma = _parsed(numbers, "."), _parsed(numbers, ",")
+    by_point, by_comma = parsed_numbers(numbers, "."), parsed_numbers(numbers, ",")
     commas = sorted(number for number in numbers if "," in number)
     if not (values := by_point or by_comma) or (by_point and by_comma and commas):
         raise UsageError(f"the measurement {min(commas or numbers)} is ambiguous; {advice}")
@@ -90,7 +90,7 @@ def reach_minus_one(values: Collection[float]) -> bool:
     return ordered[0] < 0 or ordered[0] + 1 <= widest_gap
 
 
-def _parsed(numbers: Collection[str], point: str) -> dict[str, float]:
+def parsed_numbers(numbers: Collection[str], point: str) -> dict[str, float]:
     """Return the values of numbers with this decimal point; none at all if one of them has another form."""
     thousands = "[, '’]" if point == "." else "[. '’]"
     form = re.compile(rf"[-+−]?(\d*|[1-9]\d?\d?({thousands}\d{{3}})+)([{point}]\d*)?([eE][-+]?\d+)?")

@@ -11,8 +11,11 @@ from itertools import chain, islice
 from pathlib import Path
 
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import SUFFIXES, printable
+from stopgrad.data.sources.labels._positions import ANY_SCENE, MICRONS, PIXELS, Positions, Shape, read_shapes
+from stopgrad.data.sources.labels._scene_files import SUFFIXES as OF_SCENES
+from stopgrad.data.sources.labels._scene_files import NoSuchScene, scene_of
+from stopgrad.data.sources.labels._vector_files import is_vector_file, read_layer
 from stopgrad.data.sources.labels.label_kinds import (
     are_many_numbers,
     are_measurements,
@@ -22,15 +25,25 @@ from stopgrad.data.sources.labels.label_kinds import (
 )
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
 from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, rows_of
-from stopgrad.data.sources.labels.table_columns import Unusable, find_columns, find_header, meanings, same
+from stopgrad.data.sources.labels.table_columns import (
+    Columns,
+    Unusable,
+    find_columns,
+    find_header,
+    meanings,
+    same,
+)
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.labels.workbook import read_sheets
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.storage import Place, exists, relative
-from stopgrad.data.sources.tiles.grid import file_of
+from stopgrad.data.sources.tiles.grid import parsed
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import ReadFailure, UsageError
 
 FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
+FIRST_SHAPE = 1 << 40
+"""Points and polygons are numbered from here, so that their cells are treated like those of images."""
 FEW_LISTS = 0.1
 """Up to this share of the images may have several labels. The labels of the others are then classes."""
 
@@ -47,6 +60,7 @@ class LabelTable:
         title: the heading of the labels.
         minus_one: the images with the label -1, which is no class, but may be a measurement.
         keys: the text by which a row names each image. None are given for rows that name folders.
+        shapes: the rows that are places in a scene, by their numbers.
     """
 
     columns: dict[str, dict[int, str]] = field(default_factory=dict)
@@ -56,6 +70,7 @@ class LabelTable:
     title: str = ""
     minus_one: list[int] = field(default_factory=list)
     keys: dict[int, str] = field(default_factory=dict)
+    shapes: dict[int, Shape] = field(default_factory=dict)
 
 
 def read_tables(
@@ -64,14 +79,14 @@ def read_tables(
     paths: Texts,
     settings: DataSettings,
     owners: Sequence[int] | None = None,
-    ends: Ints | None = None,
+    tiles: Tiles | None = None,
 ) -> LabelTable:
     """Read what some tables say about the images ``paths`` below ``root``, see `FileNames`.
 
     Raises:
         UsageError: if a table cannot be read, is ambiguous or contradicts itself; the line is named.
     """
-    table, names = LabelTable(), FileNames(root, paths, owners, ends)
+    table, names = LabelTable(), FileNames(root, paths, owners, tiles)
     for file in files:
         below = relative(file.parent, root) or ""
         reader = _Reader(root, paths, owners or range(len(paths)), names.seen_from(below), settings)
@@ -80,11 +95,14 @@ def read_tables(
         except ReadFailure:
             raise
         except UsageError as error:
-            if settings.labels is not None or not isinstance(error, Unusable):
+            is_one_of_many = len(files) > 1 and isinstance(error, NoSuchScene | _NoFeatures)
+            if not is_one_of_many and (settings.labels is not None or not isinstance(error, Unusable)):
                 way_out = "" if settings.labels and exists(file) else " (--labels none reads no table)"
                 raise UsageError(f"{file}: {error}{way_out}") from error
             notes = [f"not used: {error}"]
         table.notes += [f"{some([f'{below}/{file.name}'.lstrip('/')])}: {note}" for note in notes]
+    if settings.labels is not None and len(files) > 1 and not table.columns:
+        raise UsageError(f"{settings.labels}: no file has labels for these scenes; {table.notes[0]}")
     for role in ("label", "group"):
         if table.columns.get(role) == {}:
             del table.columns[role]
@@ -106,6 +124,10 @@ class _NoMatch(Unusable):
     """A table whose rows name no image."""
 
 
+class _NoFeatures(UsageError):
+    """A file of geometries that has none."""
+
+
 class _Ambiguous(UsageError):
     """A table with a row that fits several images."""
 
@@ -121,11 +143,31 @@ class _Reader:
     settings: DataSettings
 
     def add_file(self, table: LabelTable, file: Place) -> list[str]:
+        if self.names.tiles is None and file.suffix.lower() in OF_SCENES:
+            raise UsageError("is not a table; points, polygons and rasters label tiles, so add --tile SIZE")
+        if self.names.tiles is not None and is_vector_file(file):
+            return self._add_layer(table, file, self.names.tiles)
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
         text, guessed = read_text(file, (Path(path).stem for path in self.paths))
         notes = self._add_rows(table, partial(rows_of, text))
         return [*notes, f"read as {guessed}; if names look wrong, save it as UTF-8"] if guessed else notes
+
+    def _add_layer(self, table: LabelTable, file: Place, tiles: Tiles) -> list[str]:
+        """Add the features of a file of geometries."""
+        are_mapped = any(ground.is_mapped for ground in tiles.grounds.values())
+        header, rows, stated = read_layer(file, self.settings.label_layer, are_mapped)
+        if not rows:
+            raise _NoFeatures("has no features")
+        system = self.settings.label_crs or stated or (None if are_mapped else PIXELS)
+        looked_at = [cells for _, cells in rows[:: 1 + len(rows) // LOOKED_AT]]
+        columns = find_columns(header, looked_at, self.names, self.settings)
+        assert columns.positions is not None
+        columns.positions = columns.positions._replace(system=system)
+        if system in (PIXELS, MICRONS) and columns.places["image"] == len(header):
+            scene = tiles.files.paths[scene_of(file, self.names)]
+            header, rows = [*header, "file"], [(number, [*cells, scene]) for number, cells in rows]
+        return _add(table, header, iter(rows), columns, self.names, self.settings)
 
     def _add_workbook(self, table: LabelTable, sheets: dict[str, list[Row]]) -> list[str]:
         """Add the first sheet that is about these images."""
@@ -185,11 +227,19 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
     first = list(islice(rows, LOOKED_AT))
     header, first = find_header(first, files, settings)
     columns = find_columns(header, [cells for _, cells in first], files, settings)
+    return _add(table, header, chain(first, rows), columns, files, settings)
+
+
+def _add(
+    table: LabelTable, header: list[str], rows: Iterator[Row], columns: Columns, files: FileNames,
+    settings: DataSettings,
+) -> list[str]:  # fmt: skip
+    """Do `_read` for rows whose columns are known."""
     if "asked" in header and header.index("asked") not in columns.places.values():
         columns.places["asked"] = header.index("asked")
     lines, notes = array("q"), columns.notes
     values: dict[str, list[str]] = {role: [] for role in (*columns.places, *columns.marks)}
-    for line, cells in chain(first, rows):
+    for line, cells in rows:
         if cells == header:  # of tables that were joined
             continue
         own = columns.read(line, cells, files)
@@ -200,7 +250,6 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
             if "\n" in cell or "\r" in cell:
                 raise UsageError(f"line {line}: the {role} has a line break; is a quotation mark missing?")
             values[role].append(cell if role == "image" else sys.intern(cell))
-    pixels = zip(values.pop("x", []), values.pop("y", []), strict=True)
     names, folders = values.pop("image"), values.pop("folder", [])
     if folders and (
         (columns.names_folders and settings.options.more_columns) or any(map(files.is_ambiguous, names))
@@ -210,9 +259,11 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
         images = files.rows(names, lines)
     except UsageError as error:
         raise _Ambiguous(str(error)) from None
-    for at, (x, y) in enumerate(pixels):
-        if x and not files.reaches(images[at], int(x), int(y)):
-            images[at], names[at] = MISSING, f"{file_of(names[at])} has no tile at x={x} y={y}"
+    if (positions := columns.positions) is not None:
+        assert files.tiles is not None
+        positions = positions._replace(system=settings.label_crs or positions.system)
+        coordinates = {role: values.pop(role) for role in positions.places}
+        notes += _take_shapes(table, positions, coordinates, names, images, lines, files.tiles)
     lost = [f"{name} (line {n})" for name, n, row in zip(names, lines, images, strict=True) if row == MISSING]
     if len(lost) == len(names) and files.other_folders:
         raise _NoMatch(
@@ -247,6 +298,28 @@ def _read(table: LabelTable, rows: Iterator[Row], files: FileNames, settings: Da
             if blank - numbers:
                 notes.append(f"read as no label: {some(sorted(blank - numbers))}")
     return notes
+
+
+def _take_shapes(
+    table: LabelTable, positions: Positions, coordinates: dict[str, list[str]], names: list[str],
+    images: list[int], lines: Sequence[int], tiles: Tiles,
+) -> list[str]:  # fmt: skip
+    """Add the rows that have coordinates to ``table.shapes``, and put their numbers into ``images``."""
+    names_scenes, scenes = any(names), {}
+    for at, name in enumerate(names):
+        is_placed = any(column[at] for column in coordinates.values()) and not parsed(name)
+        if is_placed and not name and (not names_scenes or positions.system not in (None, PIXELS, MICRONS)):
+            scenes[at] = ANY_SCENE
+        elif is_placed and images[at] >= len(tiles):
+            scenes[at] = images[at] - len(tiles)
+    if not scenes:
+        return []
+    cells = {role: [column[at] for at in scenes] for role, column in coordinates.items()}
+    shapes, note = read_shapes(positions, cells, list(scenes.values()), [lines[at] for at in scenes], tiles)
+    for at, shape in zip(scenes, shapes, strict=True):
+        images[at] = FIRST_SHAPE + len(table.shapes)
+        table.shapes[images[at]] = shape
+    return [] if "wkt" in cells and positions.system else [note]
 
 
 def take_measurements(table: LabelTable, kind: str) -> None:

@@ -13,12 +13,12 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.labels._other_folders import COMPARED, other_folder
 from stopgrad.data.sources.labels.label_studio import as_uploaded, local_path, uploaded_name
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import Place, absolute
 from stopgrad.data.sources.tiles.grid import file_of
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 MISSING, SEVERAL = -1, -2
@@ -48,13 +48,13 @@ class FileNames:
 
     A name may have backslashes and another letter case. It may lack leading folders or the suffix, and may
     have leading folders of another machine. If an image has several paths, ``owners`` gives their images.
-    If the first N images are tiles, ``ends`` (N, 2) has the x and y at which each ends.
+    If the first N images are tiles, ``tiles`` has them, and the images after them are the files of these.
     """
 
     def __init__(
-        self, root: Place, paths: Texts, owners: Sequence[int] | None = None, ends: Ints | None = None
+        self, root: Place, paths: Texts, owners: Sequence[int] | None = None, tiles: Tiles | None = None
     ) -> None:
-        self._root, self._ends = root, ends
+        self._root, self.tiles = root, tiles
         self.other_folders: set[str] = set()
         """The folders with other images that `rows` has found to be meant."""
         self._paths, self._below, self._owners = paths, "", owners
@@ -72,20 +72,6 @@ class FileNames:
     def knows(self, name: str) -> bool:
         """Whether a cell names any image."""
         return self._find(name)[0] != MISSING
-
-    def completed(self, name: str) -> str:
-        """Return a cell that names one image with the whole name of its file. Its folders stay."""
-        row, _ = self._find(name)
-        if row < 0:
-            return name
-        return re.sub(r"[^/\\]*$", "", name) + posixpath.basename(self._paths[row])
-
-    def reaches(self, image: int, x: int, y: int) -> bool:
-        """Whether an image is a tile that extends as far as a pixel."""
-        if self._ends is None or not 0 <= image < len(self._ends):
-            return False
-        right, bottom = self._ends[image].tolist()
-        return bool(x < right and y < bottom)
 
     def is_ambiguous(self, name: str) -> bool:
         """Whether a cell fits several images."""

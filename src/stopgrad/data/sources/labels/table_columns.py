@@ -6,17 +6,16 @@ from functools import lru_cache
 from itertools import chain
 
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.labels._positions import Positions, find_positions, is_number
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.spreadsheet import Row
 from stopgrad.data.sources.labels.usual_names import GROUPS, SPLITS, UNLABELLED, some, splits_among
 from stopgrad.data.sources.settings import DataSettings
-from stopgrad.data.sources.tiles.grid import parsed, tile_name
+from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.errors import UsageError
 
 _SUFFIX = re.compile(r"\.[a-zA-Z]{3,4}$|\.(jp2|j2[kc]|nii\.gz)$")
-_THOUSANDS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
-_OF_POSITION = "(?:pixels?|px|pos(?:ition)?|point|location|coord(?:inate)?|center|centre|centroid|in)*"
-_POSITION = re.compile(f"{_OF_POSITION}(?P<axis>[xy]){_OF_POSITION}(?P<unit>[\u03bcunmck]?m|microns?|deg)?")
+_WKT = re.compile(r"(multi)?(point|linestring|polygon)|geometrycollection", re.IGNORECASE)
 HEADINGS = {
     "image": (
         "filepath", "imagepath", "imgpath", "path", "filename", "filenames", "file", "files", "fname",
@@ -52,25 +51,19 @@ class Columns:
         places: the column of each role: "image", and perhaps "label", "split", "group" and "folder".
         marks: for a role that has a column of yes or no for each of its values, the value of each column.
         notes: what was guessed.
-        tile: the size of tiles. With it, the roles "x" and "y" name a pixel, and so a tile, of a scene.
+        positions: the further roles that place a row in a scene.
     """
 
     titles: list[str]
     places: dict[str, int] = field(default_factory=dict)
     marks: dict[str, dict[int, str]] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
-    tile: int | None = None
+    positions: Positions | None = None
 
     def read(self, line: int, cells: list[str], files: FileNames) -> dict[str, str]:
         """Return the cell of each role in a row; `UsageError` if its marks are unclear."""
         cells = cells + [""] * (len(self.titles) - len(cells))
         own = {role: cells[at] for role, at in self.places.items()}
-        if self.tile and "x" in own:
-            if parsed(own["image"]) or not (own["x"] or own["y"]):
-                own["x"] = own["y"] = ""
-            else:
-                x, y = _pixel(own["x"], line), _pixel(own["y"], line)
-                own.update(image=_tile_at(own["image"], x, y, self.tile, files), x=str(x), y=str(y))
         for role, values in self.marks.items():
             odd = [cells[at] for at in values if not _is_mark(cells[at])]
             if odd and files.knows(own["image"]):
@@ -85,22 +78,6 @@ class Columns:
     def names_folders(self) -> bool:
         """Whether the column with the role "folder" is also called so."""
         return "folder" in self.places and heading(self.titles[self.places["folder"]]) in _FOLDERS
-
-
-def _pixel(cell: str, line: int) -> int:
-    if _THOUSANDS.fullmatch(cell):
-        raise UsageError(f"line {line}: '{cell}' is ambiguous; write x and y without points or commas")
-    if not _mark(cell).isdecimal():
-        raise UsageError(f"line {line}: x and y must be whole pixels of the scene; rename other such columns")
-    return int(_mark(cell))
-
-
-def _tile_at(scene: str, left: int, top: int, size: int, files: FileNames) -> str:
-    """Return the name of the tile that has a pixel as its corner, or else of the one that holds it."""
-    scene = files.completed(scene)
-    if files.knows(exact := tile_name(scene, left, top, size)):
-        return exact
-    return tile_name(scene, left - left % size, top - top % size, size)
 
 
 @lru_cache(maxsize=256)
@@ -122,6 +99,20 @@ def find_header(rows: list[Row], files: FileNames, settings: DataSettings) -> tu
         *chain(*HEADINGS.values()),
         *(heading(name) for name in (settings.image, settings.label) if name),
     }
+    if settings.tile:
+        known |= {
+            "x",
+            "y",
+            "xmin",
+            "ymin",
+            "lon",
+            "lat",
+            "longitude",
+            "latitude",
+            "easting",
+            "northing",
+            "wkt",
+        }
     wide = [at for at, (_, cells) in enumerate(rows) if len(cells) > 1]
     if not wide:
         raise Unusable("needs a column of file names and a column of labels")
@@ -155,7 +146,6 @@ def find_columns(
     search = _Search(header, rows, files, settings)
     search.take_named()
     search.find_positions()
-    search.require_scenes()
     search.find_images()
     search.find_by_heading("label")
     search.find_splits()
@@ -164,7 +154,7 @@ def find_columns(
     search.find_folders()
     search.guess_labels()
     search.check()
-    return Columns(search.titles, search.places, search.marks, search.notes, settings.tile)
+    return Columns(search.titles, search.places, search.marks, search.notes, search.positions)
 
 
 class _Search(Columns):
@@ -211,35 +201,53 @@ class _Search(Columns):
                 raise UsageError(f"has no column '{name}' (data.{role}); {self.listed}")
 
     def find_positions(self) -> None:
-        """With tiles, find a column of their ids, which wins over one of their scenes, and x and y."""
-        if not self.settings.tile:
+        """With tiles, find a column of their ids, which wins over one of their scenes, and positions."""
+        if (tiles := self.files.tiles) is None:
             return
         for at in self.free():
             if any(map(parsed, self.cells[at])):
                 self.places.setdefault("image", at)
-        pixels, lengths = dict[str, int](), dict[str, int]()
-        for at in sorted(self.free(), key=lambda at: len(self.keys[at])):  # a plain x wins
-            if match := _POSITION.fullmatch(self.keys[at]):
-                has_unit = match["unit"] or re.search("[%°]", self.titles[at])
-                (lengths if has_unit else pixels).setdefault(match["axis"], at)
-        names_tiles = "image" in self.places and any(map(parsed, self.cells[self.places["image"]]))
-        if len(pixels) == 2:
-            self.places |= pixels
-            x, y = (self.titles[pixels[axis]] for axis in "xy")
-            self.notes.append(f"{x} and {y} are read as pixels from the top left of each scene")
-        elif len(lengths | pixels) == 2 and not names_tiles:
-            raise UsageError(
-                f"'{self.titles[min(lengths.values())]}' is not in pixels; give x and y in pixels, or remove "
-                "them to label whole scenes"
-            )
-
-    def require_scenes(self) -> None:
-        """Refuse pixels without a column that may name their scenes."""
-        if "x" not in self.places or "image" in self.places:
+        headings = {at: (self.titles[at], self.keys[at]) for at in self.free() if self._may_be_position(at)}
+        named = self.places.get("image", self._of_scenes())
+        cells = [] if named is None else self.cells[named]
+        try:
+            self.positions = find_positions(headings, 0 < len(cells) == len(set(cells)))
+        except UsageError:
+            if not any(map(parsed, cells)):
+                raise
+        if self.positions is None:
             return
-        cells = (cell for at in self.free() if at not in self.free("label") for cell in self.cells[at])
-        if not any(_SUFFIX.search(cell) or self.files.knows(cell) for cell in cells):
-            raise Unusable(f"has x and y, but names none of the scenes; add a column 'file'; {self.listed}")
+        self.places |= self.positions.places
+        has_suffix = any(_SUFFIX.search(cell) for at in self.free("image") for cell in self.cells[at])
+        may_be_on_map = any(ground.is_mapped for ground in tiles.grounds.values())
+        if named is not None:
+            self.places["image"] = named
+        elif may_be_on_map or not has_suffix:
+            if self.settings.labels is None:
+                raise Unusable(
+                    f"has positions, but names none of the scenes; add a column 'file'; {self.listed}"
+                )
+            self._add_empty_column("image")
+
+    def _may_be_position(self, at: int) -> bool:
+        cells = self.cells[at]
+        return self.keys[at] in ("x", "y") or any(is_number(cell) or _WKT.match(cell) for cell in cells)
+
+    def _of_scenes(self) -> int | None:
+        """Return the column that names scenes. The numbers of features can equal their names by chance."""
+        has_features = any(_WKT.match(cells[0]) for cells in self.cells if cells)
+        found = []
+        for at in sorted(set(self.free()) - set(self.free("label"))):
+            certain, usual, count = rank = self._names_files(at)
+            may_be_numbered = not has_features and (usual or self.keys[at] in ("scene", "slide"))
+            if count and (certain or (may_be_numbered and 2 * count > len(set(self.cells[at])))):
+                found.append((rank, -at))
+        return -max(found)[1] if found else None
+
+    def _add_empty_column(self, role: str) -> None:
+        self.places[role] = len(self.titles)
+        self.titles, self.keys, self.cells = [*self.titles, ""], [*self.keys, ""], [*self.cells, []]
+        self.rows = [[*row, ""] for row in self.rows]
 
     def find_images(self) -> None:
         if "image" in self.places:
@@ -320,6 +328,10 @@ class _Search(Columns):
         left = (self.left() or self.free()) if is_new else self.free()
         if is_new and "choice" in self.keys:  # Label Studio's name for it
             left = [self.keys.index("choice")]
+        if self.positions and "classification" in self.keys:  # QuPath's
+            left = [self.keys.index("classification")]
+        elif self.positions:  # QGIS numbers its features
+            left = [at for at in left if self.keys[at] not in ("id", "fid")] or left
         repeats = len(left) == 1 and 2 * len(set(self.cells[left[0]])) <= len(self.cells[left[0]])
         advice = f"choose the column of labels with --set data.label=COLUMN; {self.listed}"
         if is_new and (classes := self._one_hot()):

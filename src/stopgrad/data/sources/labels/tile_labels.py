@@ -1,55 +1,102 @@
-"""Tables of labels for tiles. A row names a tile, or a scene and with it all its tiles."""
+"""Labels for tiles. A row names a tile, a place in a scene, or a scene and with it all its tiles."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import chain
 from typing import TypeVar
 
-import numpy as np
-
 from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.labels.label_table import LabelTable
+from stopgrad.data.sources.labels import _class_rasters
+from stopgrad.data.sources.labels._overlay import leading_class
+from stopgrad.data.sources.labels._scene_files import NoSuchScene, label_files, scene_of
+from stopgrad.data.sources.labels._shape_labels import cover_notes, label_by_shapes
+from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, LabelTable, read_tables
+from stopgrad.data.sources.labels.match_files import FileNames
+from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.storage import Place
 from stopgrad.data.sources.tiles.grid import own_start, tile_name
 from stopgrad.data.sources.tiles.store import Tiles
+from stopgrad.errors import UsageError
 
 Value = TypeVar("Value")
 
 
 def table_for_tiles(
-    read: Callable[[Texts, Sequence[int], Ints], LabelTable],
-    tiles: Tiles,
-    paths: Texts,
-    scenes: Sequence[int],
+    places: Sequence[Place], tiles: Tiles, paths: Texts, scenes: Sequence[int], settings: DataSettings
 ) -> LabelTable:
-    """Return what tables say about each tile. The row of a tile overrules that of its scene.
+    """Return what files say about each tile. The row of a tile overrules shapes, and these its scene.
 
     Args:
-        read: reads the tables, given names, a number for the image of each, and where the tiles end.
+        places: tables, files of geometries, rasters of classes, or folders of the latter two.
         tiles: the tiles.
         paths: the names of the scenes.
         scenes: for each of these names, its row among the files.
+        settings: how the labels are read.
     """
+    files, root = [file for place in places for file in label_files(place)], tiles.files.root
     count = len(tiles)  # scenes get the numbers after those of the tiles
+    owners = [count + scene for scene in scenes]
+    if files[0].suffix.lower() in _class_rasters.SUFFIXES:
+        return _of_rasters(files, tiles, FileNames(root, paths, owners, tiles), settings)
     edges = dict(_edges(tiles))
     names = Texts(chain(map(tiles.name, range(count)), edges.values(), paths))
-    ends = np.minimum(np.stack([tiles.x, tiles.y], 1) + tiles.size, tiles.sides[tiles.scene, ::-1])
-    table = read(names, [*range(count), *edges, *(count + scene for scene in scenes)], ends)
+    table = read_tables(files, root, names, settings, [*range(count), *edges, *owners], tiles)
+    try:
+        mixed = label_by_shapes(table, tiles, settings.label_cover) if table.shapes else set()
+    except UsageError as error:
+        raise type(error)(f"{some(map(str, places))}: {error}") from error
 
-    def by_tile(values: Mapping[int, Value]) -> dict[int, Value]:
-        of_scenes = {number - count: value for number, value in values.items() if number >= count}
-        inherited = {row: value for scene, value in of_scenes.items() for row in tiles.rows_of(scene)}
+    def by_tile(values: Mapping[int, Value], but: Collection[int]) -> dict[int, Value]:
+        of_scenes = {
+            number - count: value for number, value in values.items() if count <= number < FIRST_SHAPE
+        }
+        inherited = {
+            row: value for scene, value in of_scenes.items() for row in tiles.rows_of(scene) if row not in but
+        }
         return inherited | {row: value for row, value in values.items() if row < count}
 
-    if any(number >= count for number in chain(table.columns.get("label", ()), table.measurements)):
+    if any(
+        count <= number < FIRST_SHAPE for number in chain(table.columns.get("label", ()), table.measurements)
+    ):
         table.notes.append("the label of a scene is given to all its tiles")
-    table.columns = {role: by_tile(values) for role, values in table.columns.items()}
-    table.measurements = by_tile(table.measurements)
+    table.columns = {
+        role: by_tile(values, mixed if role == "label" else ()) for role, values in table.columns.items()
+    }
+    table.measurements = by_tile(table.measurements, mixed)
     return table
+
+
+def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings: DataSettings) -> LabelTable:
+    shares, notes = dict[int, _class_rasters.Shares](), []
+    for file in files:
+        try:
+            for row, found in _class_rasters.class_shares(
+                file, tiles, partial(scene_of, file, names)
+            ).items():
+                known = shares.setdefault(row, {})
+                known |= {name: share + known.get(name, 0) for name, share in found.items()}
+        except UsageError as error:
+            if len(files) == 1 or not isinstance(error, NoSuchScene):
+                raise type(error)(f"{file}: {error}") from error
+            notes.append(f"{file.name}: not used: {error}")
+    if not shares:
+        raise UsageError(f"{settings.labels}: has no class on any tile; does it lie outside the scenes?")
+    labels = {
+        row: name for row, found in shares.items() if (name := leading_class(found, settings.label_cover))
+    }
+    left_out, used = [found for row, found in shares.items() if row not in labels], set(labels.values())
+    notes += cover_notes(len(labels), left_out, set(chain(*shares.values())) - used, required=True)
+    if "0" in used:
+        notes.append(
+            "the value 0 is read as a class; if it means no label, declare it as the raster's no-data"
+        )
+    return LabelTable({"label": labels}, notes=notes, title="class")
 
 
 def _edges(tiles: Tiles) -> Iterator[tuple[int, str]]:
     """Yield the tiles that were moved back from an edge, named by their place in the regular grid."""
-    size = tiles.size
-    for row in (tiles.x % size + tiles.y % size).nonzero()[0].tolist():
-        x, y = own_start(tiles.x[row], size), own_start(tiles.y[row], size)
-        yield row, tile_name(tiles.files.name(tiles.scene[row]), x, y, size)
+    sizes = tiles.sizes[tiles.scene]
+    for row in (tiles.x % sizes + tiles.y % sizes).nonzero()[0].tolist():
+        x, y = own_start(tiles.x[row], sizes[row]), own_start(tiles.y[row], sizes[row])
+        yield row, tile_name(tiles.files.name(tiles.scene[row]), x, y, sizes[row])

@@ -9,6 +9,8 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.labels.usual_names import counted
 from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.data.sources.splits.partition import PARTS
+from stopgrad.data.sources.tiles._ground import length_in_words
+from stopgrad.data.sources.tiles._resolution import resolution_notes
 from stopgrad.data.sources.tiles.grid import tile_name
 from stopgrad.data.sources.tiles.store import Tiles
 
@@ -23,7 +25,10 @@ def with_scenes(found: Found, settings: DataSettings) -> Found:
     if not isinstance(tiles := found.store, Tiles):
         return found
     scenes = counted(len(np.unique(tiles.scene)), "scene")
-    notes = [f"{counted(len(tiles), 'tile')} of {tiles.size} pixels from {scenes}", *found.notes]
+    ground = f" ({length_in_words(tiles.size * tiles.pixel_size)})" if tiles.pixel_size else ""
+    grounds = {tiles.files.name(scene): one for scene, one in tiles.grounds.items()}
+    notes = [f"{counted(len(tiles), 'tile')} of {tiles.size} pixels{ground} from {scenes}"]
+    notes += [*resolution_notes(grounds, tiles.pixel_size), *found.notes]
     group = np.full(len(tiles), -1) if found.group is None else found.group.copy()
     if settings.group == NONE or not len(free := np.flatnonzero(group < 0)):
         return replace(found, notes=tuple(notes))
@@ -37,10 +42,14 @@ def with_scenes(found: Found, settings: DataSettings) -> Found:
             train = train[np.isin(tiles.scene[train], tiles.scene[labelled])]
         side = _block_side(tiles, train)
         _, first, numbers = np.unique(_blocks(tiles, free, side), return_index=True, return_inverse=True)
-        corners = zip(tiles.scene[free[first]], tiles.x[free[first]], tiles.y[free[first]], strict=True)
+        corners = zip(tiles.scene[free[first]], *_corners(tiles, free[first]), strict=True)
         names = [tile_name(tiles.files.name(at), x - x % side, y - y % side, side) for at, x, y in corners]
         notes.append(f"{BY_BLOCKS} of {side:,} pixels; an accuracy may be lower on other scenes")
     group[free] = len(found.group_names) + numbers
+    # A polygon goes whole into the group of its first tile. Joining its blocks could leave a single one.
+    of_polygon: dict[str, int] = {}
+    for row in sorted(found.polygons.keys() & set(free.tolist())):
+        group[row] = of_polygon.setdefault(found.polygons[row], group[row])
     return replace(found, group=group, group_names=[*found.group_names, *names], notes=tuple(notes))
 
 
@@ -65,8 +74,15 @@ def _block_side(tiles: Tiles, rows: Ints) -> int:
     return side
 
 
+def _corners(tiles: Tiles, rows: Ints) -> tuple[Ints, Ints]:
+    """Return x and y of some tiles as if all scenes had the same resolution."""
+    sizes = tiles.sizes[tiles.scene[rows]]
+    return tiles.x[rows] * tiles.size // sizes, tiles.y[rows] * tiles.size // sizes
+
+
 def _blocks(tiles: Tiles, rows: Ints, side: int) -> Ints:
     """Number the blocks by the tiles' corners. So a tile at an edge stays with the one that it overlaps."""
-    down, across = tiles.sides.max(0) // side + 1
-    blocks: Ints = (tiles.scene[rows] * down + tiles.y[rows] // side) * across + tiles.x[rows] // side
+    x, y = _corners(tiles, rows)
+    down, across = y.max() // side + 1, x.max() // side + 1
+    blocks: Ints = (tiles.scene[rows] * down + y // side) * across + x // side
     return blocks

@@ -1,6 +1,7 @@
 """From the index of a folder to its tiles."""
 
 import copy
+from collections import Counter
 from dataclasses import replace
 
 import numpy as np
@@ -13,9 +14,13 @@ from stopgrad.data.sources.finding.folder_index import Index
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.skipped import Skipped
-from stopgrad.data.sources.tiles.scan import scan_scenes
+from stopgrad.data.sources.stores import Files
+from stopgrad.data.sources.tiles._blank import lacking_data
+from stopgrad.data.sources.tiles._ground import Ground, ground_of
+from stopgrad.data.sources.tiles._resolution import side_in, usual_pixel_size
+from stopgrad.data.sources.tiles.scan import Scan, paths_of, scan_scenes
 from stopgrad.data.sources.tiles.scene import version_of, windows_of
-from stopgrad.data.sources.tiles.store import Tiles
+from stopgrad.data.sources.tiles.store import CutScene, Tiles
 from stopgrad.errors import UsageError
 
 HUGE, HUGE_PHOTOGRAPH = 4096**2, 8192**2
@@ -75,29 +80,68 @@ def cut(index: Index, rows: Ints, settings: DataSettings) -> tuple[Tiles, Checks
         )
     tables = tables_among(files, index.checks, rows)
     skipped = [Skipped(files.name(row), reason) for row, reason in tables.items()]
-    scenes = [row for row in rows.tolist() if row not in tables]
-    found = scan_scenes(files, scenes, size, settings.nodata, settings.workers)
-    least = -1.0 if settings.empty_spread is None else settings.empty_spread
-    scans, kept, empty = {}, {}, 0
-    for row, scan in zip(scenes, found, strict=True):
+    grounds = _grounds(files, [row for row in rows.tolist() if row not in tables], skipped)
+    if settings.pixel_size is None:
+        settings = settings.but(pixel_size=usual_pixel_size(grounds.values()))
+    sizes = {}
+    for row, ground in grounds.items():
+        try:
+            sizes[row] = side_in(ground, size, settings.pixel_size)
+        except UnreadableImage as error:
+            skipped.append(Skipped(files.name(row), str(error)))
+    scenes, blank = {}, Counter[tuple[str, str]]()
+    for row, scan in zip(
+        sizes, scan_scenes(files, sizes, grounds, settings.nodata, settings.workers), strict=True
+    ):
         if isinstance(scan, str):
             skipped.append(Skipped(files.name(row), scan))
             continue
         if damaged := int(np.isnan(scan.spreads).sum()):
             reason = f"{damaged:,} of its {counted(len(scan.spreads), 'tile')} cannot be decoded"
             skipped.append(Skipped(files.name(row), reason))
-        scans[row], kept[row] = scan, scan.spreads > least
-        empty += int((scan.spreads <= least).sum())
-    if empty:
-        skipped.append(Skipped("empty tiles", "see data.empty_spread", empty))
-    if not any(own.any() for own in kept.values()):
+        scenes[row] = CutScene(scan, grounds[row], sizes[row], _kept(scan, settings, blank))
+    skipped += [
+        Skipped(what, f"see data.{setting}", count) for (what, setting), count in blank.items() if count
+    ]
+    if not any(scene.kept.any() for scene in scenes.values()):
         raise UsageError(f"{files.place}: no tile is left ({skipped[0].path}: {skipped[0].reason})")
-    tiles = Tiles(files, size, scans, kept)
-    height, width = np.minimum(tiles.sides[tiles.scene], size).T
+    tiles = Tiles(files, scenes, settings)
+    height, width = tiles.shapes(np.arange(len(tiles))).T
     checks, forms = Checks(height, width), index.checks.forms.copy()
-    forms[list(scans)] = [scan.form for scan in scans.values()]
+    forms[list(scenes)] = [scene.scan.form for scene in scenes.values()]
     checks.forms, checks.groups = forms[tiles.scene], index.checks.groups[tiles.scene]
     return tiles, checks, skipped
+
+
+def _grounds(files: Files, rows: list[int], skipped: list[Skipped]) -> dict[int, Ground]:
+    """Return the ground of each file that is a scene, and add the others to ``skipped``."""
+    grounds = {}
+    for row in rows:
+        try:
+            if (ground := ground_of(paths_of(files, row))).is_result:
+                raise UnreadableImage("a map of classes")
+            grounds[row] = ground
+        except UnreadableImage as error:
+            skipped.append(Skipped(files.name(row), str(error)))
+    return grounds
+
+
+def _kept(scan: Scan, settings: DataSettings, blank: Counter[tuple[str, str]]) -> np.ndarray:
+    """Return which tiles of a scene show something. Count the others in ``blank``, by kind and setting."""
+    least = -1.0 if settings.empty_spread is None else settings.empty_spread
+    most_nodata, most_glass = (
+        (1, 1) if settings.empty_spread is None else (settings.most_nodata, settings.most_glass)
+    )
+    kinds = {
+        ("empty tiles", "empty_spread"): scan.spreads <= least,
+        ("tiles of mostly no-data", "most_nodata"): lacking_data(scan.missing, settings.bands, most_nodata),
+        ("tiles of bare glass", "most_glass"): scan.glass > most_glass,
+    }
+    kept = ~np.isnan(scan.spreads)
+    for kind, found in kinds.items():
+        blank[kind] += int(np.sum(found & kept))
+        kept &= ~found
+    return kept
 
 
 def _too_large(index: Index) -> list[int]:

@@ -3,7 +3,7 @@
 import hashlib
 import math
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
@@ -20,6 +20,8 @@ from stopgrad.data.sources.parallel import own_processors
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import exists, resolved
 from stopgrad.data.sources.stores import Files
+from stopgrad.data.sources.tiles._blank import glass_share, missing_shares
+from stopgrad.data.sources.tiles._ground import Ground
 from stopgrad.data.sources.tiles.grid import corners
 from stopgrad.data.sources.tiles.recent import RECENT, readers
 from stopgrad.data.sources.tiles.scene import Scene, version_of
@@ -42,6 +44,8 @@ class Scan(NamedTuple):
     Attributes:
         digests: a hash of each tile's values, above 0.
         spreads: the largest difference of two values in a band, without no-data; NaN for a damaged tile.
+        missing: the share of no-data in each band, (N, C).
+        glass: the share of bare glass.
     """
 
     stamps: list[str]
@@ -52,6 +56,17 @@ class Scan(NamedTuple):
     is_slow: bool
     digests: Ints
     spreads: NDArray[np.float64]
+    missing: NDArray[np.float16]
+    glass: NDArray[np.float64]
+
+
+class Look(NamedTuple):
+    """The entries of a `Scan` for one tile."""
+
+    digest: int
+    spread: float
+    missing: Values
+    glass: float
 
 
 def paths_of(files: Files, row: int) -> list[str]:
@@ -71,22 +86,28 @@ def scans_limited(seconds: float | None, plan: bool) -> Iterator[None]:
 
 
 def scan_scenes(
-    files: Files, scenes: Sequence[int], size: int, nodata: float | None, workers: int | None = None
+    files: Files,
+    sizes: Mapping[int, int],
+    grounds: Mapping[int, Ground],
+    nodata: float | None,
+    workers: int | None = None,
 ) -> list[Scan | str]:
-    """Return the scan of each scene, which is given by its row in ``files``, or why it cannot be read.
+    """Return the scan of each scene, or why it cannot be read.
+
+    ``sizes`` has the side of each scene's tiles, by its row in ``files``.
 
     Raises:
         UsageError: if the time of `scans_limited` runs out. Finished scenes are kept.
     """
     found: dict[int, Scan | str] = {}
-    began, tiles_read = time.time(), 0
+    began, tiles_read, scenes = time.time(), 0, list(sizes)
     for start in range(0, len(scenes), _SCENES):
         new: dict[int, Scene] = {}
         for at in scenes[start : start + _SCENES]:
-            paths = paths_of(files, at)
+            paths, size = paths_of(files, at), sizes[at]
             try:
                 stamps = [version_of(path) for path in paths]
-                if (known := _cached(_key(paths, size, nodata))) and known.stamps == stamps:
+                if (known := _cached(_key(paths, size, grounds[at], nodata))) and known.stamps == stamps:
                     found[at] = known
                 else:
                     new[at] = _within_limit(Scene(paths, stamps, size))
@@ -95,13 +116,13 @@ def scan_scenes(
         if not new:
             continue
         which = f" (scene {start + 1:,} of {len(scenes):,})" if len(scenes) > _SCENES else ""
-        scans = _scanned(files, new, nodata, workers, f"Finding the tiles, once{which}")
+        scans = _scanned(files, new, grounds, nodata, workers, f"Finding the tiles, once{which}")
         for at, scan in zip(new, scans, strict=True):
             tiles_read += len(scan.digests)
             if len(scan.digests) < _count(new[at]):
                 continue
             columns = {name: np.asarray(value) for name, value in scan._asdict().items()}
-            write_cache("tiles", _key(new[at].paths, size, nodata), columns)
+            write_cache("tiles", _key(new[at].paths, sizes[at], grounds[at], nodata), columns)
             found[at] = scan
         if unfinished := sum(_count(scene) for at, scene in new.items() if at not in found):
             later = len(scenes[start + _SCENES :]) * sum(map(_count, new.values())) / len(new)
@@ -127,7 +148,7 @@ def digest_at(paths: Sequence[str], x: int, y: int, size: int) -> int:
     if not all(exists(resolved(path)) for path in paths):
         return 0
     try:
-        return look_at(Scene(paths, [version_of(path) for path in paths], size), x, y)[0]
+        return look_at(Scene(paths, [version_of(path) for path in paths], size), x, y, Ground()).digest
     except UnreadableImage:
         return 0
 
@@ -140,60 +161,79 @@ def _within_limit(scene: Scene) -> Scene:
     return scene
 
 
-def _key(paths: Sequence[str], size: int, nodata: float | None) -> str:
-    return f"{' '.join(str(resolved(path)) for path in paths)} {size} {nodata}"
+def _key(paths: Sequence[str], size: int, ground: Ground, nodata: float | None) -> str:
+    return f"{' '.join(str(resolved(path)) for path in paths)} {size} {nodata} {ground.is_mapped}"
 
 
 def _cached(key: str) -> Scan | None:
     columns = read_cache("tiles", key)
     if set(columns) != set(Scan._fields):
         return None
-    digests, spreads = columns.pop("digests"), columns.pop("spreads")
-    return Scan(**{name: own.tolist() for name, own in columns.items()}, digests=digests, spreads=spreads)
+    of_tiles = {name: columns.pop(name) for name in ("digests", "spreads", "missing", "glass")}
+    return Scan(**{name: column.tolist() for name, column in columns.items()} | of_tiles)
 
 
 class _Task(NamedTuple):
-    """A scene's row among the files, its stamps, the size, and the corners of some of its tiles."""
+    """A scene's row among the files, its stamps, the size, the corners of some tiles, and its ground."""
 
     row: int
     stamps: Sequence[str]
     size: int
     corners: Ints
+    ground: Ground
 
 
 def _scanned(
-    files: Files, scenes: dict[int, Scene], nodata: float | None, workers: int | None, title: str
+    files: Files,
+    scenes: dict[int, Scene],
+    grounds: Mapping[int, Ground],
+    nodata: float | None,
+    workers: int | None,
+    title: str,
 ) -> Iterator[Scan]:
     """Yield the scan of each scene. After the deadline, it lacks tiles."""
     tasks, counts = [], []
     for row, scene in scenes.items():
         grid, step = corners(scene.height, scene.width, scene.size), max(1, _PIXELS // scene.size**2)
         tasks += [
-            _Task(row, scene.stamps, scene.size, grid[at : at + step]) for at in range(0, len(grid), step)
+            _Task(row, scene.stamps, scene.size, grid[at : at + step], grounds[row])
+            for at in range(0, len(grid), step)
         ]
         counts.append(math.ceil(len(grid) / step))
     workers = readers(max(scene.held for scene in scenes.values()), workers)
     results = shared_map(partial(_done, files, nodata, workers, _deadline.get()), tasks, title, workers)
     for scene, count in zip(scenes.values(), counts, strict=True):
         tiles = list(chain.from_iterable(islice(results, count)))
-        digests, spreads = np.array([one for one, _ in tiles]), np.array([one for _, one in tiles])
+        digests, spreads, missing, glass = (
+            np.array([getattr(look, name) for look in tiles]) for name in Look._fields
+        )
         shape = scene.height, scene.width, list(scene.form)
-        yield Scan(list(scene.stamps), *shape, scene.held, scene.is_slow, digests, spreads)
+        yield Scan(
+            list(scene.stamps),
+            *shape,
+            scene.held,
+            scene.is_slow,
+            digests,
+            spreads,
+            missing.astype(np.float16),
+            glass,
+        )
     next(results, None)  # ends the threads and the progress bar
 
 
 def _done(
     files: Files, nodata: float | None, workers: int | None, deadline: float, task: _Task
-) -> list[tuple[int, float]]:
+) -> list[Look]:
     if time.time() > deadline:
         return []
     scene = Scene(paths_of(files, task.row), task.stamps, task.size)
     RECENT.reserve(scene.held, own_processors() if workers is None else workers)
-    return [look_at(scene, x, y, nodata) for x, y in task.corners.tolist()]
+    return [look_at(scene, x, y, task.ground, nodata) for x, y in task.corners.tolist()]
 
 
-def look_at(scene: Scene, x: int, y: int, nodata: float | None = None) -> tuple[int, float]:
-    """Return the digest and the spread of a tile. All bands and frames count, whichever are used."""
+def look_at(scene: Scene, x: int, y: int, ground: Ground, nodata: float | None = None) -> Look:
+    """Describe a tile. All bands and frames count, whichever are used."""
+    missing, glass = np.ones(scene.form.bands), 1.0
     try:
         tile, spread = scene.tile(x, y), 0.0
         described = tile.height, tile.width, [int(number) for number in tile.form], tile.nodata
@@ -202,9 +242,11 @@ def look_at(scene: Scene, x: int, y: int, nodata: float | None = None) -> tuple[
             values = np.ascontiguousarray(tile.frame(number))
             digest.update(values.data)
             spread = max(spread, _spread(values, tile, nodata))
+            missing = np.minimum(missing, missing_shares(values, tile, ground, nodata))
+            glass = min(glass, glass_share(values, tile, ground))
     except UnreadableImage:
-        return 0, np.nan
-    return int.from_bytes(digest.digest()[:8]) >> 1 | 1, spread
+        return Look(0, np.nan, missing, glass)
+    return Look(int.from_bytes(digest.digest()[:8]) >> 1 | 1, spread, missing, glass)
 
 
 def _spread(values: Values, tile: Raster, nodata: float | None) -> float:

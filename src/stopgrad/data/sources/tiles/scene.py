@@ -67,20 +67,19 @@ class Scene:
 
     def _read(self, at: int, rows: range, columns: range, number: int) -> Values:
         path, windows = self.paths[at], self._files[at]
-        factor = self.height // windows.height  # a channel may be stored at a smaller size
-        down, across = (range(own[0] // factor, own[-1] // factor + 1) for own in (rows, columns))
+        down = channel_files.nearest_pixels(rows, self.height, windows.height)
+        across = channel_files.nearest_pixels(columns, self.width, windows.width)
         try:
             with decoding(path), watched(path) as file:
-                values = windows.read(file, number, down, across)
+                values = windows.read(
+                    file, number, range(down[0], down[-1] + 1), range(across[0], across[-1] + 1)
+                )
         finally:  # a file that is being rewritten also looks damaged
             if version_of(path) != self.stamps[at]:
                 raise ReadFailure(f"{path}: changed while it was read; try again")
-        if factor == 1:
+        if windows.height == self.height:
             return values
-        top, left = rows.start % factor, columns.start % factor
-        return values.repeat(factor, 1).repeat(factor, 2)[
-            :, top : top + len(rows), left : left + len(columns)
-        ]
+        return values[:, down - down[0]][:, :, across - across[0]]
 
     def _held(self, file: Windows) -> int:
         form, (height, width) = file.form, file.segment

@@ -123,7 +123,7 @@ class Series:
         self.bits = int(np.max(page.bitspersample))
         self.plain = 1 if self.colours in (_WHITE_IS_ZERO, _GREY) else 3
         self.extra = page.extrasamples[0] if page.extrasamples else _ALPHA if self.colours == _RGB else None
-        self._nodata = _declared_nodata(page)
+        self._nodata = declared_nodata(page)
 
     def raster(self) -> Raster:
         """Return the whole image; `ValueError` if it is over the limits."""
@@ -244,7 +244,8 @@ class Series:
         return values
 
 
-def _declared_nodata(page: Any) -> float | None:
+def declared_nodata(page: Any) -> float | None:
+    """Return the value that GDAL's tag names for missing pixels."""
     try:
         return float(str(page.tags.valueof(_GDAL_NODATA)).replace(",", "."))
     except ValueError:

@@ -1,0 +1,47 @@
+"""Files of labels that are in the pixels of one scene, and are named after it."""
+
+import re
+from pathlib import Path
+
+from stopgrad.data.sources.labels import _class_rasters, _vector_files
+from stopgrad.data.sources.labels.match_files import FileNames
+from stopgrad.data.sources.storage import Place
+from stopgrad.errors import UsageError
+
+SUFFIXES = (*_vector_files.SUFFIXES, *_class_rasters.SUFFIXES)
+_KIND = re.compile(
+    r"(^|[-_. ]+)(annotations?|labels?|masks?|classes|objects|points|polygons|regions|rois?)$", re.IGNORECASE
+)
+
+
+class NoSuchScene(UsageError):
+    """A file whose name is that of no scene."""
+
+
+def label_files(place: Place) -> list[Place]:
+    """Return a file, or the geometries or else the rasters that a folder holds; `UsageError` for none."""
+    if not isinstance(place, Path) or not place.is_dir():
+        return [place]
+    files = sorted(file for file in place.rglob("*") if not file.name.startswith("."))
+    rasters = [file for file in files if file.suffix.lower() in _class_rasters.SUFFIXES]
+    if not (found := list(filter(_vector_files.is_vector_file, files)) or rasters):
+        raise UsageError(f"{place}: this folder has no file that ends in {', '.join(SUFFIXES)}")
+    return [*found]
+
+
+def scene_of(file: Place, names: FileNames) -> int:
+    """Return the scene, as a row among the files, for a name like a.geojson or a.svs_mask.png.
+
+    A plain name such as labels.geojson will do for a single scene.
+    """
+    assert names.tiles is not None
+    scenes, stem = list(names.tiles.grounds), _KIND.sub("", file.stem)
+    for name in (file.stem, stem):
+        if names.knows(name):
+            path = f"{file.parent.name}/{name}" if names.is_ambiguous(name) else name
+            if (image := names.rows([path], [1])[0]) >= len(names.tiles):
+                return image - len(names.tiles)
+    if not stem and len(scenes) == 1:
+        return scenes[0]
+    example = Path(names.tiles.files.name(scenes[0])).stem + file.suffix
+    raise NoSuchScene(f"has no map coordinates, so it needs the name of its scene, such as {example}")

@@ -1,0 +1,131 @@
+"""Read GeoJSON, GeoPackages and shapefiles as tables with a column of geometries."""
+
+import json
+import re
+import warnings
+from collections.abc import Iterator
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, NamedTuple
+
+from stopgrad.data.sources.labels._positions import PIXELS
+from stopgrad.data.sources.labels.spreadsheet import Row, clean, read_bytes, read_text
+from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.storage import Place, exists
+from stopgrad.data.sources.tiles._ground import LONGITUDE_LATITUDE
+from stopgrad.errors import UsageError, require
+
+SUFFIXES = (".geojson", ".gpkg", ".shp")
+_STARTS = {".gpkg": b"SQLite format 3", ".shp": b"\0\0\x27\x0a"}
+_OF_SHAPEFILE = (".shx", ".dbf", ".prj", ".cpg")
+_OF_QUPATH = {"objectType", "object_type", "isLocked"}
+
+
+class Layer(NamedTuple):
+    """A row for each feature, which begins with its WKT. ``system`` is None if the file does not state it."""
+
+    header: list[str]
+    rows: list[Row]
+    system: str | None
+
+
+def is_vector_file(file: Place) -> bool:
+    """Whether a file holds geometries. One that ends in ``.json`` may also be a table."""
+    if file.suffix.lower() == ".json" and exists(file):
+        return bool(re.search(rb'"type"\s*:\s*"Feature(Collection)?"', read_bytes(file)))
+    return file.suffix.lower() in SUFFIXES
+
+
+def read_layer(file: Place, name: str | None, scenes_are_mapped: bool) -> Layer:
+    """Read the only layer of a file, or the one with this name; `UsageError` if that fails."""
+    if file.suffix.lower() not in _STARTS:
+        return _of_geojson(file, scenes_are_mapped)
+    if not read_bytes(file).startswith(_STARTS[file.suffix.lower()]):  # else GDAL would guess its format
+        raise UsageError(f"is no {file.suffix} file, or is damaged")
+    if isinstance(file, Path):
+        return _by_gdal(file, name)
+    with TemporaryDirectory() as folder:
+        for part in filter(exists, [file, *(file.with_name(file.stem + end) for end in _OF_SHAPEFILE)]):
+            Path(folder, f"labels{part.suffix}").write_bytes(read_bytes(part))
+        return _by_gdal(Path(folder, f"labels{file.suffix}"), name)
+
+
+def _by_gdal(path: Path, name: str | None) -> Layer:
+    pyogrio, shapely = require("pyogrio", "geo"), require("shapely", "geo")
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            layers = [layer for layer, geometry in pyogrio.list_layers(path.absolute()) if geometry]
+            if name not in layers and (name or len(layers) != 1):
+                raise UsageError(
+                    f"choose a layer with --set data.label_layer=NAME; layers: {some(layers, 12)}"
+                )
+            about, _, shapes, columns = pyogrio.raw.read(path.absolute(), name or layers[0], force_2d=True)
+        geometries = shapely.from_wkb(shapes, on_invalid="fix")
+    except (RuntimeError, UnicodeError, shapely.errors.ShapelyError) as error:
+        raise UsageError(f"cannot be read: {some([str(error)])}") from error
+    system = None if "Undefined" in (about["crs"] or "") else about["crs"]
+    return _layer(geometries, dict(zip(about["fields"], columns, strict=True)), system)
+
+
+def _of_geojson(file: Place, scenes_are_mapped: bool) -> Layer:
+    """Read GeoJSON. GDAL would refuse QuPath's lists of features, and take its pixels for degrees."""
+    shapely, (text, _) = require("shapely", "geo"), read_text(file, ())
+    try:
+        content = json.loads(text)
+        features = list(_features(content))
+        geometries = [
+            shapely.geometry.shape(one["geometry"]) if one.get("geometry") else None for one in features
+        ]
+        attributes = [one.get("properties") or {} for one in features]
+        if any(_OF_QUPATH & one.keys() or isinstance(one.get("classification"), dict) for one in attributes):
+            return _layer(geometries, _of_qupath(attributes), PIXELS)
+        stated = content.get("crs") if isinstance(content, dict) else None
+        system = _code_of(stated["properties"]["name"]) if stated else None
+    except (ValueError, TypeError, LookupError, AttributeError, shapely.errors.ShapelyError) as error:
+        raise UsageError(f"is no valid GeoJSON: {some([str(error)])}") from error
+    if system is None and not scenes_are_mapped:
+        system = PIXELS
+    elif system is None and (abs(shapely.get_coordinates(geometries)) <= (180, 90)).all():
+        system = LONGITUDE_LATITUDE
+    names = dict.fromkeys(name for one in attributes for name in one)
+    return _layer(geometries, {name: [one.get(name) for one in attributes] for name in names}, system)
+
+
+def _code_of(name: str) -> str:
+    """Return the code for a name such as urn:ogc:def:crs:EPSG::3857, or for its form as a URL."""
+    if name.endswith("CRS84"):
+        return LONGITUDE_LATITUDE
+    if not (code := re.search(r"([A-Za-z]+)[:/](?:[\d.]*[:/])?(\d+)$", name)):
+        raise ValueError(f"unknown reference system {name}")
+    return f"{code[1].upper()}:{code[2]}"
+
+
+def _features(content: Any) -> Iterator[dict[str, Any]]:
+    """Yield the features of a collection, a list or a single one, and QuPath's objects within them."""
+    for feature in content if isinstance(content, list) else content.get("features", [content]):
+        yield feature
+        yield from _features((feature.get("properties") or {}).get("childObjects", []))
+
+
+def _of_qupath(attributes: list[dict[str, Any]]) -> dict[str, list[Any]]:
+    """Return the columns of QuPath's objects. It shows a class within another as "Tumor: Positive"."""
+
+    def name_of(given: Any) -> Any:
+        if not isinstance(given, dict):
+            return given
+        parts = given.get("names") or [name_of(given.get("parentClass")), given.get("name")]
+        return ": ".join(filter(None, parts))
+
+    classes = [name_of(one.get("classification")) for one in attributes]
+    names = [one.get("name") for one in attributes]
+    return {"class": classes, "name": names} if any(names) else {"class": classes}
+
+
+def _layer(geometries: Any, columns: dict[str, Any], system: str | None) -> Layer:
+    shapely = require("shapely", "geo")
+    texts = shapely.to_wkt(geometries, rounding_precision=-1, output_dimension=2) if len(geometries) else ()
+    rows = [
+        (number, [text or "POINT EMPTY", *("" if value is None else clean(str(value)) for value in values)])
+        for number, (text, *values) in enumerate(zip(texts, *columns.values(), strict=True), 1)
+    ]
+    return Layer(["WKT", *columns], rows, system)
