@@ -12,8 +12,8 @@ from stopgrad.version import VERSION
 if TYPE_CHECKING:
     from stopgrad.answers.estimators import Classifier, Regressor
     from stopgrad.collection.classify import classify
-    from stopgrad.collection.labelling import suggest
     from stopgrad.collection.similar import duplicates, search
+    from stopgrad.collection.suggest import suggest
     from stopgrad.data.sources.objects import Images
     from stopgrad.diagnostics.monitor import Monitor
     from stopgrad.diagnostics.preflight import preflight
@@ -77,7 +77,7 @@ _HOME = {
     "export": "stopgrad.jobs",
     "load_encoder": "stopgrad.jobs",
     "label": "stopgrad.explorer.serve",
-    "suggest": "stopgrad.collection.labelling",
+    "suggest": "stopgrad.collection.suggest",
     "classify": "stopgrad.collection.classify",
     "Classifier": "stopgrad.answers.estimators",
     "Regressor": "stopgrad.answers.estimators",

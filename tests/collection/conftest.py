@@ -8,6 +8,7 @@ import pytest
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.record.sheet import csv_text
 
 KINDS = ("red", "=1+1", '<b>grün</b>, "x"')
 
@@ -33,6 +34,10 @@ def kind(name):
 def rows_of(path):
     with open(path, encoding="utf-8-sig", newline="") as file:
         return list(csv.DictReader(file))
+
+
+def write_rows(path, rows):
+    path.write_text(csv_text(rows), encoding="utf-8")
 
 
 def adapt(folder, out, **more):

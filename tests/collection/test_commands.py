@@ -91,7 +91,6 @@ def test_an_edited_table_and_a_better_classifier_are_kept(run):
     sg.classify(run, "c.csv", labels=table(3))
     assert Path("c.csv.bak").read_bytes() == edited
     assert (run / "classifier-1.safetensors").read_bytes() == better
-    assert "lacks your 3 earlier labels" in sg.suggest(run, 2, "next.csv", labels="labels.csv")["notes"][-1]
 
 
 def test_measurements_get_a_regression(run, stopgrad):

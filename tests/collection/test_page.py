@@ -1,7 +1,6 @@
 """The server of `stopgrad label`, and the file that it writes."""
 
 import io
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import numpy as np
@@ -11,8 +10,6 @@ from PIL import Image
 from starlette.testclient import TestClient
 
 import stopgrad as sg
-from stopgrad.answers.labels import Entry
-from stopgrad.collection.label_file import LabelFile
 from stopgrad.collection.labelling import Labelling
 from stopgrad.explorer.app import create_app
 from stopgrad.explorer.labelling import LabelPage
@@ -68,13 +65,6 @@ def test_a_second_tab_neither_overwrites_nor_undoes_a_label(page, run):
     save(page, "000.png", "", "", "cat")
     assert FILE.read_text() == "id,label,asked\n001.png,cat,chosen\n"
     assert page.get("summary").json()["lost"] == 0
-
-
-def test_writers_at_the_same_time_lose_nothing(tmp_path):
-    ids, path = [f"={i}.png" for i in range(16)], tmp_path / "l.csv"
-    with ThreadPoolExecutor(4) as pool:
-        list(pool.map(lambda i: LabelFile(path, tmp_path, ids).write({i: Entry("a")}, {}, {}), range(16)))
-    assert sorted(LabelFile(path, tmp_path, ids).read().entries) == list(range(16))
 
 
 def test_edits_stay_and_labels_under_an_old_copy_come_back(page):

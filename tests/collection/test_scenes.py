@@ -14,14 +14,14 @@ import tifffile
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.collection.labelling import Labelling, suggest
-from stopgrad.collection.tables import write_rows
+from stopgrad.collection.labelling import Labelling
+from stopgrad.collection.suggest import suggest
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.sources.tiles.scene import Scene
 from stopgrad.errors import UsageError
 from stopgrad.run import Run
 
-from .conftest import KINDS, adapt, rows_of
+from .conftest import KINDS, adapt, rows_of, write_rows
 from .test_page import open_page, save
 
 SIDE, ACROSS, COUNT = 40, 14, 135
@@ -105,11 +105,11 @@ def test_label_only_reads_a_table_of_pixels(run, scenes):
     before, data = path.read_bytes(), {"name": str(scenes), "tile": SIDE}
     work = Labelling.open(run, data, path, "cpu")
     assert np.flatnonzero(work.labels().known).tolist() == list(range(9))
-    assert work.file.path != path
+    assert work.record.path != path
     with pytest.raises(UsageError, match="name scenes"):
         suggest(run, 2, path, data, labels=path, quiet=True)
     assert path.read_bytes() == before
-    assert Labelling.open(run, data, table(KINDS), "cpu").file.path == Path("labels.csv")
+    assert Labelling.open(run, data, table(KINDS), "cpu").record.path == Path("labels.csv")
 
 
 def painted(picture):

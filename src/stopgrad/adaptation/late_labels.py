@@ -1,74 +1,85 @@
-"""Read labels that arrive after a run has ended, and decide which of them a new head may see.
+"""Decide which of the labels that arrive after a run has ended a new head may see.
 
 Shapes: N images of the folder.
 """
 
+import copy
 import json
-from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import torch
-from scipy.sparse import coo_array
-from scipy.sparse.csgraph import connected_components
 from torch import Tensor
 
-from stopgrad.data.sources import AllImages, DataSettings, load_all
-from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
-from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.settings import NONE
-from stopgrad.data.sources.splits.holdout import TEST, TRAIN, UNUSED, VAL
-from stopgrad.data.sources.splits.splits_file import Kept, following
-from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.answers.labels import RANDOM
+from stopgrad.data.sources import AllImages, DataSettings
+from stopgrad.data.sources.assemble import grouped
+from stopgrad.data.sources.labels.table_columns import meanings, same
+from stopgrad.data.sources.splits.holdout import TEST, TRAIN, VAL
+from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.errors import UsageError
 from stopgrad.files import json_lines, write_text
+from stopgrad.record.folder import without_columns
+from stopgrad.record.known import Known
+from stopgrad.record.record import Record
 from stopgrad.run import Run
-from stopgrad.runs.images import with_changes
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import recognised, with_their_groups
 
 
 @dataclass(frozen=True, eq=False)
 class LateLabels:
-    """All images with their ``labels`` (N,) or -1, their ``groups``, and which are ``held`` out."""
+    """The labels of all images.
 
-    settings: DataSettings
+    Attributes:
+        found: the images, with these labels.
+        labels: (N,), indices into ``found.classes``, or -1.
+        held: bool (N,), the test part.
+        sample: bool (N,), the random images, which are kept for the accuracy of `classify`.
+    """
+
+    record: Record
+    known: Known
     found: AllImages
     labels: Tensor
-    groups: Tensor | None
     held: Tensor
+    sample: Tensor
 
     @classmethod
-    def read(cls, loaded: LoadedRun, before: DataSettings, changes: Mapping[str, Any]) -> "LateLabels":
-        """Read the folder of ``before`` with ``changes``, which name the table. The run's groups still hold.
-
-        Raises:
-            UsageError: if the images are no folder, or the table does not give two classes to learn from.
-        """
-        if (place := folder_of(before)) is None or not place.is_dir():
-            raise UsageError(f"refit: {before.name} is not a folder; name the images with --data FOLDER")
-        with following(None):
-            settings, found = _with_table(before, changes)
-            earlier = None if "group" in changes else _earlier_groups(loaded, before, found)
-        if (labels := found.images.labels) is None:
-            why = f" ({'; '.join(found.partition.notes)})" if found.partition.notes else ""
-            raise UsageError(f"{settings.labels}: gives no image a class{why}")
-        groups = _joined(earlier, found.images.groups)
-        late = cls(settings, found, labels, groups, _held_out(loaded, settings, found, groups))
+    def read(cls, loaded: LoadedRun, record: Record) -> "LateLabels":
+        """Read the record of a folder; `UsageError` if it does not give two classes to learn from."""
+        known, found = record.read(), record.folder.listed
+        assert found is not None
+        if known.values is not None or not known.labels.classes:
+            why = f" ({'; '.join(known.notes)})" if known.notes else ""
+            raise UsageError(f"refit: the labels give no image a class{why}")
+        names = [*known.labels.classes, None]
+        numbers, classes = grouped((names[number] for number in known.labels.index), numbers=True)
+        labels, images = torch.from_numpy(numbers), copy.copy(found.images)
+        images.labels, images.groups = labels, known.groups
+        found = replace(found, images=images, classes=tuple(classes))
+        held, sample = _held_out(loaded, record, found), torch.from_numpy(known.labels.labelled_as(RANDOM))
+        if len(labels[(labels >= 0) & ~held & ~sample].unique()) < 2:  # there is nothing else to learn from
+            sample = torch.zeros_like(sample)
+        late = cls(record, known, found, labels, held, sample)
         late.taught(labels >= 0)
         return late
+
+    @property
+    def groups(self) -> Tensor | None:
+        """The groups (N,) of the run and of the table."""
+        return self.known.groups
 
     def taught(self, readable: Tensor) -> Tensor:
         """Return the rows that the head learns from; `UsageError` unless they have two classes."""
         known = readable & (self.labels >= 0)
-        rows = torch.nonzero(known & ~self.held)[:, 0]
+        rows = torch.nonzero(known & ~self.held & ~self.sample)[:, 0]
         if (classes := len(self.labels[rows].unique())) < 2:
             where = " outside the test part" if (known & self.held).any() else ""
             raise UsageError(
-                f"{self.settings.labels}: refit needs labelled images of two classes, and finds {classes}"
-                f"{where}; label more images"
+                f"refit needs labelled images of two classes, and finds {classes}{where}; label more images"
             )
         return rows
 
@@ -76,67 +87,32 @@ class LateLabels:
         """Write labels, groups and the test part as a table, and return the settings that read it."""
         names = [*(self.found.classes or ()), ""]
         columns = {"id": self.found.images.ids, "label": [names[label] for label in self.labels.tolist()]}
+        if any(asked := self.known.labels.asked.tolist()):
+            columns["asked"] = asked
         if self.held.any():
             columns["split"] = ["test" if held else "" for held in self.held.tolist()]
         if self.groups is not None:
-            columns["group"] = list(map(str, self.groups.tolist()))
+            columns["group"] = _group_names(self.groups, self.known.group_names or [])
         rows = (dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True))
         write_text(file, "".join(json.dumps(row) + "\n" for row in rows))
-        return _without_columns(self.settings).but(labels=str(file))
+        return without_columns(self.record.settings).but(labels=str(file), label_kind="classes")
 
 
-def _with_table(before: DataSettings, changes: Mapping[str, Any]) -> tuple[DataSettings, AllImages]:
-    """Read the new table. It need not have the columns that the run has named for an earlier one."""
-    before = DataSettings(
-        **before.model_dump(exclude={"fit", "image_size", "limit", "rules"})
-    )  # all, and whole
-    if before != _without_columns(before):
-        with suppress(UsageError):
-            settings = with_changes(before, changes)
-            return settings, load_all(settings)
-    settings = with_changes(_without_columns(before), changes)
-    return settings, load_all(settings)
+def _group_names(groups: Tensor, names: Sequence[str | None]) -> list[str]:
+    """Name each group after its first image's. They are numbered if a table would misread these names."""
+    first: dict[int, str] = {}
+    for group, name in zip(groups.tolist(), names, strict=True):
+        if name:
+            first.setdefault(group, name)
+    read_back = {same(name.casefold()) for name in meanings("group", set(first.values())).values() if name}
+    if len(read_back) < len(first):
+        first = {group: str(group) for group in first}
+    return [first.get(group, "") for group in groups.tolist()]
 
 
-def _without_columns(settings: DataSettings) -> DataSettings:
-    named = settings.group_column is not None and settings.group not in GROUP_TAGS
-    return settings.but(image=None, label=None, group=None if named else settings.group)
-
-
-def _earlier_groups(loaded: LoadedRun, before: DataSettings, found: AllImages) -> Tensor | None:
-    """Return the groups (N,) that the images had without the new table."""
-    if not (Run(loaded.folder.path).summary.get("read") or {}).get("groups"):
-        return None
-    try:
-        images = load_all(before).images
-    except ReadFailure:
-        raise
-    except UsageError as error:
-        if found.images.groups is not None:
-            return None
-        raise UsageError(
-            f"refit: the run's groups cannot be read; give the new table a column of groups, or add "
-            f"--set data.group={NONE}. {error}"
-        ) from error
-    if images.groups is None:
-        return None
-    group_of = dict(zip(images.ids, images.groups.tolist(), strict=True))
-    return torch.tensor([group_of.get(name, -1 - row) for row, name in enumerate(found.images.ids)])
-
-
-def _joined(first: Tensor | None, second: Tensor | None) -> Tensor | None:
-    """Return groups (N,) that keep together whatever one of two groupings does."""
-    if first is None or second is None:
-        return second if first is None else first.unique(return_inverse=True)[1]
-    count = len(first)
-    left, right = (groups.unique(return_inverse=True)[1].numpy() for groups in (first, second))
-    links = coo_array((np.ones(count), (left, count + right)), shape=(2 * count, 2 * count))
-    return torch.from_numpy(connected_components(links, directed=False)[1][left]).long()
-
-
-def _held_out(loaded: LoadedRun, settings: DataSettings, found: AllImages, groups: Tensor | None) -> Tensor:
+def _held_out(loaded: LoadedRun, record: Record, found: AllImages) -> Tensor:
     """Return the test images, bool (N,), that the user names or the run has used. None are drawn."""
-    run, kept = Run(loaded.folder.path), Kept.read(loaded.folder.splits)
+    run, kept, groups = Run(loaded.folder.path), Kept.read(loaded.folder.splits), found.images.groups
 
     def were_in(*parts: int) -> set[str]:
         return set() if kept is None else {kept.ids[at] for at in np.flatnonzero(np.isin(kept.split, parts))}
@@ -147,12 +123,8 @@ def _held_out(loaded: LoadedRun, settings: DataSettings, found: AllImages, group
         tested = {row["id"] for row in rows if row.get("split") == "test"}
     elif kept is not None and (run.summary.get("knn") is not None or "test" in kept.given):
         tested = were_in(TEST)
-    where = loaded, settings, found.partition, found.images
+    where = loaded, record.settings, found.images
     held = recognised(tested, *where)
     if groups is not None and held.any():  # a test part that was drawn without these groups may touch all
         held &= ~with_their_groups(recognised(were_in(TRAIN, VAL), *where), groups)
-    if "test" in found.partition.given:
-        held |= torch.from_numpy(found.split == TEST)
-    assert found.images.labels is not None
-    held |= torch.from_numpy(found.split == UNUSED) & (found.images.labels >= 0)  # train lacks their class
-    return with_their_groups(held, groups)
+    return with_their_groups(held | torch.from_numpy(record.test_part()), groups)

@@ -22,6 +22,7 @@ from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import as_it_began, log_read, store_splits, what_was_read
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch, on_first, peers
+from stopgrad.runs.seen_labels import keep_inherited
 from stopgrad.shell import quote
 
 log = logging.getLogger(__name__)
@@ -67,6 +68,7 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
             on_first(fabric, partial(store_splits, folder, inputs.dataset, settings.data))
         if fabric.is_global_zero:
             write_text(folder.config, settings.to_yaml())
+            keep_inherited(folder)
             run_logger(folder)
             log_read(inputs.dataset, show=True)
             for line in (*inputs.notes, *said):

@@ -8,7 +8,7 @@ import math
 import os
 import shutil
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -20,8 +20,11 @@ from torch import Tensor
 
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
+from stopgrad.answers.labels import RANDOM
 from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
+from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.data.sources.splits.splits_file import following
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.embedding.run_lookup import RunLookup
@@ -32,12 +35,15 @@ from stopgrad.evaluation.published import Prepared
 from stopgrad.files import to_json, write_text
 from stopgrad.networks.adapted import Adapted
 from stopgrad.progress import phase
+from stopgrad.record.in_memory import LabelsLike
+from stopgrad.record.places import Places
+from stopgrad.record.record import Record
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, store_splits
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
-from stopgrad.runs.seen_labels import recognised, without_few_labels
+from stopgrad.runs.seen_labels import inherited, keep_inherited, recognised, without_few_labels
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
 from stopgrad.stored.formats import METRICS
 from stopgrad.stored.summary import Figures, Outcome, learned
@@ -69,14 +75,11 @@ def check(folder: RunFolder, out: Path) -> None:
         raise UsageError(f"--out {out}: exists already; choose a new folder")
 
 
-def run(loaded: LoadedRun, data: DataSettings, changes: Mapping[str, Any], out: Path) -> dict[str, Any]:
-    """Write the new run, whole or not at all, and return its summary. ``loaded.encoder`` gets the new head.
-
-    ``data`` are the images as the old run reads them, and ``changes`` to them name the table.
-    """
+def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) -> dict[str, Any]:
+    """Write the new run, whole or not at all, and return its summary. ``loaded.encoder`` gets its head."""
     began = time.time()
     with phase("Reading the labels", kept=False):
-        late = LateLabels.read(loaded, data, changes)
+        late = LateLabels.read(loaded, _record(loaded, data, labels))
     with _whole_run(out) as (folder, scratch):
         run_logger(folder)
         stored = late.save(folder.label_table)
@@ -97,6 +100,15 @@ def run(loaded: LoadedRun, data: DataSettings, changes: Mapping[str, Any], out: 
             summary = _summarise(refit, new, dataset, began) | {"run": str(out)}
             write_text(folder.summary, to_json(summary, indent=2) + "\n")
     return summary
+
+
+def _record(loaded: LoadedRun, data: DataSettings, labels: LabelsLike) -> Record:
+    """Open the labels of all images of a folder, which are read whole."""
+    if (place := folder_of(data)) is None or not place.is_dir():
+        raise UsageError(f"refit: {data.name} is not a folder; name the images with --data FOLDER")
+    whole = DataSettings(**data.model_dump(exclude={"fit", "image_size", "limit", "rules"}))
+    with following(None):
+        return Record.of_run(loaded, whole, labels)
 
 
 @dataclass(frozen=True, eq=False)
@@ -130,10 +142,15 @@ class Refit:
         solved = fit_labels(plain, late.labels[rows], None if late.groups is None else late.groups[rows])
         # a choice of layers by labels cannot be undone
         earlier = old.labelled_ids if _chose_by_labels(old) else ()
-        seen = recognised(earlier, loaded, late.settings, late.found.partition, vectors.part)
+        seen = recognised(earlier, loaded, late.record.settings, vectors.part)
         if solved.about["labels_used"]:
             seen[rows] = True
         return cls(old, late, vectors, solved, undo @ solved.matrix.double(), rows, seen)
+
+    @property
+    def is_flattered(self) -> bool:
+        """Whether the vectors know some of the labels even without the label matrix."""
+        return bool(self.late.known.inherited[self.taught.numpy()].any())
 
     def vectors_of(self, part: Part) -> Tensor:
         """Return the new vectors of images that have an old one."""
@@ -142,10 +159,14 @@ class Refit:
     def annotated(self, dataset: Dataset) -> Dataset:
         """Add what reading has found. Every run has a test part; say if the head has learned from it."""
         assert dataset.partition is not None
-        notes = list(dict.fromkeys([*self.late.found.partition.reading_notes, *dataset.partition.notes]))
+        notes = list(
+            dict.fromkeys(
+                [*self.late.found.partition.reading_notes, *self.late.known.notes, *dataset.partition.notes]
+            )
+        )
         if count := int(self.seen[self.vectors.rows_of(dataset.test)].sum()):
             notes.append(f"the head has seen the labels of {counted(count)} of the test part")
-        lost = self.late.found.partition.rows_without_file
+        lost = self.late.record.rows_without_file()
         partition = replace(dataset.partition, notes=tuple(notes), rows_without_file=lost)
         return replace(dataset, partition=partition, left_out=(*dataset.left_out, *self.vectors.skipped))
 
@@ -157,7 +178,8 @@ class Refit:
             return part.take(torch.nonzero(allowed[self.vectors.rows_of(part)])[:, 0])
 
         probe, val = only(known, dataset.probe), only(known, dataset.val)
-        test = only(known & self.late.held & ~self.seen, dataset.test)
+        unseen = ~self.seen & ~torch.from_numpy(self.late.known.inherited)
+        test = only(known & self.late.held & unseen, dataset.test)
         if dataset.classes is None or not all(map(len, (probe, val, test))):
             return None
         return replace(dataset, probe=probe, val=val, test=test)
@@ -166,10 +188,13 @@ class Refit:
         """Return the entry ``refit`` of the summary's ``adapted``."""
         found = self.solved.about
         scores = {Stretch(one["share"], one["ridge"]): one["score"] for one in found["stretches"]}
+        if self.is_flattered:
+            scores = {}
         return {
             "from": str(self.old.path),
             "labels": len(self.taught),
             "held_out": int((self.late.held & (self.late.labels >= 0)).sum()),
+            "random": int(self.late.sample.sum()),
             "embedded": self.vectors.computed,
             "with_labels": scores.get(Stretch(**found["stretch"])),
             "without_labels": scores.get(NONE),
@@ -182,6 +207,13 @@ class Refit:
             about["held_out"]
         )
         yield f"The head was solved again with {counted(about['labels'], 'label')}{held}."
+        if about["random"]:
+            yield f"It has not seen {counted(about['random'], 'random image')}, on which classify tests it."
+        elif self.late.known.labels.labelled_as(RANDOM)[self.taught.numpy()].any():
+            yield "It has needed the random images too, so classify needs new ones for an accuracy."
+        if self.is_flattered:
+            yield "An earlier run has learned some of these labels, so nothing could be cross-validated."
+            return
         if about["with_labels"] is None:
             yield "All labelled images are in one group, so nothing could be cross-validated."
             return
@@ -227,6 +259,8 @@ def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:
     content["learner"] = new.encoder.state_dict(prefix="encoder.")
     store_splits(folder, dataset, settings.data)
     write_text(folder.config, settings.to_yaml())
+    keep_inherited(folder, inherited(refit.old))
+    refit.late.record.remember_in(Places(folder.path, suffix=""))
     save_checkpoint(folder.checkpoint, content)
     save_label_map(folder, refit.solved.matrix, refit.vectors.part.take(torch.nonzero(refit.seen)[:, 0]).ids)
     save_export(folder, Prepared(new.encoder, new.facts.mean, new.facts.std), settings, dataset.train)

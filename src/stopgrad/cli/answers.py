@@ -51,9 +51,9 @@ def label(
     if suggest is None or out is None:
         raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
     with at_work(quiet):
-        from stopgrad.collection import labelling
+        from stopgrad.collection.suggest import suggest as job
 
-        result = labelling.suggest(run, suggest, out, images, labels=labels, random=random, device=device)
+        result = job(run, suggest, out, images, labels=labels, random=random, device=device)
     lines = [
         f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
         "Fill in its column 'label', and give it to stopgrad classify with --labels.",

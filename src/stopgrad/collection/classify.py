@@ -1,50 +1,45 @@
 """`stopgrad classify`: a class, or a measurement, for every image."""
 
 from collections import Counter
-from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
-import numpy as np
-from numpy.typing import NDArray
-
-from stopgrad.answers import trust
-from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.labels import GIVEN, Labels
-from stopgrad.answers.model import Model
-from stopgrad.answers.regression import fit_values
 from stopgrad.collection.class_maps import draw_scenes
-from stopgrad.collection.images import Collection, Source
-from stopgrad.collection.label_file import columns_of, record_of
-from stopgrad.collection.labelling import Labelling
+from stopgrad.collection.fitting import DOUBTFUL, UNFAMILIAR, Answers, applied, fitted, group_notes
+from stopgrad.collection.images import Collection, Source, data_changes
 from stopgrad.collection.map_folder import MapFolder
-from stopgrad.collection.model_files import FILE, export_onnx, load_model, save_model
+from stopgrad.collection.model_files import FILE, Saved, export_onnx, save_model
+from stopgrad.collection.purpose import Purpose
 from stopgrad.collection.tables import check_result, write_result
-from stopgrad.data.sources.labels.usual_names import counted
-from stopgrad.data.sources.storage import Place, check_writable, local_copy, place_of, resolved
-from stopgrad.errors import UsageError, local_input, local_output, names_checked, require
+from stopgrad.data.sources.settings import NONE
+from stopgrad.data.sources.storage import Place, check_writable, place_of, resolved
+from stopgrad.errors import UsageError, local_input, local_output, require
 from stopgrad.jobs import Data
+from stopgrad.jobs.arguments import job
 from stopgrad.progress import display, phase
-from stopgrad.runs.loading import LoadedRun
+from stopgrad.record.in_memory import LabelsLike, is_in_memory
+from stopgrad.record.known import Known
 from stopgrad.shell import quote
 
-UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
-"""The values of the column ``flag``."""
+
+@dataclass
+class Outcome:
+    """The answers for a collection, and the ``file`` of their model. A new model has ``known`` labels."""
+
+    collection: Collection
+    answers: Answers
+    purpose: Purpose
+    file: Path
+    notes: list[str]
+    known: Known | None = None
+    replaced: Path | None = None
 
 
-class Answers(NamedTuple):
-    """A model, the table that it gives, and the entries of the result. ``is_new``: it was fitted just now."""
-
-    model: Model
-    columns: dict[str, list[Any]]
-    figures: dict[str, Any]
-    is_new: bool = True
-
-
-@names_checked()
+@job()
 def classify(
-    run: str | Path, out: str | Path, data: Data = None, *, labels: str | Path | None = None,
+    run: str | Path, out: str | Path, data: Data = None, *, labels: LabelsLike = None,
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None,
 ) -> dict[str, Any]:  # fmt: skip
@@ -56,57 +51,36 @@ def classify(
         run: a run folder.
         out: the table to write, .csv or .parquet. It may be in a bucket.
         data: a folder; by default the run's images.
-        labels: a table of labels. By default they come from subfolders, and from `stopgrad label`.
+        labels: a table's path, a DataFrame, a mapping from ids to labels, or an array with a label or None
+            for each image. By default they come from subfolders, and from `stopgrad label`.
         classifier: a saved classifier to apply, or the run that holds it. Subfolders are then no labels.
         onnx: a file for the encoder and the classifier together.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
-        tile: cut the images into tiles of this size, or not at all with 0; by default as the run did.
+        tile: cut the images into tiles of this size, or not at all with 0; by default as for the saved
+            classifier, or as the run did.
 
     Returns:
         The ``classes`` with their shares, the ``accuracy`` on the random sample (None with too few labels),
         a ``verdict`` in words, and the numbers of ``unfamiliar`` images and ``doubtful`` labels. With
-        tiles, ``maps`` is the folder that has a picture of each scene's classes.
+        tiles, ``maps`` is the folder that has a picture of each scene's classes. ``question`` is the heading
+        of the labels, and ``replaced`` the copy of an earlier classifier.
 
     Raises:
         UsageError: for bad input, such as labels of one class only, or the classifier of another encoder.
     """
     _check(path := place_of(out), labels, classifier, onnx)
-    table = _own_table(labels, data)
-    changes = {"labels": labels}
-    if table is not None and record_of(table).exists():  # the page names classes, even if it calls one 0.5
-        changes = {}
+    changes = data_changes(data, tile=tile)
     with display(not quiet):
-        source = Source.find(run, data, device, tile=tile, **changes)
-        map_folder = MapFolder(path)
-        if source.settings.tile:
-            map_folder.check()
-        saved = Path(classifier or source.loaded.folder.path)
-        saved, notes = saved / FILE if saved.is_dir() else saved, list[str]()
-        if classifier is not None or not (labels not in (None, "none") or _has_labels(source)):
-            if classifier is None and not saved.exists():
-                raise _no_labels(source)
-            model = load_model(saved, source.loaded)
-            answers = _applied(model, collection := source.embedded())
+        if classifier is None:
+            outcome = _from_labels(run, changes, changes.pop("labels", labels), device, path)
         else:
-            collection = source.embedded()
-            if changes and collection.measurements is not None:
-                answers = _values(collection, collection.measurements)
-            else:
-                answers = _classes(collection, _labels(collection, table, labels is None, notes))
-        notes += write_result(path, {"id": collection.ids, **collection.positions, **answers.columns})
+            outcome = _from_saved(Path(classifier), run, changes, device, path)
+        collection, answers = outcome.collection, outcome.answers
         if answers.is_new:
-            if labels is None and not source.own and saved.exists():  # its subfolders may be plates or days
-                notes.append(
-                    f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
-                )
-                saved = saved.with_stem(saved.stem + source.suffix)
-            notes += _set_aside(saved, answers.model, source.loaded)
-            save_model(answers.model, saved, source.loaded)
-        classes = answers.model.classes
-        pictures = draw_scenes(collection, answers.columns["class" if classes else "value"], classes)
-        maps = map_folder.replace(pictures)
-        notes += [*map_folder.notes, *_group_notes(collection, answers, has_scenes=bool(maps))]
+            _keep(outcome)
+        outcome.notes += write_result(path, {"id": collection.ids, **collection.positions, **answers.columns})
+        maps = _draw_maps(outcome, MapFolder(path))
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))
@@ -114,7 +88,9 @@ def classify(
     return {
         **about,
         "out": str(path),
-        "classifier": str(saved),
+        "classifier": str(outcome.file),
+        "question": outcome.purpose.question or None,
+        "replaced": outcome.replaced and str(outcome.replaced),
         "onnx": onnx and str(onnx),
         "maps": maps,
         "fitted": answers.is_new,
@@ -123,17 +99,17 @@ def classify(
         **answers.figures,
         "unfamiliar": flags[UNFAMILIAR],
         "doubtful": flags[DOUBTFUL],
-        "notes": list(dict.fromkeys([*about["notes"], *notes])),
+        "notes": list(dict.fromkeys([*about["notes"], *outcome.notes])),
     }
 
 
-def _check(out: Place, labels: str | Path | None, classifier: object, onnx: str | Path | None) -> None:
+def _check(out: Place, labels: LabelsLike, classifier: object, onnx: str | Path | None) -> None:
     local_input(classifier)
     local_output(onnx, "--onnx")
     check_result(out)
     if labels is not None and classifier is not None:
         raise UsageError("--labels makes a new classifier, and --classifier applies an old one; remove one")
-    if labels is not None and resolved(out) == resolved(place_of(labels)):
+    if isinstance(labels, str | Path) and resolved(out) == resolved(place_of(labels)):
         raise UsageError(f"--out {out}: this is your table of labels; choose another name")
     if onnx is not None:
         require("onnx", "onnx")
@@ -142,138 +118,91 @@ def _check(out: Place, labels: str | Path | None, classifier: object, onnx: str 
         check_writable(Path(onnx))
 
 
-def _own_table(labels: str | Path | None, data: Data) -> Path | None:
-    """Return the table of labels, if it says how they were asked for."""
-    if labels is None or (isinstance(data, Mapping) and data.get("label", "label") != "label"):
-        return None
-    table = local_copy(place_of(labels))
-    return table if "asked" in columns_of(table) else None
-
-
-def _has_labels(source: Source) -> bool:
-    partition = source.images.partition
-    measured = partition is not None and partition.measurements is not None
-    return bool(source.images.classes) or measured or source.page_table is not None
-
-
-def _no_labels(source: Source) -> UsageError:
-    return UsageError(
-        f"classify: no image of {source.settings.name} has a label; sort some into subfolders of two or more "
-        f"classes, add --labels FILE, or run: stopgrad label {quote(str(source.run))}"
-    )
-
-
-def _labels(collection: Collection, table: Path | None, by_default: bool, notes: list[str]) -> Labels:
-    """Return the labels to learn from, and add to ``notes``."""
-    source = collection.source
-    page = source.page_table
-    if table is None and page is not None and (by_default or _extends(collection, page)):
-        table = page
-        notes.append(f"with the labels of the page, in {page}")
-    elif page is not None and not (table and table.samefile(page)):
-        notes.append(f"the labels of the page, in {page}, were not used")
-    if table is None:
-        return Labels.of(collection.given, len(collection.ids))
-    work = Labelling(
-        collection, table, collection.given if table is page and page == source.default_table else {}
-    )
-    notes += work.notes(labels := work.labels())
-    if lost := len(work.file.lost()):
+def _from_labels(
+    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, out: Place
+) -> Outcome:
+    """Fit a new model. Images without any label get the run's saved one."""
+    source, record = Source.labelled(run, data, labels, device)
+    known, file = record.read(), source.loaded.folder.path / FILE
+    notes = list(known.notes)
+    if not known.labels.classes:
+        if is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
+            raise _no_labels(source, notes)
+        outcome = _from_saved(file, run, data, device, out, source)
+        outcome.notes += notes
+        return outcome
+    if any(resolved(out) == resolved(table) for table in record.tables):
+        raise UsageError(f"--out {out}: this is your table of labels; choose another name")
+    purpose = Purpose.of(source, known)
+    collection = _embedded(source, out)
+    known = known.take(collection.rows)
+    if labels is None and not source.own and file.exists():  # its subfolders may be plates or days
         notes.append(
-            f"{work.file.path} lacks {counted(lost, 'label')} of the page; stopgrad label restores them"
+            f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
         )
-    return labels
+        file = file.with_stem(file.stem + source.suffix)
+    return Outcome(collection, fitted(collection, known), purpose, file, notes, known)
 
 
-def _extends(collection: Collection, page: Path) -> bool:
-    """Whether the page's table began as a copy of the labels that are given now."""
-    entries = Labelling(collection, page, {}).file.read().entries
-    copied = {row: entry for row, entry in entries.items() if entry.label and entry.asked == GIVEN}
-    return bool(copied) and copied.items() <= collection.given.items()
+def _from_saved(
+    file: Path, run: str | Path, data: dict[str, Any], device: str, out: Place,
+    source: Source | None = None,
+) -> Outcome:  # fmt: skip
+    """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these."""
+    file, notes = file / FILE if file.is_dir() else file, list[str]()
+    saved = Saved.read(file)
+    purpose, data = saved.purpose, saved.purpose.cut(data, notes)
+    if source is None or any(
+        getattr(source.settings, key) != value for key, value in purpose.cutting.items()
+    ):
+        source = Source.unlabelled(run, data, device)
+    saved.check_encoder(file, source.loaded)
+    if bands := purpose.bands(source, "bands" in data, notes):
+        source = Source.unlabelled(run, {**data, "bands": bands}, device)
+    if not saved.model.classes and purpose.question:
+        notes.append(f"the column 'value' predicts '{purpose.question}'")
+    collection = _embedded(source, out)
+    return Outcome(collection, applied(saved.model, collection), purpose, file, notes)
 
 
-def _classes(collection: Collection, labels: Labels) -> Answers:
-    if not labels.classes:
-        raise _no_labels(collection.source)
-    with phase("Classifying", kept=False):
-        fit = fit_classes(collection.space, labels, collection.unseen, collection.part.groups)
-        columns = _columns(fit.model, collection)
-    for row in np.flatnonzero(labels.known):
-        columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
-        columns["confidence"][row] = round(1 - float(fit.against[row]), 4)
-        columns["doubt"][row] = round(float(fit.doubt[row]), 4)
-        doubtful = fit.doubtful[row]
-        columns["flag"][row] = DOUBTFUL if doubtful else None
-        columns["instead"][row] = labels.classes[fit.left_out[row]] if doubtful else None
-    figures = trust.assess(labels, fit.left_out, collection.unseen, fit.by_groups)
-    sizes = Counter(columns["class"])
-    figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
-    return Answers(fit.model, columns, figures)
+def _embedded(source: Source, out: Place) -> Collection:
+    if source.settings.tile:
+        MapFolder(out).check()
+    return source.embedded()
 
 
-def _values(collection: Collection, values: NDArray[np.float64]) -> Answers:
-    model, error = fit_values(collection.space, values, collection.part.groups)
-    columns = _columns(model, collection)
-    columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
-    verdict = "There are too few labels to tell the error."
-    if error is not None:
-        verdict = (
-            f"Each measured image, predicted from the others, is off by {error['mean_absolute']:.3g} on "
-            f"average (R2 {error['r2']:.2f}). This holds for the rest only if they were picked at random."
-        )
-    return Answers(model, columns, {"error": error, "verdict": verdict})
+def _no_labels(source: Source, notes: list[str]) -> UsageError:
+    why = f" ({'; '.join(notes)})" if notes else ""
+    return UsageError(
+        f"classify: no image of {source.settings.name} has a label{why}; sort some into subfolders of two or "
+        f"more classes, add --labels FILE, or run: stopgrad label {quote(str(source.run))}"
+    )
 
 
-def _group_notes(collection: Collection, answers: Answers, has_scenes: bool) -> list[str]:
-    """Say what groups and scenes mean for the figures."""
-    figures, groups, notes = answers.figures, collection.part.groups, []
-    crossed = figures.get("cross_validated") or figures.get("error")
-    if crossed and groups is not None:
-        labelled = [label is not None for label in answers.columns["label"]]
-        if (count := len(np.unique(groups.numpy()[labelled]))) > 1:
-            notes.append(f"cross-validation holds out whole groups, of which {count:,} have labels")
-        else:
-            notes.append("all labels are in one group, so the figures say nothing about other groups")
-    if has_scenes and (crossed or figures.get("accuracy")):
-        notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
-    return notes
-
-
-def _applied(model: Model, collection: Collection) -> Answers:
-    columns = _columns(model, collection)
-    sizes = Counter(columns.get("class", ()))
-    classes = [{"name": name, "labels": 0, "share": None, "images": sizes[name]} for name in model.classes]
-    verdict = "Not measured on these images, since no labels of theirs were used."
-    return Answers(model, columns, {"classes": classes or None, "verdict": verdict}, is_new=False)
-
-
-def _columns(model: Model, collection: Collection) -> dict[str, list[Any]]:
-    """Return the table as if no image had a label."""
-    columns = {name: own.tolist() for name, own in model.predict(collection.vectors).items()}
-    flags = [UNFAMILIAR if strange else None for strange in columns.pop("unfamiliar")]
-    if model.classes:
-        columns["class"] = [model.classes[number] for number in columns["class"]]
-        columns["confidence"] = [round(value, 4) for value in columns["confidence"]]
-    else:
-        columns = {
-            name: [float(f"{value:.7g}") if np.isfinite(value) else None for value in own]
-            for name, own in columns.items()
-        }
-    empty = ("label", "doubt", "instead") if model.classes else ("label",)
-    return {**columns, "flag": flags, **{name: [None] * len(flags) for name in empty}}
-
-
-def _set_aside(path: Path, new: Model, loaded: LoadedRun) -> list[str]:
-    """Keep a saved classifier of more or other labels, and return a note about it."""
-    if not path.exists():
-        return []
+def _keep(outcome: Outcome) -> None:
+    """Save the new model. A note names the copy of the earlier one, unless that only had fewer labels."""
+    model, purpose = outcome.answers.model, outcome.purpose
+    outcome.replaced = save_model(model, purpose, outcome.file, outcome.collection.source.loaded)
+    if outcome.replaced is None:
+        return
+    about = ""
     with suppress(UsageError):
-        old = load_model(path, loaded)
-        alike = bool(old.classes) == bool(new.classes) and set(old.classes) <= set(new.classes)
-        if alike and len(old.support) <= len(new.support):
-            return []
-    number = 1
-    while (kept := path.with_stem(f"{path.stem}-{number}")).exists():
-        number += 1
-    path.rename(kept)
-    return [f"the earlier classifier had more or other labels; it is --classifier {quote(str(kept))}"]
+        old = Saved.read(outcome.replaced)
+        if set(old.model.classes) <= set(model.classes) and purpose.extends(old.purpose):
+            return
+        about = f" for '{old.purpose.question}'" if old.purpose.question else ""
+    outcome.notes.append(
+        f"the earlier classifier{about} is kept as --classifier {quote(str(outcome.replaced))}"
+    )
+
+
+def _draw_maps(outcome: Outcome, map_folder: MapFolder) -> str | None:
+    """Draw the classes of each scene, and return the folder of these pictures."""
+    answers = outcome.answers
+    classes = answers.model.classes
+    pictures = draw_scenes(outcome.collection, answers.columns["class" if classes else "value"], classes)
+    maps = map_folder.replace(pictures)
+    outcome.notes += map_folder.notes
+    if outcome.known is not None:
+        outcome.notes += group_notes(outcome.known, answers, has_scenes=bool(maps))
+    return maps

@@ -1,8 +1,7 @@
 """All images of a folder with their vectors, which the run keeps so that each is computed once."""
 
-import hashlib
-import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -10,23 +9,24 @@ from typing import Any
 
 import numpy as np
 import torch
-from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad import jobs
-from stopgrad.answers.labels import Entry, Ints, Mask
+from stopgrad.answers.labels import Ints
 from stopgrad.answers.space import Space
 from stopgrad.data.sources import DataSettings, Part
-from stopgrad.data.sources.finding.data_names import folder_of, is_own
-from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.finding.folder_index import listed_once
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
 from stopgrad.errors import UsageError
-from stopgrad.files import write_text
+from stopgrad.jobs.arguments import data_settings
 from stopgrad.progress import phase
-from stopgrad.run import Run
+from stopgrad.record.folder import Folder
+from stopgrad.record.in_memory import LabelsLike
+from stopgrad.record.places import are_own, suffix_of
+from stopgrad.record.record import Record
 from stopgrad.runs.loading import LoadedRun, load_run
-from stopgrad.runs.seen_labels import recognised
 
 
 @dataclass(frozen=True, eq=False)
@@ -43,18 +43,32 @@ class Source:
     def find(cls, run: str | Path, data: jobs.Data, device: str, **changes: Any) -> "Source":
         """Find the images ``data``, by default the run's. ``changes`` are defaults for its data settings."""
         loaded = load_run(Path(run), device, "fp32")
-        before = loaded.settings.data
-        asked = {**changes, **(data if isinstance(data, Mapping) else {"name": data})}
-        if asked.get("name") is None and (folder := folder_of(before)) is not None:
-            if not folder.is_dir():
-                raise UsageError(f"{run}: its images are not in {folder}; name their folder with --data")
-            asked |= {"name": before.name, "dir": before.dir}  # named images are read whole
         with phase("Finding the images", kept=False):
-            settings, images = jobs.all_images(loaded, {k: v for k, v in asked.items() if v is not None})
+            settings, images = jobs.all_images(loaded, _named(loaded, data_changes(data, **changes)))
         if images.partition is not None:
             images = replace(images, notes=images.partition.reading_notes)
-        own = settings.tile == before.tile and is_own(before, Kept.read(loaded.folder.splits), settings)
-        return cls(Path(run), loaded, settings, images, own)
+        return cls(Path(run), loaded, settings, images, are_own(loaded, settings))
+
+    @classmethod
+    def labelled(
+        cls, run: str | Path, data: jobs.Data, labels: LabelsLike, device: str, tile: int | None = None,
+        writing: bool = False,
+    ) -> tuple["Source", Record]:  # fmt: skip
+        """Do `find`, and open the record of the images' labels. No table has shaped ``images`` here."""
+        loaded = load_run(Path(run), device, "fp32")
+        changes = data_changes(data, tile=tile)
+        labels = changes.pop("labels", labels)
+        with _finding(loaded, changes) as settings:
+            record = Record.of_run(loaded, settings, labels, writing)
+        return cls(Path(run), loaded, record.settings, record.images, record.own), record
+
+    @classmethod
+    def unlabelled(cls, run: str | Path, data: jobs.Data, device: str) -> "Source":
+        """Do `find` without the run's table, which may be gone or about earlier images."""
+        loaded = load_run(Path(run), device, "fp32")
+        with _finding(loaded, data_changes(data)) as settings:
+            images = Folder.find(settings, has_table=False).images
+        return cls(Path(run), loaded, settings, images, are_own(loaded, settings))
 
     def with_run(self, run: Path) -> "Source":
         """Return the same images for a run that reads them in the same way."""
@@ -63,30 +77,7 @@ class Source:
     @property
     def suffix(self) -> str:
         """What the run's files for these images have in their names, since folders often share file names."""
-        data = self.settings
-        place = str(folder_of(data) or (data.name, data.dir, data.subset, data.split))
-        place += f" in tiles of {data.tile}" if data.tile else ""
-        return "" if self.own else f"-{hashlib.sha256(os.fsencode(place)).hexdigest()[:8]}"
-
-    @property
-    def default_table(self) -> Path:
-        """Where the page saves labels if the user names no file."""
-        return self.loaded.folder.path / f"labels{self.suffix}.csv"
-
-    @property
-    def page_table(self) -> Path | None:
-        """The table in which the page has last saved labels of these images, if it still exists."""
-        pointer = self.default_table.with_suffix(".path")
-        table = (
-            pointer.parent / pointer.read_text(encoding="utf-8") if pointer.is_file() else self.default_table
-        )
-        return table if table.is_file() else None
-
-    def remember(self, table: Path) -> None:
-        """Make a table the `page_table`."""
-        name = table.name if table == self.default_table else str(table.resolve())
-        if self.page_table != self.default_table.parent / name:
-            write_text(self.default_table.with_suffix(".path"), name)
+        return suffix_of(self.settings, self.own)
 
     def embedded(self) -> "Collection":
         """Compute the vectors that are missing; `UsageError` if no image can be read."""
@@ -102,6 +93,36 @@ class Source:
         if len(rows) < len(self.images.part):
             raise UsageError(f"{self.settings.name}: several images have one name; save them in a folder")
         return Collection(self, ids, vectors, np.array([rows[name] for name in ids]), counts)
+
+
+def data_changes(data: jobs.Data, **defaults: Any) -> dict[str, Any]:
+    """Return the data settings that a user has given."""
+    asked = {**defaults, **(data if isinstance(data, Mapping) else {"name": data})}
+    return {name: value for name, value in asked.items() if value is not None}
+
+
+@contextmanager
+def _finding(loaded: LoadedRun, changes: dict[str, Any]) -> Iterator[DataSettings]:
+    """Context in which images are found with the settings that it gives."""
+    changes = _named(loaded, changes)
+    with (
+        phase("Finding the images", kept=False),
+        listed_once(),
+        data_settings(loaded, changes, None, None) as settings,
+    ):
+        yield settings
+
+
+def _named(loaded: LoadedRun, changes: dict[str, Any]) -> dict[str, Any]:
+    """Name the run's folder if no other is named, since named images are read whole."""
+    before = loaded.settings.data
+    if "name" in changes or (folder := folder_of(before)) is None:
+        return changes
+    if not folder.is_dir():
+        raise UsageError(
+            f"{loaded.folder.path}: its images are not in {folder}; name their folder with --data"
+        )
+    return data_changes({**changes, "name": before.name, "dir": before.dir})
 
 
 @dataclass(frozen=True, eq=False)
@@ -134,33 +155,6 @@ class Collection:
         """The vectors with their neighbours."""
         with phase("Finding neighbours", kept=False):
             return Space(self.vectors)
-
-    @cached_property
-    def unseen(self) -> Mask:
-        """The images whose labels have not shaped the encoder. In doubt, an image counts as seen."""
-        loaded = self.source.loaded
-        if loaded.settings.method == "supervised":
-            return np.zeros(len(self.ids), bool)
-        seen = Run(loaded.folder.path).labelled_ids
-        return ~recognised(
-            seen, loaded, self.source.settings, self.source.images.partition, self.part
-        ).numpy()
-
-    @property
-    def given(self) -> dict[int, Entry]:
-        """The labels of subfolders, or of the table in the settings."""
-        classes, labels = self.source.images.classes, self.part.labels
-        if classes is None or labels is None:
-            return {}
-        return {row: Entry(classes[own]) for row, own in enumerate(labels.tolist()) if own >= 0}
-
-    @property
-    def measurements(self) -> NDArray[np.float64] | None:
-        """The values (N,) or NaN, if the table has these instead of classes."""
-        partition = self.source.images.partition
-        if partition is None or partition.measurements is None:
-            return None
-        return np.asarray(partition.measurements[partition.split >= 0][self.rows])
 
     def described(self) -> dict[str, Any]:
         """Return what the results of all commands say about the images."""

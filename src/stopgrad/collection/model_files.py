@@ -4,9 +4,10 @@ import hashlib
 import io
 import json
 from contextlib import redirect_stdout
+from dataclasses import asdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -16,6 +17,7 @@ from safetensors.torch import save
 from stopgrad import jobs
 from stopgrad.answers.model import Model
 from stopgrad.collection.images import Collection
+from stopgrad.collection.purpose import Purpose
 from stopgrad.errors import UsageError, first_line, require
 from stopgrad.files import whole_file
 from stopgrad.runs.loading import LoadedRun
@@ -26,34 +28,65 @@ CHECKED = 64
 """Number of vectors on which an export is checked."""
 
 
-def save_model(model: Model, path: Path, loaded: LoadedRun) -> None:
-    """Write a model, with a hash of the encoder whose vectors it takes."""
+class Saved(NamedTuple):
+    """A stored model, what it was made for, a hash of the encoder whose vectors it takes, and its run."""
+
+    model: Model
+    purpose: Purpose
+    encoder: str
+    run: str
+
+    @classmethod
+    def read(cls, path: Path) -> "Saved":
+        """Read a file; `UsageError` if it is missing or damaged."""
+        if not path.is_file():
+            raise UsageError(f"{path}: no such classifier; stopgrad classify saves one when it has labels")
+        try:
+            with safe_open(path, "pt") as file:
+                about = json.loads(file.metadata()["stopgrad"])
+                CLASSIFIER.check(about[KEY], path)
+                model = Model(
+                    about["classes"], **{name: file.get_tensor(name).clone() for name in Model.TENSORS}
+                )
+            return cls(model, Purpose(**about.get("purpose", {})), about["encoder"], about["run"])
+        except UsageError:
+            raise
+        except (SafetensorError, KeyError, TypeError, ValueError) as error:
+            raise UsageError(
+                f"{path}: not a classifier of stopgrad, or damaged ({first_line(error)})"
+            ) from error
+
+    def check_encoder(self, path: Path, loaded: LoadedRun) -> None:
+        """Raise `UsageError` if the model of the file ``path`` belongs to another encoder."""
+        if self.encoder != _digest(loaded):
+            raise UsageError(
+                f"{path}: this classifier was made for another encoder ({self.run}); use that run, or make a "
+                "new one with --labels"
+            )
+
+
+def save_model(model: Model, purpose: Purpose, path: Path, loaded: LoadedRun) -> Path | None:
+    """Write a model. Return the copy of another one that it has replaced."""
     about = {"classes": model.classes, "encoder": _digest(loaded), "run": str(loaded.folder.path)}
+    about = CLASSIFIER.stamped({**about, "purpose": asdict(purpose)})
     tensors = {name: tensor.contiguous().clone() for name, tensor in model.state_dict().items()}
+    content = save(tensors, {"stopgrad": json.dumps(about)})
+    kept = _copy_of(path) if path.exists() and path.read_bytes() != content else None
     with whole_file(path) as temporary:
-        temporary.write_bytes(save(tensors, {"stopgrad": json.dumps(CLASSIFIER.stamped(about))}))
+        temporary.write_bytes(content)
+    return kept
 
 
-def load_model(path: Path, loaded: LoadedRun) -> Model:
-    """Read a model; `UsageError` if it is missing, damaged, or belongs to another encoder."""
-    if not path.is_file():
-        raise UsageError(f"{path}: no such classifier; stopgrad classify saves one when it has labels")
-    try:
-        with safe_open(path, "pt") as file:
-            about = json.loads(file.metadata()["stopgrad"])
-            CLASSIFIER.check(about[KEY], path)
-            model = Model(about["classes"], **{name: file.get_tensor(name).clone() for name in Model.TENSORS})
-        encoder, run = about["encoder"], about["run"]
-    except UsageError:
-        raise
-    except (SafetensorError, KeyError, TypeError, ValueError) as error:
-        raise UsageError(f"{path}: not a classifier of stopgrad, or damaged ({first_line(error)})") from error
-    if encoder != _digest(loaded):
-        raise UsageError(
-            f"{path}: this classifier was made for another encoder ({run}); use that run, or make a new one "
-            "with --labels"
-        )
-    return model
+def _copy_of(path: Path) -> Path:
+    """Return a numbered file with the same content. It is written if there is none."""
+    content, number = path.read_bytes(), 1
+    while (kept := path.with_stem(f"{path.stem}-{number}")).exists():
+        if kept.stat().st_size == len(content) and kept.read_bytes() == content:
+            return kept
+        number += 1
+    with whole_file(kept) as temporary:
+        temporary.write_bytes(content)
+    return kept
 
 
 def export_onnx(model: Model, collection: Collection, path: Path) -> None:

@@ -1,36 +1,15 @@
 """Write tables whose text stays text in a spreadsheet."""
 
-import csv
 import hashlib
 import io
-import re
-from collections.abc import Iterable, Mapping, Sequence
+import os
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from stopgrad.data.sources.storage import Place, back_up, check_writable, open_raw, stamp_of, whole_output
 from stopgrad.errors import UsageError, local_output, require
-from stopgrad.files import whole_file, write_text
-
-
-def as_text(cell: str) -> str:
-    """Put an apostrophe before what a spreadsheet would take for a formula. ``--labels`` removes it again.
-
-    >>> as_text("=1+1"), as_text("cat")
-    ("'=1+1", 'cat')
-    """
-    return f"'{cell}" if re.match(r"\s*'*[=+\-@]", cell) else cell
-
-
-def write_rows(path: Path, rows: Iterable[Sequence[object]], separator: str = ",") -> None:
-    """Write cells as they are, whole or not at all."""
-    write_text(path, _csv(rows, separator))
-
-
-def _csv(rows: Iterable[Sequence[object]], separator: str = ",") -> str:
-    """Return the text of a table. Excel needs a byte order mark for text beyond ASCII."""
-    csv.writer(stream := io.StringIO(), delimiter=separator, lineterminator="\n").writerows(rows)
-    text = stream.getvalue()
-    return text if text.isascii() else f"\ufeff{text}"
+from stopgrad.files import whole_file
+from stopgrad.record.sheet import as_text, csv_text
 
 
 def check_table(out: str | Path, suffixes: Sequence[str] = (".csv", ".parquet")) -> Path:
@@ -47,6 +26,11 @@ def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet")) ->
     if path.suffix.lower() == ".parquet":
         require("pyarrow", "data")
     check_writable(path)
+    if isinstance(path, Path) and path.is_file() and os.access(path, os.W_OK):
+        try:
+            path.open("rb+").close()  # on Windows, Excel locks the files that it shows
+        except PermissionError as error:
+            raise UsageError(f"--out {path}: cannot be replaced; is it open in a spreadsheet?") from error
 
 
 def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[str]:
@@ -80,4 +64,4 @@ def _write_columns(path: Path, columns: Mapping[str, Sequence[object]]) -> None:
             require("pyarrow.parquet", "data").write_table(require("pyarrow", "data").table(columns), file)
         return
     cells = [[as_text(cell) if isinstance(cell, str) else cell for cell in own] for own in columns.values()]
-    path.write_bytes(_csv([list(columns), *zip(*cells, strict=True)]).encode("utf-8", "backslashreplace"))
+    path.write_bytes(csv_text([list(columns), *zip(*cells, strict=True)]).encode("utf-8", "backslashreplace"))

@@ -13,13 +13,13 @@ from starlette.concurrency import run_in_threadpool
 
 from stopgrad.answers import choice
 from stopgrad.answers.labels import RESERVED, Entry
-from stopgrad.collection.label_file import Conflict
 from stopgrad.collection.labelling import Labelling
 from stopgrad.collection.similar import groups_of, matches, vector_of
 from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.errors import UsageError
+from stopgrad.record.table import Conflict
 from stopgrad.shell import quote
 
 GRID = 24
@@ -51,7 +51,7 @@ class LabelPage:
         self.work, self._slow = work, Lock()
         self._groups: list[dict[str, Any]] | None = None
         data = work.collection.source.settings
-        where = f"{folder_of(data) or data.name}\0{work.file.path.resolve()}"
+        where = f"{folder_of(data) or data.name}\0{work.record.path.resolve()}"
         self._table = hashlib.sha256(os.fsencode(where)).hexdigest()
 
     def router(self) -> APIRouter:
@@ -71,18 +71,18 @@ class LabelPage:
         words = ["stopgrad", "classify", source.run]
         if source.settings.name != source.loaded.settings.data.name:
             words += ["--data", source.settings.name]
-        if work.file.path.exists() or not work.given:
-            words += ["--labels", work.file.path]
+        if work.record.path.exists() or not labels.classes:
+            words += ["--labels", work.record.path]
         return {
             **work.assess(labels),
             "run": str(source.run),
-            "file": str(work.file.path),
+            "file": str(work.record.path),
             "table": self._table,
             "images": len(labels.index),
             "labelled": int(labels.known.sum()),
             "bands": work.collection.part.channels,
             "adapted": work.can_refit,
-            "lost": len(work.file.lost()),
+            "lost": len(work.record.lost()),
             "notes": work.notes(labels),
             "command": " ".join(quote(str(word)) for word in (*words, "--out", "classes.csv")),
         }
@@ -118,9 +118,9 @@ class LabelPage:
     def lost(self, restore: bool) -> None:
         """Write confirmed labels that the file has lost into it again, or forget them."""
         if restore:
-            self.work.file.restore_lost()
+            self.work.record.restore_lost()
         else:
-            self.work.file.forget_lost()
+            self.work.record.forget_lost()
 
     def image(
         self, id: str, side: Annotated[int, Query(ge=16, le=4096)] = 192, band: int = 0, stretch: bool = False

@@ -58,7 +58,11 @@ def label(
                 from stopgrad.explorer.labelling import LabelPage
             page = LabelPage(work := Labelling.open(run, data, labels, device))
             page.next()  # finds the neighbours while the terminal can show the progress
-        about = {**work.collection.described(), "address": _address(listener), "labels": str(work.file.path)}
+        about = {
+            **work.collection.described(),
+            "address": _address(listener),
+            "labels": str(work.record.path),
+        }
         line = (
             f"label at {about['address']} (Ctrl-C to stop); each label is saved at once in {about['labels']}"
         )

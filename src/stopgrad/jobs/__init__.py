@@ -31,6 +31,7 @@ from stopgrad.jobs.vectors import all_images as all_images
 from stopgrad.jobs.vectors import embed, probe
 from stopgrad.networks._given import MODULE
 from stopgrad.progress import display, phase
+from stopgrad.record.in_memory import LabelsLike
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.resize import Fit
 from stopgrad.run import Run, RunFolder
@@ -256,7 +257,7 @@ def pretrain(
 @job()
 def refit(
     run: str | Path,
-    labels: str | Path,
+    labels: LabelsLike,
     out: str | Path,
     data: Data = None,
     *,
@@ -265,12 +266,13 @@ def refit(
 ) -> dict[str, Any]:
     """Improve the head of an adapted run with labels, and write the result as a new run.
 
-    Only labelled images of which the run has no vector are embedded. All labels are used, except those of a
-    test part that the run has measured with, or that the table or the folder names.
+    Only labelled images of which the run has no vector are embedded. All labels are used, except those of the
+    random sample, and of a test part that the run has measured with, or that the table or the folder
+    names.
 
     Args:
         run: a run of `adapt` or `refit`. It is not changed.
-        labels: a table of labels, as for `adapt`. It replaces any that the run has used.
+        labels: a table, an array, a mapping or a DataFrame, as for `classify`. They replace the run's.
         out: folder of the new run.
         data: the folder of the images, or a mapping with fields of `DataSettings`; by default the run's.
         device: "auto", "cpu", "cuda" or "mps".
@@ -285,12 +287,10 @@ def refit(
     """
     local_output(out)
     refitting.check(old := RunFolder.existing(Path(run)), Path(out))
-    changes = changes_of({"data": data, "labels": labels}, {}).get("data", {})
-    place = {key: changes.pop(key) for key in ("name", "dir") if key in changes}
     with display(not quiet), listed_once():
         loaded = load_run(old.path, device, "fp32")
-        with data_settings(loaded, place, None, None) as settings:
-            summary = refitting.run(loaded, settings, changes, Path(out))
+        with data_settings(loaded, data, None, None) as settings:
+            summary = refitting.run(loaded, settings, labels, Path(out))
         with phase("Writing the report"):
             _write_report(RunFolder(Path(out)))
     return Summary(summary)

@@ -39,7 +39,7 @@ from stopgrad.resize import Fit
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data
 from stopgrad.runs.loading import load_run
-from stopgrad.runs.seen_labels import recognised
+from stopgrad.runs.seen_labels import seen_images
 
 IMAGES = 1000
 """Maximum number of images that runs are compared on."""
@@ -217,7 +217,7 @@ def _of_runs(
             run = Run(loaded.folder.path)
             diagnosis = run.diagnosis if path.is_dir() else run.diagnosis_at(loaded.step)
             verdict = None if diagnosis is None else diagnosis.verdict
-            labelled = recognised(run.labelled_ids, loaded, source, partition, seen)
+            labelled = seen_images(loaded, source, partition, seen)
             found.append(Compared(path, quality, verdict, seen.groups, int(labelled.sum())))
             comparing.advance()
     return found, {"data": str(folder_of(source) or source.name), "count": len(seen), "views": VIEWS}

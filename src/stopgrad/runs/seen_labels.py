@@ -1,49 +1,212 @@
 """Recognise the images whose labels have shaped a run's encoder, so that no accuracy is measured on them."""
 
-from collections.abc import Collection, Mapping
+import json
+import os
+import posixpath
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from functools import cached_property
+from pathlib import Path
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad.data.sources import Dataset, DataSettings, Part
-from stopgrad.data.sources.finding.data_names import is_own
+from stopgrad.data.sources.finding.data_names import folder_of, is_own
+from stopgrad.data.sources.labels._other_folders import may_be_copies
 from stopgrad.data.sources.labels.usual_names import composed
+from stopgrad.data.sources.splits.holdout import TRAIN
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.sources.storage import place_of
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import LINEAR
-from stopgrad.run import Run
+from stopgrad.files import write_text
+from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import LoadedRun
+from stopgrad.stored.formats import KEY, LEARNED
+
+INHERITED = "inherited-labels.json"
+Mask = NDArray[np.bool_]
 
 
-def recognised(
-    ids: Collection[str], loaded: LoadedRun, settings: DataSettings, partition: Partition | None, part: Part
-) -> Tensor:
-    """Return which images of a part, bool (N,), are among the images ``ids`` of a run.
+class Lesson(NamedTuple):
+    """Images whose labels a run has learned: their folder, its tile size, and their checksums by id."""
 
-    ``settings`` and ``partition`` are those of the part. A file that was renamed, or copied to another
-    folder, is recognised by its checksum.
+    data: str
+    tile: int | None
+    checksums: dict[str, int]
+
+
+class Learned:
+    """Which images of a part, read with ``settings``, have shaped a run's encoder with their labels."""
+
+    def __init__(self, loaded: LoadedRun, settings: DataSettings, part: Part) -> None:
+        run = Run(loaded.folder.path)
+        self._search = _Search(loaded, settings, part)
+        self._own, self._earlier = _own_lessons(run), inherited(run)
+        self._is_supervised = loaded.settings.method == "supervised"
+
+    def among(self, labelled: Mask) -> tuple[Mask, Mask]:
+        """Return the learned images, and those of them that the run has from an earlier one.
+
+        The ``labelled`` ones are also checked for having taken the name of another image of the run.
+        """
+        earlier = self._search.find(self._earlier, labelled) | self._is_supervised
+        return earlier | self._search.find(self._own, labelled), earlier
+
+
+def seen_images(loaded: LoadedRun, settings: DataSettings, partition: Partition | None, part: Part) -> Tensor:
+    """Return the images of a part, bool (N,), whose labels an adapted head or an earlier run has learned."""
+    run = Run(loaded.folder.path)
+    lessons = [*(_own_lessons(run) if run.labelled_ids else ()), *inherited(run)]
+    return torch.from_numpy(
+        _Search(loaded, settings, part, partition).find(lessons, np.ones(len(part), bool))
+    )
+
+
+def recognised(ids: Collection[str], loaded: LoadedRun, settings: DataSettings, part: Part) -> Tensor:
+    """Return which images of a part, bool (N,), are among the images ``ids`` of a run."""
+    lessons = [_lesson(Run(loaded.folder.path), ids)] if ids else []
+    return torch.from_numpy(_Search(loaded, settings, part).find(lessons, np.zeros(len(part), bool)))
+
+
+def inherited(run: Run) -> list[Lesson]:
+    """Return what the runs had learned from which this one has started, or which have taught it."""
+    if not (file := run.path / INHERITED).is_file():  # earlier releases wrote none
+        return _of_sources(run.settings, {run.path.resolve()})
+    try:
+        content = json.loads(file.read_bytes())
+        LEARNED.check(content[KEY], file)
+        return [Lesson(**lesson) for lesson in content["lessons"]]
+    except UsageError:
+        raise
+    except (ValueError, KeyError, TypeError) as error:
+        raise UsageError(f"{file}: damaged; delete it to look at the earlier runs again") from error
+
+
+def keep_inherited(folder: RunFolder, lessons: Sequence[Lesson] | None = None) -> None:
+    """Store `inherited` in a run whose settings are written, since the earlier runs may be removed."""
+    if lessons := inherited(Run(folder.path)) if lessons is None else lessons:
+        content = LEARNED.stamped({"lessons": [lesson._asdict() for lesson in lessons]})
+        write_text(folder.path / INHERITED, json.dumps(content))
+
+
+def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]:
+    networks = [*(settings.get("sources") or ()), *map(settings.get, ("encoder", "target", "teacher"))]
+    lessons = []
+    for weights in (network.get("weights") for network in networks if isinstance(network, Mapping)):
+        if not weights or not os.path.exists(weights):
+            continue
+        path = Path(weights).resolve()  # a run, or one of its checkpoints or exports
+        folder = next((one for one in (path, *path.parents[:3]) if RunFolder(one).checkpoint.is_file()), None)
+        if folder is not None and folder not in visited:
+            visited.add(folder)
+            source = Run(folder)
+            lessons += _own_lessons(source)
+            has_file = (folder / INHERITED).is_file()
+            lessons += inherited(source) if has_file else _of_sources(source.settings, visited)
+    return lessons
+
+
+def _own_lessons(run: Run) -> list[Lesson]:
+    ids: Collection[str] = run.labelled_ids
+    if run.settings.get("method") == "supervised" and (kept := Kept.read(run.folder.splits)) is not None:
+        ids = [kept.ids[at] for at in np.flatnonzero(kept.split == TRAIN) if kept.labels[at] is not None]
+    return [_lesson(run, ids)] if ids else []
+
+
+def _lesson(run: Run, ids: Collection[str]) -> Lesson:
+    stated = run.settings["data"]
+    data = DataSettings(**{key: stated[key] for key in ("name", "dir", "tile") if key in stated})
+    checksums = _checksums_of(Kept.read(run.folder.splits))
+    return Lesson(_place(data), data.tile, {name: checksums.get(name, 0) for name in map(composed, ids)})
+
+
+def _place(data: DataSettings) -> str:
+    return str(folder_of(data) or data.name)
+
+
+def _checksums_of(kept: Kept | None) -> dict[str, int]:
+    return {} if kept is None else dict(zip(map(composed, kept.ids), kept.checksums.tolist(), strict=True))
+
+
+class _Search:
+    """Finds the images of lessons in a part: by checksum, or by name if the picture may be the same.
+
+    A part that was loaded into memory needs its ``partition``, which knows the files.
     """
-    if not ids:
-        return torch.zeros(len(part), dtype=torch.bool)
-    kept, wanted = Kept.read(loaded.folder.splits), set(map(composed, ids))
-    own, names = is_own(loaded.settings.data, kept, settings), list(map(composed, part.ids))
-    if own and settings.tile != loaded.settings.data.tile:  # other tiles of the same pixels
-        scenes = set(map(file_of, wanted))
-        return torch.tensor([file_of(name) in scenes for name in names], dtype=torch.bool)
-    found = np.array([own and name in wanted for name in names], bool)
-    if kept is not None and partition is not None:
-        before = dict(zip(map(composed, kept.ids), kept.checksums.tolist(), strict=True))
-        row_of = {composed(partition.store.name(row)): row for row in range(len(partition.store))}
-        new = [at for at, name in enumerate(names) if not (own and name in before)]
-        rows = np.array([row_of[names[at]] for at in new], np.int64)
-        sums = partition.store.checksums(rows, settings.workers)
-        found[new] |= np.isin(sums, [before[name] for name in wanted if before.get(name)])
-    return torch.from_numpy(found)
+
+    def __init__(
+        self, loaded: LoadedRun, settings: DataSettings, part: Part, partition: Partition | None = None
+    ) -> None:
+        self._store = part.store if partition is None else partition.store
+        self._loaded, self._settings, self._part = loaded, settings, part
+        self._read = np.zeros(len(part), bool)
+        self._named: dict[int, Mask] = {}
+
+    def find(self, lessons: Sequence[Lesson], checked: Mask) -> Mask:
+        """Return the images of the lessons. Only the ``checked`` ones and those with new names are read."""
+        found = np.zeros(len(self._part), bool)
+        if not lessons:
+            return found
+        if len(unread := np.flatnonzero((checked | (self._checksums == 0)) & ~self._read)):
+            self._checksums[unread] = self._store.checksums(self._rows[unread], 0)
+            self._read[unread] = True
+        for lesson in lessons:
+            if id(lesson) not in self._named:
+                self._named[id(lesson)] = self._by_name(lesson)
+            found |= self._named[id(lesson)] | np.isin(
+                self._checksums, [*filter(None, lesson.checksums.values())]
+            )
+        return found
+
+    @cached_property
+    def _names(self) -> list[str]:
+        return list(map(composed, self._part.ids))
+
+    @cached_property
+    def _rows(self) -> NDArray[np.int64]:
+        row_of = {self._store.name(row): row for row in range(len(self._store))}
+        return np.array([row_of[name] for name in self._part.ids], np.int64)
+
+    @cached_property
+    def _kept(self) -> Kept | None:
+        return Kept.read(self._loaded.folder.splits)
+
+    @cached_property
+    def _is_own(self) -> bool:
+        return is_own(self._loaded.settings.data, self._kept, self._settings)
+
+    @cached_property
+    def _checksums(self) -> NDArray[np.int64]:
+        known = _checksums_of(self._kept) if self._is_own else {}
+        return np.array([known.get(name, 0) for name in self._names], np.int64)
+
+    def _by_name(self, lesson: Lesson) -> Mask:
+        """Return the images that have the name of a lesson's, unless that is known to be another picture."""
+        places = {_place(self._settings), *([_place(self._loaded.settings.data)] if self._is_own else ())}
+        if lesson.data in places and lesson.tile != self._settings.tile:  # other tiles of the same pixels
+            scenes = set(map(file_of, lesson.checksums))
+            return np.array([file_of(name) in scenes for name in self._names], bool)
+        present = set(self._checksums.tolist()) - {0}
+        unfound = {_stem(name): name for name, value in lesson.checksums.items() if value not in present}
+        named = np.array([_stem(name) in unfound for name in self._names], bool)
+        if lesson.data in places or not named.any():
+            return named
+        if (root := folder_of(self._settings)) is None or lesson.tile or not any(lesson.checksums.values()):
+            return np.zeros_like(named)  # these ids are positions, or checksums are of the pixels themselves
+        pairs = [(self._part.name(at), unfound[_stem(self._names[at])]) for at in np.flatnonzero(named)]
+        return named & may_be_copies(root, place_of(lesson.data), pairs)
+
+
+def _stem(name: str) -> str:
+    """Return an id without the suffix of its file, which changes when that is converted."""
+    return posixpath.splitext(name)[0]
 
 
 def with_their_groups(chosen: Tensor, groups: Tensor | None) -> Tensor:
@@ -57,8 +220,8 @@ def without_seen(loaded: LoadedRun, settings: DataSettings, dataset: Dataset) ->
     Raises:
         UsageError: if no test image is left.
     """
-    ids, test = Run(loaded.folder.path).labelled_ids, dataset.test
-    seen = with_their_groups(recognised(ids, loaded, settings, dataset.partition, test), test.groups)
+    test = dataset.test
+    seen = with_their_groups(seen_images(loaded, settings, dataset.partition, test), test.groups)
     if not seen.any():
         return dataset
     if seen.all():

@@ -17,6 +17,7 @@ from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import uses_channels_last
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, size_facts, store_splits
+from stopgrad.runs.seen_labels import keep_inherited
 from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.training.batch_norm import join_batch_norm
@@ -169,6 +170,7 @@ def _open_folder(session: Session, folder: RunFolder, fresh: bool, note: str) ->
         save_start(session.as_before(None), folder.start)  # a resumed run may get a module with other weights
     store_splits(folder, session.dataset, session.settings.data)
     write_text(folder.config, session.settings.to_yaml())
+    keep_inherited(folder)
     run_logger(folder)
     log_read(session.dataset, show=not fresh)
     if note:

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.sources.decoding.formats.pillow import pillow
 from stopgrad.data.sources.storage import Place, absolute, is_folder, open_file, place_of, resolved, stamp_of
-from stopgrad.errors import FileForbidden, FileGone
+from stopgrad.errors import FileForbidden, FileGone, MissingExtra, ReadFailure
 
 COMPARED = 8
 """Number of images by which two folders are compared."""
@@ -31,8 +31,17 @@ def other_folder(root: Place, leading: Sequence[str], paths: Sequence[str]) -> P
             if resolved(folder) == resolved(root):
                 return None
             if is_folder(folder) and (shared := [path for path in paths if _has(folder, path)]):
-                return None if _are_copies(root, folder, shared) else folder
+                return None if _are_copies([(root / path, folder / path) for path in shared]) else folder
     return None
+
+
+def may_be_copies(root: Place, folder: Place, paths: Sequence[tuple[str, str]]) -> bool:
+    """Whether pairs of ``paths`` below two folders show the same pictures, or ``folder`` cannot tell."""
+    spread = paths[:: max(1, len(paths) // COMPARED)]
+    with suppress(ReadFailure, MissingExtra):
+        if pairs := [(root / ours, folder / theirs) for ours, theirs in spread if _has(folder, theirs)]:
+            return _are_copies(pairs)
+    return True
 
 
 def _possible_places(root: Place, leading: Sequence[str]) -> Iterator[Place]:
@@ -52,12 +61,12 @@ def _has(folder: Place, path: str) -> bool:
         return False
 
 
-def _are_copies(root: Place, folder: Place, paths: Sequence[str]) -> bool:
-    """Whether the files of two folders show the same pictures."""
+def _are_copies(pairs: Sequence[tuple[Place, Place]]) -> bool:
+    """Whether pairs of files show the same pictures."""
     try:
-        if all(_sample(root / path) == _sample(folder / path) for path in paths):
+        if all(_sample(one) == _sample(other) for one, other in pairs):
             return True
-        ours, theirs = (np.stack([_thumbnail(top / path) for path in paths]) for top in (root, folder))
+        ours, theirs = (np.stack(list(map(_thumbnail, files))) for files in zip(*pairs, strict=True))
     except (UnreadableImage, PermissionError, FileNotFoundError, FileGone):
         return False
     correlations = ours @ theirs.T

@@ -1,0 +1,81 @@
+"""What a classifier was made for, and how other images must be read for it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from stopgrad.collection.channels import bands_for, in_use, listed, stored_channels
+from stopgrad.collection.images import Source
+from stopgrad.errors import UsageError
+from stopgrad.record.known import Known
+
+CUTTING = {"tile", "pixel_size"}
+"""The data settings that decide how much of a scene an image shows."""
+
+
+@dataclass(frozen=True)
+class Purpose:
+    """The defaults stand for a classifier of format 1, which did not say.
+
+    Attributes:
+        question: the heading of its labels; "" for subfolders.
+        labels: their number.
+        cutting: the values of `CUTTING`.
+        channels: the names of the bands in use, if the files have any.
+    """
+
+    question: str = ""
+    labels: int | None = None
+    cutting: dict[str, Any] = field(default_factory=dict)
+    channels: list[str] = field(default_factory=list)
+
+    @classmethod
+    def of(cls, source: Source, known: Known) -> "Purpose":
+        """Describe a classifier for these images and labels."""
+        settings = source.settings
+        stored = stored_channels(source.images.part, settings)
+        channels = [] if stored is None else list(in_use(stored, settings))
+        return cls(
+            known.question, int(known.labels.known.sum()), settings.model_dump(include=CUTTING), channels
+        )
+
+    def extends(self, other: "Purpose") -> bool:
+        """Whether it differs from another only in having more labels."""
+        has_more = other.labels is not None and other.labels < (self.labels or 0)
+        return has_more and replace(other, labels=self.labels) == self
+
+    def cut(self, data: Mapping[str, Any], notes: list[str]) -> dict[str, Any]:
+        """Return the user's data settings with the classifier's tiles, unless these name others."""
+        for name, value in self.cutting.items():
+            if name in data and (data[name] or None) != value:
+                made_for = f"data.{name}={value}" if value else f"images without data.{name}"
+                notes.append(f"the classifier was made for {made_for}, and gets data.{name}={data[name]}")
+        if "tile" in data and not data["tile"]:
+            return dict(data)
+        return {
+            **{name: value or 0 for name, value in self.cutting.items() if value or name == "tile"},
+            **data,
+        }
+
+    def bands(self, source: Source, are_chosen: bool, notes: list[str]) -> list[int] | None:
+        """Return other ``data.bands``, if the files need them and the user's have not been chosen.
+
+        Raises:
+            UsageError: if a channel is missing, and others are in the wrong place.
+        """
+        if not self.channels or (stored := stored_channels(source.images.part, source.settings)) is None:
+            return None
+        used = in_use(stored, source.settings)
+        if bands_for(self.channels, stored) == bands_for(used, stored):
+            return None
+        differ = (
+            f"the classifier was made for the channels {listed(self.channels)}, but these are {listed(used)}"
+        )
+        if not are_chosen and (bands := bands_for(self.channels, stored)):
+            notes.append(f"{differ}; they were read with data.bands={','.join(map(str, bands))}")
+            return bands
+        pairs = zip(self.channels, used, strict=False)
+        if not are_chosen and any(wanted != found and wanted in stored for wanted, found in pairs):
+            raise UsageError(f"{differ}; give their order with --set data.bands=...")
+        notes.append(differ)
+        return None

@@ -1,0 +1,74 @@
+"""`stopgrad label --suggest`: ask for labels in a table instead of a page."""
+
+from pathlib import Path
+from typing import Any
+
+from stopgrad import jobs
+from stopgrad.answers import choice
+from stopgrad.answers.labels import CHOSEN, RANDOM
+from stopgrad.collection.images import Source
+from stopgrad.collection.tables import check_table
+from stopgrad.data.sources.settings import NONE
+from stopgrad.data.sources.storage import place_of
+from stopgrad.errors import UsageError
+from stopgrad.jobs.arguments import job
+from stopgrad.progress import display
+from stopgrad.record.in_memory import LabelsLike
+from stopgrad.record.sheet import Sheet
+
+
+@job()
+def suggest(
+    run: str | Path, count: int, out: str | Path, data: jobs.Data = None, *,
+    labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
+) -> dict[str, Any]:  # fmt: skip
+    """Write the images to label next into a table, whose column ``label`` is for you to fill.
+
+    Args:
+        run: a run folder.
+        count: number of images to choose.
+        out: a .csv file. If it has labels already, they are used and kept, and the images are added below.
+            A new file begins with the labels of your earlier table.
+        data: a folder; by default the run's images.
+        labels: the labels so far, as for `classify`. By default those of the table that was last written.
+        random: number of random images to add. From 20 on, `classify` gives the accuracy.
+        device: "auto", "cpu", "cuda" or "mps".
+        quiet: whether to hide the progress.
+
+    Returns:
+        The ids of the ``chosen`` and of the ``random`` images.
+    """
+    path = check_table(out, (".csv",))
+    _check(path, count, random, labels)
+    with display(not quiet):
+        source, record = Source.labelled(run, data, labels, device, writing=True)
+        afresh = labels is None and bool(record.read().labels.known.all())
+        collection = source.embedded()
+        record = record.continued_in(path, keep=not afresh)
+        known = record.read().take(collection.rows)
+        chosen = choice.choose(collection.space, known.labels, known.lots, count)
+    drawn = choice.draw(known.labels, known.lots, random + count - len(chosen))
+    rows = {CHOSEN: collection.rows[chosen].tolist(), RANDOM: collection.rows[drawn].tolist()}
+    record.ask({row: asked for asked, picked in rows.items() for row in picked})
+    about = collection.described()
+    notes = [*about["notes"], *known.notes]
+    if afresh and not known.labels.known.all():
+        notes.append("every image has a label already; these were chosen as if none had")
+    if len(chosen) + len(drawn) < count + random:
+        notes.append(f"only {len(chosen)} chosen and {len(drawn)} random images are left")
+    ids = {asked: [record.ids[row] for row in picked] for asked, picked in rows.items()}
+    return {**about, "out": str(path), **ids, "notes": notes}
+
+
+def _check(out: Path, count: int, random: int, labels: LabelsLike) -> None:
+    if min(count, random) < 0 or not count + random:
+        raise UsageError("--suggest: ask for at least one image")
+    try:
+        sheet = Sheet.read(out)
+    except UsageError as error:
+        raise UsageError(f"{out}: {error}") from error
+    if sheet is None:
+        raise UsageError(f"--out {out}: exists, and is no table with 'id' and 'label'; choose another name")
+    is_another_file = isinstance(labels, str | Path) and labels != NONE and Path(labels) != out
+    if is_another_file and not place_of(str(labels)).exists():
+        raise UsageError(f"--labels {labels}: no such file")

@@ -1,0 +1,99 @@
+"""The images of a record, with what subfolders, file headers and ``metadata.csv`` say about them."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from stopgrad.answers.labels import Ints, Mask
+from stopgrad.data.sources import AllImages, DataSettings, load_all
+from stopgrad.data.sources.assemble import grouped
+from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.settings import NONE
+from stopgrad.data.sources.splits.scenes import with_scenes
+from stopgrad.data.sources.tiles.grid import file_of
+from stopgrad.embedding.images import Images
+from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.record.lines import Line
+
+
+@dataclass(frozen=True, eq=False)
+class Folder:
+    """All images. Those of a folder on a disk or in a bucket are also ``listed``."""
+
+    settings: DataSettings
+    images: Images
+    listed: AllImages | None = None
+
+    @classmethod
+    def find(cls, settings: DataSettings, has_table: bool) -> "Folder":
+        """Find the images without the table of the settings. Columns that they name may be another's."""
+        if folder_of(settings) is None:
+            return cls(settings, Images.find(settings, named=True, asked="all"))
+        bare = without_columns(settings).but(labels=NONE)
+        try:
+            listed = load_all(settings if settings.labels is None else bare)
+        except UsageError as error:
+            if isinstance(error, ReadFailure) or settings.labels is not None or not has_table:
+                raise
+            listed = load_all(bare)
+        return cls(settings, replace(Images.of(listed), notes=listed.partition.reading_notes), listed)
+
+    @cached_property
+    def lines(self) -> dict[int, Line]:
+        """The labels or measurements by row."""
+        part, partition, classes = self.images.part, self.images.partition, self.images.classes
+        if partition is not None and partition.measurements is not None:
+            values = enumerate(partition.measurements[self._rows].tolist())
+            return {
+                row: Line("", "", repr(value), value=value) for row, value in values if not np.isnan(value)
+            }
+        if classes is None or part.labels is None:
+            return {}
+        lines = [Line("", "", name) for name in classes]
+        return {row: lines[number] for row, number in enumerate(part.labels.tolist()) if number >= 0}
+
+    @cached_property
+    def groups(self) -> dict[int, str]:
+        """The group by row, without those of `scenes`."""
+        if self.listed is None:
+            numbers = self.images.part.groups
+            return {} if numbers is None else dict(enumerate(map(str, numbers.tolist())))
+        found = self.listed.found
+        if found is None or found.group is None:
+            return {}
+        numbered = enumerate(found.group[self._rows].tolist())
+        groups = {row: found.group_names[number] for row, number in numbered if number >= 0}
+        if not self.settings.tile:
+            return groups
+        return {row: name for row, name in groups.items() if file_of(name) != file_of(self.images.name(row))}
+
+    def test_part(self) -> Mask:
+        """Return the images that the folder itself puts into the test part."""
+        found = None if self.listed is None else self.listed.found
+        return np.isin(self._rows, [] if found is None else found.rows["test"])
+
+    def scenes(self, labels: Ints, groups: Mapping[int, str]) -> dict[int, str]:
+        """Return the scene or block of each tile without a group. Which it is depends on the labels (N,)."""
+        if not self.settings.tile or self.listed is None or (found := self.listed.found) is None:
+            return {}
+        label, group = np.full(len(found.store), -1), np.full(len(found.store), -1)
+        label[self._rows] = labels
+        group[self._rows], names = grouped(map(groups.get, range(len(labels))))
+        found = with_scenes(replace(found, label=label, group=group, group_names=names), self.settings)
+        numbers = [] if found.group is None else found.group[self._rows].tolist()
+        return {row: found.group_names[number] for row, number in enumerate(numbers) if number >= 0}
+
+    @cached_property
+    def _rows(self) -> Ints:
+        """The row of each image in its store."""
+        part = self.images.part
+        return np.fromiter(map(part.row, range(len(part))), np.int64)
+
+
+def without_columns(settings: DataSettings) -> DataSettings:
+    """Return settings that name no column of a table."""
+    named = settings.group_column is not None and settings.group not in GROUP_TAGS
+    return settings.but(image=None, label=None, group=None if named else settings.group)

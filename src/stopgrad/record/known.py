@@ -1,0 +1,75 @@
+"""All that is known about the labels of N images at one moment."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from scipy.sparse import coo_array
+from scipy.sparse.csgraph import connected_components
+from torch import Tensor
+
+from stopgrad.answers.labels import Ints, Labels, Mask
+
+
+@dataclass(frozen=True, eq=False)
+class Known:
+    """The labels, and what decides which figures they can give.
+
+    Attributes:
+        labels: with how each was asked for. Of measurements, each text is a class here.
+        values: (N,), the measurements or NaN; None if the labels are classes.
+        question: the heading of the labels; "" for subfolders.
+        groups: (N,), equal for images that any table or the folder puts together; None without groups.
+        group_names: the name of each image's group, if it has one.
+        lots: (N,), see `lots_of`. An image keeps its lot when it is renamed.
+        later: the images that came after the random sample began.
+        learned: the images whose labels have shaped the encoder.
+        inherited: those of them that the encoder still knows when its label matrix is undone.
+        notes: what a user should know.
+    """
+
+    labels: Labels
+    values: NDArray[np.float64] | None
+    question: str
+    groups: Tensor | None
+    group_names: list[str | None] | None
+    lots: NDArray[np.float64]
+    later: Mask
+    learned: Mask
+    inherited: Mask
+    notes: tuple[str, ...]
+
+    def take(self, rows: Ints) -> "Known":
+        """Return the same for some of the images. Classes that none of them has are left out."""
+        index = self.labels.index[rows]
+        present = np.unique(index[index >= 0])
+        classes = tuple(self.labels.classes[number] for number in present)
+        index = np.where(index >= 0, np.searchsorted(present, index), -1)
+        return replace(
+            self,
+            labels=Labels(classes, index, self.labels.asked[rows]),
+            values=None if self.values is None else self.values[rows],
+            groups=None if self.groups is None else self.groups[torch.from_numpy(rows)],
+            group_names=None if self.group_names is None else [self.group_names[row] for row in rows],
+            lots=self.lots[rows],
+            later=self.later[rows],
+            learned=self.learned[rows],
+            inherited=self.inherited[rows],
+        )
+
+
+def joined(groupings: Sequence[dict[int, str]], count: int) -> Ints:
+    """Return groups (N,) that keep together whatever any of the groupings does.
+
+    >>> joined([{0: "a", 1: "a"}, {1: "x", 3: "x"}], 4).tolist()
+    [0, 0, 1, 0]
+    """
+    rows, firsts = list[int](), list[int]()
+    for grouping in groupings:
+        first: dict[str, int] = {}
+        rows += grouping
+        firsts += [first.setdefault(name, row) for row, name in grouping.items()]
+    links = coo_array((np.ones(len(rows)), (rows, firsts)), shape=(count, count))
+    return np.asarray(connected_components(links, directed=False)[1], np.int64)

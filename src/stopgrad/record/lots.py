@@ -1,0 +1,62 @@
+"""The images among which a table's random sample is drawn, and the lot of each. No image is read for this."""
+
+import zipfile
+from collections import Counter
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad.answers.labels import Mask, lots_of
+from stopgrad.errors import UsageError
+from stopgrad.files import whole_file
+from stopgrad.record.content import Contents
+from stopgrad.stored.formats import check_npz, stamp_npz
+
+FILE = "lots.npz"
+
+
+class Draw(NamedTuple):
+    """The ``lots`` (N,) of the images, and which of them came ``later`` than the first random one."""
+
+    lots: NDArray[np.float64]
+    later: Mask
+
+    @classmethod
+    def read(cls, folder: Path | None, contents: Contents, renamed: bool) -> "Draw":
+        """Read a table's hidden folder. ``renamed`` says that files may have taken each other's names."""
+        names = lots_of(contents.ids)
+        if folder is None or not (file := folder / FILE).is_file():
+            return cls(names, np.zeros(len(names), bool))
+        try:
+            check_npz(file)
+            with np.load(file) as stored:
+                old_names, files, lots, later = (stored[key] for key in ("names", "files", "lots", "later"))
+        except (OSError, KeyError, zipfile.BadZipFile) as error:
+            raise UsageError(f"{file}: damaged; delete it, your labels are in the table") from error
+        earlier = _positions(names, old_names)
+        if renamed or not np.isin(old_names, names).all():
+            by_file = _positions(_files(contents), files)
+            earlier[np.isin(earlier, by_file)] = -1  # the image that had this name is elsewhere
+            earlier = np.where(by_file >= 0, by_file, earlier)
+        return cls(np.where(earlier >= 0, lots[earlier], names), (earlier < 0) | later[earlier])
+
+    def save(self, folder: Path, contents: Contents) -> None:
+        """Write the lots with hashes of the images' names and of their files' identities."""
+        with whole_file(folder / FILE) as temporary:
+            names, files = lots_of(contents.ids), _files(contents)
+            np.savez(temporary, names=names, files=files, lots=self.lots, later=self.later)
+            stamp_npz(temporary)
+
+
+def _files(contents: Contents) -> NDArray[np.float64]:
+    return lots_of([str(contents.status(row).identity) for row in range(len(contents.ids))])
+
+
+def _positions(wanted: Iterable[float], among: NDArray[np.float64]) -> NDArray[np.int64]:
+    """Return where each hash is, or -1 unless it is there exactly once."""
+    counts = Counter(among.tolist())
+    position = {value: at for at, value in enumerate(among.tolist()) if counts[value] == 1}
+    return np.array([position.get(value, -1) for value in wanted], np.int64)
