@@ -8,6 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+from PIL import Image
+from sklearn.datasets import load_digits
 from starlette.testclient import TestClient
 
 from stopgrad import cli
@@ -22,6 +24,11 @@ COMMANDS = {
     "diagnose run": "",
     "diagnose vectors.npz": "",
     "compare": "run",
+    "adapt": "--data images --out adapted --weights patches --set views=1 --set choose_by=rule --quiet",
+    "classify": "adapted --labels labels.csv --out classes.csv",
+    "search": "adapted images/0/0.png",
+    "duplicates": "adapted",
+    "refit": "adapted --labels labels.csv --out refitted",
     "methods": "",
     "methods byol": "",
     "cite": "byol",
@@ -40,7 +47,7 @@ ROUTES = (
     "views views/mode runs runs/run runs/run/outline ledger ledger/tian2021-fig4 compare?run=run&measure=loss"
 )
 # The keys inside these say what a claim compares, and change if it is corrected
-CONTENT = ("arms", "base", "paper_numbers")
+CONTENT = ("arms", "base", "paper_numbers", "seeds_of_arms")
 
 
 def keys(value, path=""):
@@ -55,9 +62,20 @@ def keys(value, path=""):
                 yield from keys(item, f"{path}.{key}")
 
 
+def write_images():
+    """Write 40 zeros and ones into class folders, and a table with 30 of their labels."""
+    digits, rows = load_digits(n_class=2), ["id,label"]
+    for number, label in enumerate(digits.target[:40]):
+        Path(f"images/{label}").mkdir(parents=True, exist_ok=True)
+        Image.fromarray(15 * digits.images[number].astype("uint8")).save(f"images/{label}/{number}.png")
+        rows.append(f"{label}/{number}.png,{label}")
+    Path("labels.csv").write_text("\n".join(rows[:31]), "utf-8")
+
+
 def answers():
     """Run everything in the current folder. What a release does not have gives no answer."""
     Path("flow.yaml").write_text(FLOW, "utf-8")
+    write_images()
     for name, rest in COMMANDS.items():
         line = f"stopgrad {name} {rest} --json".split()
         with patch.object(sys, "argv", line), redirect_stdout(StringIO()) as out, suppress(SystemExit):

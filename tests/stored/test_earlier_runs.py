@@ -26,7 +26,7 @@ from stopgrad.run import Run
 from stopgrad.training.state import TrainState
 
 FIRST, BETWEEN, SECOND, ADAPT = "405c27a0", "6d9ab097", "4063960f", "abf9c3e0"
-THIRD = "abccd364"
+THIRD, FOURTH = "abccd364", "07ae715b"
 RELEASES = (FIRST, SECOND)
 TRAININGS = [
     *((commit, name) for commit in RELEASES for name in ("digits", "memory", "folder", "shrunk")),
@@ -35,9 +35,14 @@ TRAININGS = [
     (SECOND, "taught"),
     (THIRD, "folder"),
     (THIRD, "shrunk"),
+    (FOURTH, "shrunk"),
 ]
-ADAPTED = ("adapted", "chosen", "patches")
-ADAPTATIONS = [(ADAPT, "adapted"), *((THIRD, name) for name in ADAPTED)]
+RELEASED_ADAPTATIONS = [
+    *((THIRD, name) for name in ("adapted", "chosen", "patches")),
+    *((FOURTH, name) for name in ("adapted", "chosen", "fast")),
+]
+ADAPTATIONS = [(ADAPT, "adapted"), *RELEASED_ADAPTATIONS]
+ADAPTED = {name for _, name in ADAPTATIONS}
 RUNS = [*TRAININGS, *ADAPTATIONS]
 MOVED_BY_ROUNDING = ("projector.3.bias", "target.network.1.3.bias", "predictor.layers.1.running_mean")
 """In BYOL, the predictor's batch normalisation cancels the projector's last bias. So its gradient is rounding
@@ -147,9 +152,9 @@ def test_both_comparisons_find_a_lost_optimiser_state(written_by, quick, restore
         assert_same_weights("folder-stopped", "folder")
 
 
-@pytest.mark.parametrize("name", ADAPTED)
-def test_an_adapted_encoder_gives_its_vectors_to_six_digits_in_float64(name, written_by, embedding):
-    written_by(THIRD, name)
+@pytest.mark.parametrize(("commit", "name"), RELEASED_ADAPTATIONS)
+def test_an_adapted_encoder_gives_its_vectors_to_six_digits_in_float64(commit, name, written_by, embedding):
+    written_by(commit, name)
     then = embedding(Path(f"{name}-results/float64.npz"))
     for path in (name, f"{name}/exported"):
         encoder = sg.load_encoder(path).double()
@@ -159,7 +164,7 @@ def test_an_adapted_encoder_gives_its_vectors_to_six_digits_in_float64(name, wri
 
 @pytest.mark.parametrize(
     ("commit", "name", "stop"),
-    [*((*run, "stopped") for run in ADAPTATIONS), *((THIRD, name, "early") for name in ADAPTED)],
+    [*((*run, "stopped") for run in ADAPTATIONS), *((*run, "early") for run in RELEASED_ADAPTATIONS)],
 )
 def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_by, quick, embedding):
     written_by(commit, name, "shrunk/", "vit/")
@@ -169,9 +174,9 @@ def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_
     assert_same(now @ now.T, then @ then.T, name)  # the signs of the modes are arbitrary
 
 
-@pytest.mark.parametrize("name", ["folder", "adapted"])
-def test_a_stopped_embedding_is_completed(name, written_by, embedding):
-    written_by(THIRD, name)
+@pytest.mark.parametrize(("commit", "name"), [(THIRD, "folder"), (THIRD, "adapted"), (FOURTH, "adapted")])
+def test_a_stopped_embedding_is_completed(commit, name, written_by, embedding):
+    written_by(commit, name)
     results = Path(f"{name}-results")
     (piece,) = results.glob(".stopped.npz.stopgrad/*.piece")
     sg.embed(name, results / "stopped.npz", "images", quiet=True)
@@ -224,7 +229,9 @@ def test_an_export_describes_itself_as_starting_weights(commit, written_by):
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-@pytest.mark.parametrize(("commit", "name"), [(SECOND, "folder"), (THIRD, "folder"), (THIRD, "adapted")])
+@pytest.mark.parametrize(
+    ("commit", "name"), [(SECOND, "folder"), (THIRD, "folder"), (THIRD, "adapted"), (FOURTH, "adapted")]
+)
 def test_a_pickled_encoder_gives_its_vectors(commit, name, written_by):
     written_by(commit, name)
     pickled = lzma.decompress(Path(__file__).with_name(f"{commit}.pt.xz").read_bytes())
@@ -255,7 +262,9 @@ def test_a_traced_export_resizes_as_the_first_release(format, written_by, embedd
         assert_same(now[0], vector)
 
 
-@pytest.mark.parametrize(("commit", "name"), [(FIRST, "folder"), (SECOND, "folder"), *ADAPTATIONS[:2]])
+@pytest.mark.parametrize(
+    ("commit", "name"), [(FIRST, "folder"), (SECOND, "folder"), *ADAPTATIONS[:2], (FOURTH, "adapted")]
+)
 def test_probe_diagnose_report_and_explorer(commit, name, written_by, quick, tmp_path):
     written_by(commit, name)
     knn = result(name, "probe.json")["knn"]
