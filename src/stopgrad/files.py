@@ -1,5 +1,6 @@
 """Atomic writing of files (whole or not at all), and JSON."""
 
+import filecmp
 import json
 import math
 import os
@@ -68,6 +69,16 @@ def replace_file(new: Path, old: Path) -> None:
             return os.replace(new, old)
         time.sleep(0.1)
     os.replace(new, old)
+
+
+def link_if_equal(original: Path, copy: Path) -> None:
+    """Replace an equal copy by a hard link, if the file system has links. Either name can then be deleted."""
+    link = new_name(copy.parent, ".link-")
+    with suppress(OSError):
+        if filecmp.cmp(original, copy, shallow=False):
+            os.link(original, link)
+            replace_file(link, copy)
+    link.unlink(missing_ok=True)
 
 
 def write_text(path: Path, text: str) -> None:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 import torch
 from pydantic import ValidationError
 from safetensors import SafetensorError
-from safetensors.torch import load_file
 from torch import Tensor
 
 from stopgrad.data.pictures import pixels_of
@@ -21,6 +20,7 @@ from stopgrad.networks.encoders import (
     build_encoder,
 )
 from stopgrad.resize import PLAIN, Resize, resize_square
+from stopgrad.stored._weights import load_weights
 from stopgrad.stored.exports import export_files, read_description
 
 if TYPE_CHECKING:
@@ -105,7 +105,7 @@ def read_encoder(path: Path) -> PretrainedEncoder:
     with torch.random.fork_rng(devices=[]):  # the random initial weights are replaced below
         encoder = build_encoder(settings, channels, size)
     try:
-        encoder.body.load_state_dict(load_file(weights), strict=True)
+        encoder.body.load_state_dict(load_weights(weights), strict=True)
     except (RuntimeError, SafetensorError, OSError) as error:
         reraise_machine_failure(error)
         raise UsageError(f"{weights}: not the weights of {settings.name} ({first_line(error)})") from error

@@ -17,13 +17,18 @@ from stopgrad.errors import UsageError, first_line, require
 from stopgrad.exports.description import FORMATS, Format
 from stopgrad.exports.encoder import PretrainedEncoder
 from stopgrad.exports.raw_input import RawInput
+from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
     Encoder,
 )
 from stopgrad.resize import Resize, padded
+from stopgrad.stored._weights import without_copies
 
 
 def _write_safetensors(encoder: PretrainedEncoder, path: Path) -> None:
+    if encoder.settings.name.startswith(ADAPTED):  # no other library builds it
+        path.write_bytes(without_copies(encoder.body.state_dict()))
+        return
     # Cloned, because the format refuses tensors that share memory, as tied weights do.
     state = {
         name: tensor.clone(memory_format=torch.contiguous_format)

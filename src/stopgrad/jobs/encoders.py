@@ -14,12 +14,14 @@ from stopgrad.data.sources.finding.data_names import data_name, folder_of
 from stopgrad.data.sources.storage import Place, is_folder
 from stopgrad.errors import ReadFailure, UsageError, local_input, local_output
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
+from stopgrad.files import link_if_equal
 from stopgrad.jobs.arguments import data_settings, job
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display
 from stopgrad.report.answer import student_command
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
 
 
@@ -62,6 +64,8 @@ def export(
     }
     folder = Path(out) if out is not None else loaded.folder.exported
     written = export_encoder(loaded.encoder, folder, format, info, _example_files(loaded, data))
+    if out is None:
+        link_if_equal(weights_file(loaded.folder.checkpoint), written.model)
     return {
         "run": str(run),
         "format": format,

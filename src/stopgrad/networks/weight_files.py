@@ -12,12 +12,12 @@ from typing import Any
 
 import torch
 from safetensors import SafetensorError
-from safetensors.torch import load_file
 from torch import Tensor
 
 from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
 from stopgrad.networks.transformers_weights import as_timm
+from stopgrad.stored._weights import load_weights
 from stopgrad.stored.exports import FIRST_WEIGHTS
 
 FILES = ("model.safetensors", "pytorch_model.bin")
@@ -77,7 +77,7 @@ def _read_shard(path: Path) -> dict[str, Tensor]:
         raise UsageError(f"{path}: the name of a checkpoint must end in {', '.join(SUFFIXES)}")
     if path.suffix.lower() == ".safetensors":
         try:
-            return load_file(path)
+            return load_weights(path)
         except (SafetensorError, OSError) as error:
             reraise_machine_failure(error)
             raise UsageError(f"{path}: not a safetensors file, or damaged ({error})") from None

@@ -17,9 +17,10 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.evaluation.published import Prepared
 from stopgrad.exports import export_encoder, sample_files
-from stopgrad.files import to_json, whole_file, write_text
+from stopgrad.files import link_if_equal, to_json, whole_file, write_text
 from stopgrad.run import RunFolder
 from stopgrad.runs.images import what_was_read
+from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.formats import SUMMARY, stamp_npz
 from stopgrad.stored.summary import Figures, Measures, Outcome, RunSummary
 from stopgrad.version import VERSION
@@ -56,7 +57,8 @@ def save_export(
         "reading": settings.data.reading,
     }
     files = [] if images is None else sample_files(images, folder_of(settings.data) or settings.data.name)
-    export_encoder(result.encoder, folder.exported, "safetensors", info, files)
+    written = export_encoder(result.encoder, folder.exported, "safetensors", info, files)
+    link_if_equal(weights_file(folder.checkpoint), written.model)
 
 
 def write_summary(

@@ -1,5 +1,9 @@
-"""Checkpoints: one file from which a run continues exactly. Loading it never runs code from the file."""
+"""Checkpoints: one file from which a run continues exactly. Loading it never runs code from the file.
 
+That of `stopgrad adapt` has its weights in a second file, which the run's export shares.
+"""
+
+import zlib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Required, TypedDict, cast
@@ -10,6 +14,7 @@ from torch import Tensor, nn
 from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
 from stopgrad.files import whole_file
+from stopgrad.stored._weights import load_weights, without_copies
 from stopgrad.stored.formats import CHECKPOINT, KEY, SETTINGS, Format
 from stopgrad.stored.settings import migrate_settings
 
@@ -40,10 +45,21 @@ class Checkpoint(TypedDict, total=False):
 
 
 _REQUIRED = {"settings": dict, "data": list, "learner": dict, "step": int}
+_BODY = "encoder.body."
+
+
+def weights_file(checkpoint: Path) -> Path:
+    """Return the file with the weights of an adapted run's checkpoint."""
+    return checkpoint.with_name("weights.safetensors")
 
 
 def save_checkpoint(path: Path, content: Mapping[str, Any]) -> None:
     """Write the entries of a `Checkpoint`, completely or not at all."""
+    if content["settings"].get("method") == "adapt":
+        packed = without_copies({key.removeprefix(_BODY): w for key, w in content["learner"].items()})
+        with whole_file(weights_file(path)) as temporary:
+            temporary.write_bytes(packed)
+        content = {**content, "learner": {}, "weights_crc32": zlib.crc32(packed)}
     save_tensors(path, CHECKPOINT, {**content, "settings": SETTINGS.stamped(content["settings"])})
 
 
@@ -58,6 +74,8 @@ def load_checkpoint(path: Path) -> Checkpoint:
         if not isinstance(content.get(name), kind):
             raise UsageError(f"{path}: damaged, or not a checkpoint of stopgrad (it has no {name})")
     content["settings"] = migrate_settings(content["settings"], path)
+    if "weights_crc32" in content:
+        content["learner"] = _weights_beside(path, content.pop("weights_crc32"))
     if version < 4 and "optimizer" in content:  # these entries came without a new version
         content |= _counters(content)
         content["learner"] = _with_initial_network(content["learner"])
@@ -101,6 +119,15 @@ def load_tensors(path: Path, kind: Format) -> tuple[int, dict[str, Any]]:
     if not isinstance(content, dict) or KEY not in content:
         raise UsageError(f"{path}: not a {kind.name} of stopgrad (it has no {KEY})")
     return kind.check(content.pop(KEY), path), content
+
+
+def _weights_beside(checkpoint: Path, checksum: object) -> dict[str, Tensor]:
+    file = weights_file(checkpoint.resolve())
+    if not file.is_file():
+        raise UsageError(f"{checkpoint}: needs {file.name} beside it; copy the whole folder of the run")
+    if zlib.crc32(file.read_bytes()) != checksum:
+        raise UsageError(f"{file}: damaged, or not the weights of {checkpoint.name}; copy the run again")
+    return {_BODY + key: weight for key, weight in load_weights(file).items()}
 
 
 def _counters(content: Mapping[str, Any]) -> dict[str, Any]:

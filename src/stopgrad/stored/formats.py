@@ -44,8 +44,8 @@ class Format(NamedTuple):
 
 
 SETTINGS = Format("settings", 4)
-CHECKPOINT = Format("checkpoint", 5)
-EXPORT = Format("export", 4)
+CHECKPOINT = Format("checkpoint", 6)
+EXPORT = Format("export", 5)
 SUMMARY = Format("summary", 1)
 METRICS = Format("metrics", 1)
 RESCUES = Format("rescues", 1)
