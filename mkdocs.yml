@@ -56,6 +56,7 @@ nav:
   - Start: index.md
   - Guides:
       - guides/data.md
+      - guides/images_in_python.md
       - guides/bands.md
       - guides/scenes.md
       - guides/buckets.md

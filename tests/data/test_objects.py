@@ -185,6 +185,16 @@ def test_one_other_value_gives_another_name_and_key():
         found(names[0])
 
 
+def test_a_run_recognises_a_picture_in_another_kind_of_object(paths):
+    grey = PIXELS[0, ..., 0]
+    store = found(
+        [PIXELS[0], FIRST[0] / 255, paths[0].read_bytes(), grey, Image.fromarray(grey)]
+    ).images.store
+    first, *_, last = sums = store.checksums(np.arange(5), 0).tolist()
+    assert sums == [first] * 3 + [last] * 2
+    assert first != last
+
+
 def test_labels_of_all_kinds(paths):
     table = pd.DataFrame({"path": paths, "label": LABELS}, index=[f"id{i}" for i in range(24)])
     folder = str(paths[0].parents[1])

@@ -134,6 +134,18 @@ def accuracies(run: Run) -> list[tuple[str, float]]:
 
 def next_steps(run: Run) -> list[Step]:
     """Return what to do next, the most useful step first, with the paths of this run."""
+    data, encoder = (str(_part(run.settings, key).get("name")) for key in ("data", "encoder"))
+    needed = ["data=images"] * data.startswith("python:") + ["model=backbone"] * encoder.startswith("module/")
+    if not needed:
+        return _commands(run)
+    hint = (
+        "This run was given Python objects, which commands cannot find. In place of the commands below, call "
+        f"the functions of the same names, such as sg.embed, with {' and '.join(needed)}."
+    )
+    return [Step(hint), *_commands(run)]
+
+
+def _commands(run: Run) -> list[Step]:
     folder = str(run.summary.get("run", run.path)).rstrip("/")
     if run.facts.get("blank") and run.summary:
         return [Step(f"First {LOOK.change}."), *(_using(run, folder) if run.summary.get("exported") else ())]

@@ -5,6 +5,7 @@ import hashlib
 import io
 import os
 import threading
+import zlib
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
@@ -16,7 +17,7 @@ import numpy as np
 import torch
 
 from stopgrad.data.sources.caches.file_checks import Checks, Ints
-from stopgrad.data.sources.decoding.decode import Source, UnreadableImage, read_header
+from stopgrad.data.sources.decoding.decode import Source, UnreadableImage, open_raster, read_header
 from stopgrad.data.sources.decoding.formats.arrays import from_array
 from stopgrad.data.sources.decoding.formats.pillow import from_pillow
 from stopgrad.data.sources.decoding.formats.raster import Raster, Values
@@ -83,7 +84,7 @@ class Objects(Store):
         first = range(min(TRIED, items.count))
         self._usual = axes.common(getattr(self._item(row)[0], "shape", ()) for row in first)
         self.checks, self.labels = Checks.none(items.count), list[Any]()
-        self._digests = np.zeros(items.count, np.int64)
+        self._digests, self._checksums = np.zeros((2, items.count), np.int64)
         self._factors, self._brightest = np.zeros(items.count, np.uint8), 0.0
         with phase("Checking images", items.count, kept=False) as going:
             for row in range(items.count):
@@ -124,8 +125,8 @@ class Objects(Store):
         return b"object %d" % self._digests[row]
 
     def checksums(self, rows: Ints, workers: int | None) -> Ints:
-        """Return the hashes of some images."""
-        return self._digests[rows]
+        """Return the `pixel_checksum` of some images."""
+        return self._checksums[rows]
 
     def for_range(self, given: Range | None) -> "Objects":
         """Return the store for a ``data.range``. Unless that has numbers, 8-bit pixels in floats get 8 bits.
@@ -149,7 +150,9 @@ class Objects(Store):
         self._digests[row] = _digest_of(source)
         self.labels.append(label_of_item(label, self._items.classes))
         try:
-            self.checks.record(row, read_header(source))
+            with open_raster(source) as raster:
+                self.checks.record(row, read_header(raster))
+                self._checksums[row] = pixel_checksum(raster)
         except UnreadableImage as error:
             raise UsageError(f"image {row}: {error}") from error
         if isinstance(source, Raster) and source.form.frames == 1:
@@ -213,6 +216,18 @@ def _digest_of(source: Raster | io.BytesIO) -> int:
     else:
         digest = hashlib.sha256(source.getvalue())
     return int.from_bytes(digest.digest()[:8]) >> 1
+
+
+def pixel_checksum(raster: Raster) -> int:
+    """Return a number that is the same for a picture in a file, in Pillow, and in an array or a tensor."""
+    cyclic, summed = 0, raster.width
+    for values in map(raster.frame, range(raster.form.frames)):
+        if factor := _factor_to_8_bits(values):
+            values = np.rint(values * factor).astype(np.uint8)
+        is_grey = all(np.array_equal(band, values[0]) for band in values[1:])
+        content = np.ascontiguousarray(values[0] if is_grey else values.transpose(1, 2, 0)).data
+        cyclic, summed = zlib.crc32(content, cyclic), zlib.adler32(content, summed)
+    return cyclic << 31 | summed >> 1
 
 
 def _factor_to_8_bits(values: Values) -> int:
