@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from stopgrad.diagnostics.unlabelled import quality
     from stopgrad.explorer.serve import label
     from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe, refit
+    from stopgrad.jobs._adapter import Adapter
     from stopgrad.losses import byol_loss, byol_prime_loss, decomposed_loss, isoloss, raft_loss
     from stopgrad.method import Method
     from stopgrad.parts.distances import cosine, euclidean, squared_l2
@@ -33,6 +34,7 @@ __version__ = VERSION
 _old_names.install()
 
 __all__ = [
+    "Adapter",
     "Classifier",
     "DirectPred",
     "EmaTarget",
@@ -69,6 +71,7 @@ __all__ = [
 ]
 
 _HOME = {
+    "Adapter": "stopgrad.jobs._adapter",
     "adapt": "stopgrad.jobs",
     "refit": "stopgrad.jobs",
     "pretrain": "stopgrad.jobs",

@@ -1,7 +1,9 @@
 """`stopgrad embed` again and again: whatever happened before, the file holds the present vectors."""
 
 import errno
+import json
 import os
+import pickle
 import shutil
 import signal
 import tarfile
@@ -332,3 +334,22 @@ def test_packed_images_are_read_only_after_a_change(kind, store, embed, photos, 
     assert embed("v.npz", data=data, part="all") == 0
     embed("files.npz")
     np.testing.assert_allclose(np.load("v.npz")["vectors"], np.load("files.npz")["vectors"], atol=1e-5)
+
+
+@pytest.mark.parametrize("out", [None, "v.parquet"])
+def test_the_result_gives_the_vectors_and_is_still_a_dictionary(out, run, embedding):
+    result = sg.embed(run, out, "photos")
+    assert (os.listdir() == ["photos"]) == (out is None)
+    assert json.loads(json.dumps(result)) == sg.embed(run, "v.npz", "photos") | {"out": out}
+    written, copied = embedding(Path("v.npz")), pickle.loads(pickle.dumps(result))
+    assert (copied.images, copied.ids) == (20, written["ids"].tolist())
+    np.testing.assert_array_equal(copied.vectors, written["vectors"])
+
+
+def test_a_result_does_not_give_the_vectors_of_a_later_call(run):
+    first = sg.embed(run, "v.npz", "photos")
+    sg.embed(run, "v.npz", "photos/a")
+    with pytest.raises(UsageError, match="was replaced"):
+        _ = first.vectors
+    with pytest.raises(UsageError, match="data=images"):
+        sg.embed(run, np.zeros((2, 8, 8), np.uint8))

@@ -41,8 +41,12 @@ def plan(settings: AdaptSettings, seconds: float | None) -> dict[str, Any]:
     return planned | {"read": read, "skipped": [asdict(file) for file in skipped], "says": says}
 
 
-def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> dict[str, Any]:
+def run(
+    settings: AdaptSettings, folder: RunFolder, seconds: float | None, temporary: bool = False
+) -> dict[str, Any]:
     """Adapt, or continue the run in ``folder``, whose settings these must then be.
+
+    A ``temporary`` folder will be deleted, so a stop gives no advice to resume.
 
     Returns:
         The summary; an empty dictionary in all processes but the first.
@@ -91,7 +95,8 @@ def run(settings: AdaptSettings, folder: RunFolder, seconds: float | None) -> di
             published = None if first.is_patches else first.published
             summary = finish(features, fitted, published, folder, started, seconds, began)
         except KeyboardInterrupt:
-            shown.note(f"stopped; add --resume --out {quote(str(folder.path))} to continue")
+            if not temporary:
+                shown.note(f"stopped; add --resume --out {quote(str(folder.path))} to continue")
             raise
     for skipped in summary.get("skipped", ()):
         log.warning("skipped %s: %s", skipped["path"], skipped["reason"])

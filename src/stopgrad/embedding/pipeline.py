@@ -40,10 +40,12 @@ class NothingReadable(UsageError):
 def run(
     loaded: LoadedRun, find: Callable[[], Images], out: Place, fabric: Fabric | None, *,
     layer: Layer, precision: str, fast: bool, backup: bool = True, thumbnails: bool = False,
+    temporary: bool = False,
 ) -> dict[str, Any]:  # fmt: skip
     """Embed the images that ``find`` returns. Return the counts; all processes but the first return none.
 
     ``backup`` says whether an earlier output with more or other images is kept under another name.
+    A ``temporary`` output will be deleted, so a stop gives no advice to continue.
 
     Raises:
         UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
@@ -72,7 +74,7 @@ def run(
             freed_memory_kept(),
             closing(Rounds(loaded, layer, squares, keys)) as rounds,
         ):
-            recognised, unreadable = _compute(rounds, len(missing), cache, keys, fabric)
+            recognised, unreadable = _compute(rounds, len(missing), cache, keys, fabric, temporary)
         with phase("Writing the file", kept=False):
             written = on_first(fabric, partial(_write, images, unreadable, cache, keys, backup, thumbnails))
     written["notes"] = [*crop_notes(images.oblong, loaded.embedder.resize.fit), *written["notes"]]
@@ -85,7 +87,7 @@ def _agree(fabric: Fabric, own: Hashable) -> bool:
 
 
 def _compute(
-    rounds: Rounds, left: int, cache: OutputCache, keys: Ints, fabric: Fabric
+    rounds: Rounds, left: int, cache: OutputCache, keys: Ints, fabric: Fabric, temporary: bool
 ) -> tuple[int, dict[int, str]]:
     """Save the vectors of ``left`` images. A signal or a failure to read waits for the saving.
 
@@ -111,7 +113,7 @@ def _compute(
             made = to_first(fabric, rounds.next(stops))
             left -= on_first(fabric, partial(save, made))
         if stops:
-            if fabric.is_global_zero:
+            if fabric.is_global_zero and not temporary:
                 note(f"stopped after {len(keys) - left:,} of {len(keys):,} images; {AGAIN}")
             obey(stops[0])
     return recognised, unreadable

@@ -25,7 +25,7 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.tiles.scan import scans_limited
 from stopgrad.embedding.images import PartName
 from stopgrad.errors import MissingExtra, UsageError, local_output
-from stopgrad.jobs.arguments import Data, changes_of, data_settings, job
+from stopgrad.jobs.arguments import Data, Temporary, changes_of, data_settings, job
 from stopgrad.jobs.encoders import export, load_encoder
 from stopgrad.jobs.vectors import all_images as all_images
 from stopgrad.jobs.vectors import embed, probe
@@ -125,7 +125,9 @@ def adapt(
         if plan:
             return PlanSummary(adaptation.plan(given, seconds))
         folder = RunFolder(place or _new_folder(given.data.name, given.method, given.seed))
-        if summary := adaptation.run(given, folder, seconds):
+        temporary = isinstance(out, Temporary)
+        summary = adaptation.run(given, folder, seconds, temporary)
+        if summary and not temporary:
             with phase("Writing the report"):
                 _write_report(folder)
     return Summary(summary)

@@ -28,6 +28,10 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
+class Temporary(str):
+    """An ``out`` that is deleted after the job. It gets no report, and no advice how to resume."""
+
+
 def job(labels: bool = False) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Decorate a public function, so that it leaves its caller's state alone and takes objects.
 

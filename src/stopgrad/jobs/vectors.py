@@ -1,9 +1,11 @@
 """The jobs that pass images through a run's encoder."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from torch import nn
@@ -14,8 +16,10 @@ from stopgrad.data.sources import (
     listed_once,
     load_dataset,
 )
-from stopgrad.data.sources.storage import place_of
+from stopgrad.data.sources.objects import is_object
+from stopgrad.data.sources.storage import Place, place_of
 from stopgrad.embedding import pipeline as embedding
+from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.images import Images, PartName
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import probe_with_copies
@@ -74,7 +78,7 @@ def probe(
 @job(labels=True)
 def embed(
     run: str | Path,
-    out: str | Path,
+    out: str | Path | None = None,
     data: Data = None,
     data_dir: str | Path | None = None,
     *,
@@ -89,14 +93,17 @@ def embed(
     distributed: bool = False,
     thumbnails: bool = False,
     tile: int | None = None,
-) -> dict[str, Any]:
-    """Write the vectors of images to ``out`` (.npz or .parquet), with the images' paths, labels and splits.
+) -> Embedding:
+    """Compute the vectors of images, and write them to any ``out``, with their paths, labels and splits.
 
-    A second call embeds only the images that are new or have changed, or that a stopped call did not reach.
+        vectors = sg.embed("runs/first", data=images).vectors
+
+    With ``out``, a second call embeds only the images that are new or have changed, or that a stopped call
+    did not reach.
 
     Args:
         run: a run folder, for the encoder that the run exported; or one of its checkpoints.
-        out: file to write, or its URL in a bucket. After an error there is no partial file.
+        out: an .npz or .parquet file, or its URL in a bucket. After an error there is no partial file.
         data: a folder or images in Python, which are all embedded, or a data set; by default the run's data.
         data_dir: folder with the archive of a named data set.
         labels: a table of labels, as for `adapt`. Images without one get the label -1.
@@ -112,28 +119,45 @@ def embed(
         tile: cut the images into tiles of this size, or not at all with 0; by default as the run did.
 
     Returns:
-        The number of ``images``, how many vectors were ``reused``, their ``width``, and the ``skipped``
+        A dictionary that has the attributes ``vectors`` (N, D) and ``ids``. Its entries are
+        the number of ``images``, how many vectors were ``reused``, their ``width``, and the ``skipped``
         files. ``backup`` names the earlier output if it was kept, because it had more or other images.
         Of processes that share the work, all but the first return an empty dictionary.
 
     Raises:
         UsageError: for a wrong suffix, a missing run, or a folder without readable images.
     """
-    path = place_of(out)
-    check_suffix(path)
-    if thumbnails and path.suffix.lower() != ".parquet":
+    shared = distributed and has_peers(device)
+    if shared and out is None:
+        raise UsageError("embed: processes that share the work need out, the file that they write")
+    named = "name" in data if isinstance(data, Mapping) else data is not None
+    with _output(out, thumbnails) as path, listed_once():
+        fabric = connect(device, precision) if shared else None
+        loaded = load_run(Path(run), device, precision, fabric)
+        with display(not quiet), data_settings(loaded, data, data_dir, labels, tile) as settings:
+            counts = embedding.run(
+                loaded, partial(Images.find, settings, named, part), path, fabric,
+                layer=layer, precision=precision, fast=fast, thumbnails=thumbnails, temporary=out is None,
+            )  # fmt: skip
+        about = {"run": str(run), "out": None if out is None else str(path), "layer": layer}
+        return Embedding(about | counts, path) if counts else Embedding({})
+
+
+@contextmanager
+def _output(out: str | Path | None, thumbnails: bool) -> Iterator[Place]:
+    """Provide the file that `embed` writes: ``out``, or a temporary one."""
+    if is_object(out):
+        raise UsageError("embed: the second argument is the file to write; give images as data=images")
+    if thumbnails and (out is None or place_of(out).suffix.lower() != ".parquet"):
         raise UsageError("--thumbnails: needs an --out that ends in .parquet")
+    if out is None:
+        with TemporaryDirectory(prefix="stopgrad-") as scratch:
+            yield Path(scratch, "vectors.npz")
+        return
+    check_suffix(path := place_of(out))
     if path.is_dir():
         raise UsageError(f"--out {path}: is a directory; choose the name of a file")
-    fabric = connect(device, precision) if distributed and has_peers(device) else None
-    loaded = load_run(Path(run), device, precision, fabric)
-    named = "name" in data if isinstance(data, Mapping) else data is not None
-    with display(not quiet), listed_once(), data_settings(loaded, data, data_dir, labels, tile) as settings:
-        find = partial(Images.find, settings, named, part)
-        counts = embedding.run(
-            loaded, find, path, fabric, layer=layer, precision=precision, fast=fast, thumbnails=thumbnails
-        )
-    return counts and {"run": str(run), "out": str(path), "layer": layer, **counts}
+    yield path
 
 
 def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:
