@@ -42,6 +42,22 @@ def test_a_log_names_each_phase_once_and_repeats_the_training_seldom(
     assert fewest <= titles.count("Training") <= most
 
 
+def test_a_long_wait_is_announced_as_soon_as_its_length_is_known(capsys, monkeypatch):
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(progress, "time", clock)
+    shown = progress.Display()
+
+    def wait(seconds):
+        clock.now += seconds
+        embedding.done = int(clock.now // 8)
+        return clock.now > 50
+
+    monkeypatch.setattr(shown._ended, "wait", wait)
+    with shown.phase("Embedding", 100, 0, kept=True) as embedding:
+        shown._tell()
+    assert capsys.readouterr().err.splitlines() == ["Embedding 0 %  0:04", "Embedding 1 %  0:08, 13:12 left"]
+
+
 def test_a_phase_that_tells_nothing_is_seen_all_the_same(capsys, monkeypatch):
     monkeypatch.setattr(progress, "EVERY", 0.05)
     with progress.display(), progress.phase("Writing"):

@@ -34,6 +34,8 @@ REPEAT = 60.0
 """Least seconds after a log line until a phase is printed again."""
 RARER = 0.1
 """The same as a share of the time so far. The longer of the two applies."""
+LONG = 60.0
+"""Seconds left above which a phase gets a log line as soon as they are known."""
 
 
 class Phase:
@@ -132,11 +134,13 @@ class Display:
 
     def _tell(self) -> None:
         """Print a log line for each new phase, and seldom for one whose title was printed before."""
-        titles: set[str] = set()
+        titles, announced = set[str](), set[str]()
         last = self.started
         while not self._ended.wait(EVERY):
             now, phases = time.monotonic(), list(self.phases)  # a copy, because another thread changes it
-            due = [phase for phase in phases if phase.title not in titles]
+            long = {phase.title for phase in phases if (phase.seconds_left or 0) > LONG}
+            due = [phase for phase in phases if phase.title not in titles or phase.title in long - announced]
+            announced |= long
             if not due and now - last >= max(REPEAT, RARER * (now - self.started)):
                 # prefer a phase that knows the time left
                 due = ([phase for phase in phases if phase.total] or phases)[-1:]

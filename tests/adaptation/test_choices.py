@@ -88,7 +88,7 @@ def planned(limit, train=50_000, pace=0.03, **settings):
 
 
 def test_more_time_buys_the_published_size_then_images_then_views():
-    plans = [planned(limit) for limit in (35, 120, 300, 1200, 7200)]
+    plans = [planned(limit) for limit in (37, 120, 300, 1200, 7200)]
     assert all(0.9 * plan.limit < plan.seconds <= plan.limit for plan in plans)
     assert [plan.published_size for plan in plans] == [0, 224, 224, 224, 224]
     assert ["may be worse" in "".join(plan.lines()) for plan in plans] == [True] + [False] * 4

@@ -16,6 +16,7 @@ import torch
 import stopgrad as sg
 from stopgrad.adaptation import features, plan, results, stream
 from stopgrad.adaptation.pair_sums import PairSums
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import FilePart
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.errors import ReadFailure, UsageError
@@ -128,6 +129,29 @@ def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sour
     sg.adapt(out=out, resume=True)
     assert len(done) == len(set(done))
     assert torch.equal(vectors(out, stripes), vectors(alone, stripes))
+
+
+def test_a_block_that_dies_halfway_repeats_only_its_last_step(tmp_path, monkeypatch):
+    begun = []
+
+    def dying_once(self, part, rows, *_):
+        begun.append(int(rows[0]))
+        if begun == [0, 4, 8]:
+            raise MemoryError
+        return rows * 10
+
+    monkeypatch.setattr(features, "UNSAVED", 0)
+    monkeypatch.setattr(features.Features, "of", dying_once)
+    monkeypatch.setattr(features.Features, "save_damaged", lambda _: None)
+    cache = features.Cache(tmp_path, SimpleNamespace(world_size=1, is_global_zero=True))
+    settings = AdaptSettings(sources=[{"weights": "patches", "size": 32}])
+    passes = SimpleNamespace(batch_at=lambda _: 2, threads=2)
+    in_steps = features.Features([], None, None, settings, {}, passes, cache).in_steps
+    with pytest.raises(MemoryError):
+        in_steps("first", None, torch.arange(18), [0], "both", [0])
+    assert in_steps("first", None, torch.arange(18), [0], "both", [0]).tolist() == list(range(0, 180, 10))
+    assert begun == [0, 4, 8, 8, 12]
+    assert in_steps("second", None, torch.tensor([7]), [0], "both", [0]).tolist() == [70]
 
 
 def test_embed_reuses_the_vectors_of_streamed_images(alone, stripes, tmp_path, embedding):

@@ -10,7 +10,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.adaptation.features import Features
+from stopgrad.adaptation.features import Features, Unfinished
 from stopgrad.adaptation.fit import Embedded
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import Part
@@ -83,20 +83,21 @@ def _with_frozen(
     passes, end = features.passes, time.monotonic() + seconds
     network, step = frozen.on(passes.device), max(measuring.FEWEST, passes.batch * passes.threads)
     counts = [min(len(part.images), measuring.MOST) for part in parts]
-    found: list[list[Tensor]] = [[] for _ in parts]
-    quickest = math.inf
+    rounds, quickest = Unfinished(features.cache, "frozen", step), math.inf
     with phase("Running the frozen network as published", sum(counts)):
-        for start in range(0, max(counts), step):
-            for part, count, vectors in zip(parts, counts, found, strict=True):
+        for start in range(len(rounds.results) * step, max(counts), step):
+            made = [torch.empty(0, frozen.encoder.width) for _ in parts]
+            for number, (part, count) in enumerate(zip(parts, counts, strict=True)):
                 if len(rows := torch.arange(count)[start : start + step]):
                     began = time.monotonic()
-                    vectors.append(passes(network, part.images, rows, frozen.size, frozen.unchanged)[:, 0])
+                    made[number] = passes(network, part.images, rows, frozen.size, frozen.unchanged)[:, 0]
                     quickest = min(quickest, (time.monotonic() - began) * step / len(rows))
+            rounds.add(made)
             if time.monotonic() + TIMED * quickest > end:
                 break
     return [
         part.take(torch.arange(len(vectors)))._replace(unchanged=vectors)
-        for part, vectors in zip(parts, map(torch.cat, found), strict=True)
+        for part, vectors in zip(parts, map(torch.cat, zip(*rounds.results, strict=True)), strict=True)
     ]
 
 

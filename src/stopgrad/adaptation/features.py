@@ -4,6 +4,7 @@ Shapes: N images, V versions of each, D features.
 """
 
 import math
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
@@ -32,7 +33,9 @@ from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import CACHE
 
 BLOCK = 256
-"""Number of images whose features are saved together. A stop loses at most this much work of a process."""
+"""Number of images whose features are saved together."""
+UNSAVED = 8.0
+"""Seconds of work after which an unfinished step is saved."""
 Strength = Literal["both", "mild", "strong"]
 """Which views are used. Mild ones are crops, changed only as the user allows. Strong ones also change
 brightness, colours and sharpness, and what was guessed not to matter."""
@@ -52,10 +55,12 @@ class Cache:
 
     def read(self, name: str) -> Any:
         """Return what was written under a name, or None."""
+        return on_first(self.fabric, partial(self.read_alone, name))
+
+    def read_alone(self, name: str) -> Any:
+        """Do `read` in the first process, without the others."""
         file = self.folder / f"{name}.pt"
-        return on_first(
-            self.fabric, lambda: load_tensors(file, CACHE)[1]["value"] if file.is_file() else None
-        )
+        return load_tensors(file, CACHE)[1]["value"] if file.is_file() else None
 
     def write(self, name: str, value: Any) -> None:
         """Save tensors and plain values, whole or not at all."""
@@ -67,6 +72,26 @@ class Cache:
         if (value := self.read(name)) is None:
             self.write(name, value := on_first(self.fabric, compute))
         return value
+
+
+class Unfinished:
+    """The results so far of a long step of the first process, which a kill would otherwise lose.
+
+    ``work`` tells apart the steps that use one ``name`` in the cache.
+    """
+
+    def __init__(self, cache: Cache, name: str, work: object = None) -> None:
+        self._cache, self._name, self._work = cache, f"unfinished-{name}", work
+        saved = cache.read_alone(self._name)
+        self.results: list[Any] = saved["results"] if saved and saved["work"] == work else []
+        self._saved_at = time.monotonic()
+
+    def add(self, result: Any) -> None:
+        """Append a result, and save all of them if that is due."""
+        self.results.append(result)
+        if time.monotonic() - self._saved_at >= UNSAVED:
+            self._cache.write(self._name, {"work": self._work, "results": self.results})
+            self._saved_at = time.monotonic()
 
 
 def pool_of(dataset: Dataset, settings: AdaptSettings) -> Part:
@@ -147,6 +172,28 @@ class Features:
             raise UsageError("--weights: a network gives NaN or infinity for these images; use other weights")
         return features
 
+    def in_steps(
+        self, name: str, part: Part, rows: Tensor, views: Sequence[int], strength: Strength,
+        published_views: Sequence[int],
+    ) -> Tensor:  # fmt: skip
+        """Do `of` for the block ``name``, which may take minutes. A single process saves parts of it."""
+        if self.cache.fabric.world_size > 1:
+            return self.of(part, rows, views, strength, published_views)
+        steps = Unfinished(self.cache, "features", name)
+        done = sum(map(len, steps.results))
+        progress.advance(done * len(views))
+        # whole batches for all threads, so that the steps do not change how numbers are rounded
+        count = unit = self.passes.batch_at(Framing.of(self.settings).side) * self.passes.threads
+        while done < len(rows):
+            began, end = time.monotonic(), done + count if done + count + unit <= len(rows) else len(rows)
+            made = self.of(part, rows[done:end], views, strength, published_views)
+            self.save_damaged()
+            steps.add(made)
+            done = end
+            if time.monotonic() - began < UNSAVED / 4:
+                count *= 4
+        return torch.cat(steps.results)
+
     def blocks(self, title: str, part: Part, wanted: Tensor, views: int = 0) -> Iterator[Tensor]:
         """Yield the features (N, 1 + views, D) of the rows ``wanted``, cached, by all processes together."""
         fabric, batch, published = self.cache.fabric, self.passes.batch, self.published_views[: 1 + views]
@@ -156,7 +203,7 @@ class Features:
             if (features := self.cache.read(name)) is None:
                 computed, made = rows[shares.of(len(rows), batch)], torch.empty(0, 0)
                 if len(computed):
-                    made = self.of(part, computed, range(1 + views), "both", published).flatten(1)
+                    made = self.in_steps(name, part, computed, range(1 + views), "both", published).flatten(1)
                 features = shares.gather(made, len(rows), batch).unflatten(1, (1 + views, -1))
                 self.save_damaged()
                 self.cache.write(name, features)

@@ -14,6 +14,7 @@ from stopgrad.adaptation.framing import LOOKED_AT, describe_framing
 from stopgrad.adaptation.rule import Traits
 from stopgrad.adaptation.sources import Found, judge_of
 from stopgrad.config.adapt import AdaptSettings
+from stopgrad.embedding import cheap
 from stopgrad.errors import UsageError
 from stopgrad.progress import clock
 from stopgrad.resize import NO_BORDER, Border
@@ -158,7 +159,14 @@ class Plan:
         """Time after the last view: to evaluate the encoder, and to write the run."""
         val, test, viewed = held_out(self.images, self.val, self.test, self.labelled)
         writing = self._kept * self.overhead.kept + REST + test * REPORT
-        return (val + test + 2 * viewed) * self.each + self.comparison + writing
+        return (val + test + 2 * viewed) * self.each + self.comparison + self._cheap_head + writing
+
+    @property
+    def _cheap_head(self) -> float:
+        """Time to fit the cheap head. The quickest pretrained source stands for its network."""
+        pretrained = [number for number, one in enumerate(self.sources) if not one.is_patches]
+        paces = [self._pace(number, min(cheap.SIZE, self.sizes[number])) for number in pretrained]
+        return min(self.images, SAMPLE) * (min(paces) + self.reading) if paces else 0.0
 
     @property
     def required(self) -> int:

@@ -13,7 +13,7 @@ from torch import Tensor
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.cheap_head import fit_cheap_head
 from stopgrad.adaptation.comparison import compare, pictures
-from stopgrad.adaptation.features import Features, make_views
+from stopgrad.adaptation.features import Features, Unfinished, make_views
 from stopgrad.adaptation.fit import Embedded, Fitted
 from stopgrad.adaptation.labels import save_label_map
 from stopgrad.adaptation.plan import REPORT, held_out
@@ -145,7 +145,10 @@ def _measure(
         h = passes(result.on(passes.device), judged, drawn(judged, count), result.size, result.unchanged)[
             :, 0
         ]
-    views = result.two_views(passes, replace(dataset, test=judged), count)
+    viewing = Unfinished(features.cache, "views")
+    if not viewing.results:
+        viewing.add(result.two_views(passes, replace(dataset, test=judged), count))
+    (views,) = viewing.results
     return measure(h, *views), views
 
 

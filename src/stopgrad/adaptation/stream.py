@@ -23,8 +23,8 @@ from stopgrad.progress import advance, phase
 from stopgrad.runs.processes import of_all, on_first, to_first
 from stopgrad.runs.signals import interruptible, noted_signals, obey
 
-SECONDS = 30.0
-"""Length of a round. A process that is killed loses this much work, and a block."""
+SECONDS = 15.0
+"""Length of a round. A process that is killed loses this much work, and a part of a block."""
 
 
 class Block(NamedTuple):
@@ -153,7 +153,8 @@ class Stream:
     def _compute(self, number: int) -> Tensor:
         (places, views), features = self._blocks[number], self._features
         published_views = (0,) if self._keeps(number) else ()
-        return features.of(features.pool, self._rows[places], views, self._strength, published_views)
+        name, rows = f"stream-{number}", self._rows[places]
+        return features.in_steps(name, features.pool, rows, views, self._strength, published_views)
 
     def _add(self, number: int, computed: Tensor) -> None:
         places, views = self._blocks[number]
