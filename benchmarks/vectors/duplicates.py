@@ -22,7 +22,9 @@ IMAGES, COPIES, DEFAULT_DISTANCE = 300, 100, 10
 
 def plant(source, folder):
     random = np.random.default_rng(1)
-    for number, file in enumerate(random.permutation(sorted(source.rglob("*.*")))[:IMAGES]):
+    for number, file in enumerate(
+        random.permutation(sorted(filter(Path.is_file, source.rglob("*.*"))))[:IMAGES]
+    ):
         shutil.copy(file, folder / f"{number:03}{file.suffix}")
         if number >= COPIES:
             continue

@@ -1,4 +1,4 @@
-"""Search and duplicates: what is read of a file, the results in Python, and the cheap vectors."""
+"""Search and duplicates: what is read of a file, and the results in Python."""
 
 import io
 import json
@@ -61,3 +61,10 @@ def test_exact_copies_agree_in_all_slices_frames_and_bits(run, tmp_path):
         ("film0.gif", "film1.gif", False, 0.999),
     }
     assert [float(row["score"]) for row in rows_of("copies.csv")] == found.table["score"].tolist()
+
+
+def test_the_query_and_the_images_may_be_objects(run, photos):
+    pictures = [Image.open(photos / f"00{i}.png").copy() for i in (0, 1, 2, 3, 4, 1)]
+    for query in (pictures[3], np.array(pictures[3]), "3"):
+        assert sg.search(run, query, pictures).matches[0] == {"id": "3", "similarity": 1}
+    assert [group["ids"] for group in sg.duplicates(run, pictures).groups] == [["1", "5"]]

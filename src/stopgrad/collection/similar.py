@@ -5,15 +5,19 @@ from base64 import b64encode
 from functools import partial
 from html import escape
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 
+from stopgrad.answers._shortlist import search_candidates
 from stopgrad.answers.duplicates import find_groups
+from stopgrad.answers.labels import Ints
 from stopgrad.answers.neighbours import Index
 from stopgrad.collection._contents import picture, summaries
+from stopgrad.collection.cascade import embedded_cheaply, is_large
 from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.tables import check_table, write_result
 from stopgrad.data.pictures import pixels_of
@@ -22,15 +26,24 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
-from stopgrad.errors import UsageError, local_input, names_checked
+from stopgrad.embedding.cheap import with_cheap_encoder
+from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.errors import UsageError, local_input
 from stopgrad.exports import Transform
-from stopgrad.jobs import Data
+from stopgrad.jobs.arguments import Data, job
 from stopgrad.progress import display
 from stopgrad.results import TableResult
 from stopgrad.runs.loading import LoadedRun
 
+if TYPE_CHECKING:
+    from PIL.Image import Image
+
+Picture: TypeAlias = "str | Path | Image | NDArray[Any] | Tensor"
+
 SHOWN = 50
 """Most matches whose pictures a notebook shows."""
+FEW_MISSING = 0.04
+"""To compute this share of the full vectors takes about as long as all cheap ones."""
 
 
 class Matches(TableResult):
@@ -40,6 +53,7 @@ class Matches(TableResult):
     """
 
     query: str
+    exact: bool
     matches: list[dict[str, Any]]
     _jpegs: tuple[bytes | None, ...] = ()
 
@@ -69,44 +83,92 @@ class Duplicates(TableResult):
     groups: list[dict[str, Any]]
 
 
-@names_checked()
+@job()
 def search(
-    run: str | Path, image: str | Path, data: Data = None, *,
-    count: int = 10, device: str = "auto", quiet: bool = False,
+    run: str | Path, image: Picture, data: Data = None, *,
+    count: int = 10, device: str = "auto", quiet: bool = False, exact: bool = False,
 ) -> Matches:  # fmt: skip
     """Find the images that are most similar to a picture.
 
     Args:
         run: a run folder.
-        image: any image file, its path below the folder, or the id of a tile.
-        data: the folder to search; by default the run's images.
+        image: any image file, the id of one of the images or tiles, a PIL image or an array.
+        data: the folder or the images to search; by default the run's images.
         count: number of images to return.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
+        exact: whether to compute the full vectors of all images. By default, a large folder gets cheap
+            vectors, and only the candidates that these find get full ones.
 
     Returns:
         Under ``matches``, each image's ``id`` and ``similarity``, the cosine of the centred vectors.
+        ``exact`` says whether all images were compared by their full vectors.
 
     Raises:
         UsageError: if the run, the picture or the folder cannot be read.
+
+    Examples:
+        ```python
+        found = sg.search("runs/first", "photos/cats/0.jpg", count=5)
+        found.table
+        ```
     """
-    local_input(image)
+    if name := str(image) if isinstance(image, str | Path) else "":
+        local_input(name)
     if count < 1:
         raise UsageError("count: must be at least 1")
     with display(not quiet):
         source = Source.find(run, data, device)
         pixels = _pixels(source, image)
-        collection = source.embedded()
-        found = matches(collection, Index(collection.vectors), vector_of(source.loaded, pixels), count)
+        query = vector_of(source.loaded, pixels)
+        collection, vectors = (source.embedded(), None) if exact else _embedded(source)
+        if vectors is None:
+            found = matches(collection, Index(collection.vectors), query, count)
+        else:
+            found = _among_candidates(collection, vectors, pixels, query, count)
         jpegs = small_jpegs(collection.part, [collection.row_of[match["id"]] for match in found[:SHOWN]])
-    columns = {name: [match[name] for match in found] for name in ("id", "similarity")}
-    result = Matches({**collection.described(), "query": str(image), "matches": found}, columns)
+    columns = {key: [match[key] for match in found] for key in ("id", "similarity")}
+    about = {**collection.described(), "query": name, "exact": vectors is None}
+    if vectors is not None:
+        about["notes"].append("cheap vectors chose the candidates and may miss some; --exact checks all")
+    result = Matches({**about, "matches": found}, columns)
     result._jpegs = (thumbnail(pixels, SMALL, "JPEG"), *jpegs)
     return result
 
 
-def _pixels(source: Source, image: str | Path) -> Tensor:
+def _embedded(source: Source) -> tuple[Collection, FolderVectors | None]:
+    """Embed the images. If that was done with cheap vectors, also return what computes full ones."""
+    if is_large(source):
+        vectors = FolderVectors(source.loaded, source.images.part)
+        if np.mean(~vectors.full.known) > FEW_MISSING and vectors.cheap is not None:
+            return embedded_cheaply(source, vectors.cheap), vectors
+    return source.embedded(), None
+
+
+def _among_candidates(
+    collection: Collection, vectors: FolderVectors, pixels: Tensor, query: Tensor, count: int
+) -> list[dict[str, Any]]:
+    """Do `matches` for a collection of cheap vectors. ``query`` is the full vector of ``pixels``."""
+
+    def full(candidates: Ints) -> Tensor:
+        rows = collection.rows[candidates]
+        readable = vectors.full.complete(rows, "Checking candidates")
+        found = torch.full((len(rows), len(query)), torch.nan)
+        found[np.isin(rows, readable)] = vectors.full.of(readable)
+        return found
+
+    assert vectors.cheap is not None
+    cheap_run = with_cheap_encoder(collection.source.loaded, vectors.cheap.head)
+    cheap_query = vector_of(cheap_run, pixels)[: len(query)]
+    return _named(collection, search_candidates(Index(collection.vectors), cheap_query, query, count, full))
+
+
+def _pixels(source: Source, image: Picture) -> Tensor:
     """Read the picture to search by."""
+    if not isinstance(image, str | Path):
+        return pixels_of(image, query_reading(source))
+    if folder_of(source.settings) is None and str(image) in (ids := source.images.part.ids):
+        return source.images.part[ids.index(str(image))]
     below = (folder_of(source.settings) or Path()) / image
     if source.settings.tile and parsed(name := Path(image).as_posix()):
         if name not in (ids := source.images.part.ids):
@@ -121,7 +183,7 @@ def query_reading(source: Source) -> Reading:
     return source.images.part.reading or source.loaded.reading
 
 
-@names_checked()
+@job()
 def duplicates(
     run: str | Path, data: Data = None, *,
     out: str | Path | None = None, device: str = "auto", quiet: bool = False,
@@ -136,11 +198,17 @@ def duplicates(
         ``across_splits``, and whether its images are ``exact`` copies. Groups across splits come first.
         ``scores`` are the correlations of each image's edges with those of the first: 1 for the same stored
         values, and else at most 0.999.
+
+    Examples:
+        ```python
+        copies = sg.duplicates("runs/first").table
+        copies[copies["across_splits"]]
+        ```
     """
     if out is not None:
         check_table(out)
     with display(not quiet):
-        collection = Source.find(run, data, device).embedded()
+        collection, _ = _embedded(Source.find(run, data, device))
         groups, lost = _compare(collection, collection.source.settings.workers)
     rows = [
         (name, number, split, group["across_splits"], group["exact"], score)
@@ -168,7 +236,10 @@ def vector_of(loaded: LoadedRun, pixels: Tensor) -> Tensor:
 
 def matches(collection: Collection, index: Index, query: Tensor, count: int) -> list[dict[str, Any]]:
     """Return the ``matches`` of `search` for a vector (D,)."""
-    found = index.search(query, count)
+    return _named(collection, index.search(query, count))
+
+
+def _named(collection: Collection, found: list[tuple[int, float]]) -> list[dict[str, Any]]:
     return [{"id": collection.ids[row], "similarity": round(cosine, 4)} for row, cosine in found]
 
 
