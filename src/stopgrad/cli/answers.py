@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
+from stopgrad.cli.classified import lines_of
 from stopgrad.cli.explore import PORT
 from stopgrad.cli.output import Json, Quiet, at_work, show
 from stopgrad.cli.runs import DataSets, Device, Run, Tile, with_sets
@@ -81,14 +82,20 @@ def classify(
     as_json: Json = False,
     tile: Tile = None,
     quiet: Quiet = False,
+    counts: Annotated[
+        Path | None,
+        typer.Option(help="Also write the size of each class in each subfolder, scene and group."),
+    ] = None,
 ) -> None:
     """Give every image a class, from a few labels or with the saved classifier."""
     with at_work(quiet):
         from stopgrad.collection.classify import classify as job
 
         images = with_sets(data, sets, tile)
-        result = job(run, out, images, labels=labels, classifier=classifier, onnx=onnx, device=device)
-    show(result, as_json, _classified(result) + _remarks(result))
+        result = job(
+            run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device
+        )
+    show(result, as_json, lines_of(result) + _remarks(result))
 
 
 @app.command()
@@ -140,34 +147,6 @@ def duplicates(
     if groups:
         lines.append(f"all are in {out}" if out else "--out FILE writes all of them to a table")
     show(result, as_json, lines + _remarks(result))
-
-
-def _classified(result: dict[str, Any]) -> list[str]:
-    how = f"from {result['labels']:,} labels" if result["fitted"] else "with the saved classifier"
-    lines = [f"{result['images']:,} images in {result['out']}, {how}", ""]
-    if classes := result["classes"]:
-        width = max(len(name) for name in ("class", *(one["name"] for one in classes)))
-        shares = "  share of the folder" if classes[0]["share"] else ""
-        lines.append(f"{'class':<{width}}  labels   images{shares}")
-        for one in classes:
-            share = f"  {_interval(one['share'])}" if shares else ""
-            lines.append(f"{one['name']:<{width}}{one['labels']:>8,}{one['images']:>9,}{share}")
-        lines.append("")
-    accuracy = f"{result['headline']}. " if result["accuracy"] else ""
-    facts = {"accuracy": accuracy + result["verdict"]}
-    if crossed := result["cross_validated"]:
-        facts["cross-validated"] = (
-            f"{_interval(crossed)} of {crossed['images']:,} labelled images; other images fare alike only if "
-            "these were picked at random"
-        )
-    facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
-    facts |= {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}
-    return lines + [f"{name:<17}{text}" for name, text in facts.items()]
-
-
-def _interval(ends: dict[str, float]) -> str:
-    low, high = (f"{100 * ends[key]:.0f}" for key in ("low", "high"))
-    return f"{low} %" if low == high else f"{low} to {high} %"
 
 
 def _remarks(result: dict[str, Any]) -> list[str]:

@@ -7,7 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.collection.class_maps import draw_scenes
-from stopgrad.collection.fitting import DOUBTFUL, UNFAMILIAR, Answers, applied, fitted, group_notes
+from stopgrad.collection.classified import Classified
+from stopgrad.collection.counts import count_columns
+from stopgrad.collection.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, Answers, applied, figure_notes, fitted
 from stopgrad.collection.images import Collection, Source, data_changes
 from stopgrad.collection.map_folder import MapFolder
 from stopgrad.collection.model_files import FILE, Saved, export_onnx, save_model
@@ -22,6 +24,10 @@ from stopgrad.progress import display, phase
 from stopgrad.record.in_memory import LabelsLike, is_in_memory
 from stopgrad.record.known import Known
 from stopgrad.shell import quote
+
+OUT, COUNTS = "--out", "--counts"
+Outputs = dict[str, Place]
+"""The tables to write, by their flags."""
 
 
 @dataclass
@@ -39,17 +45,17 @@ class Outcome:
 
 @job()
 def classify(
-    run: str | Path, out: str | Path, data: Data = None, *, labels: LabelsLike = None,
+    run: str | Path, out: str | Path | None = None, data: Data = None, *, labels: LabelsLike = None,
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
-    quiet: bool = False, tile: int | None = None,
-) -> dict[str, Any]:  # fmt: skip
-    """Write a table with a class for every image, from however few labels. Measurements get a regression.
+    quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
+) -> Classified:  # fmt: skip
+    """Give every image a class, from however few labels. Measurements get a regression.
 
     The classifier is saved in the run, and is applied to later folders that have no labels.
 
     Args:
         run: a run folder.
-        out: the table to write, .csv or .parquet. It may be in a bucket.
+        out: a file for the table, .csv or .parquet. It may be in a bucket.
         data: a folder; by default the run's images.
         labels: a table's path, a DataFrame, a mapping from ids to labels, or an array with a label or None
             for each image. By default they come from subfolders, and from `stopgrad label`.
@@ -59,35 +65,42 @@ def classify(
         quiet: whether to hide the progress.
         tile: cut the images into tiles of this size, or not at all with 0; by default as for the saved
             classifier, or as the run did.
+        counts: a .csv or .parquet file for the size of each class in each subfolder, scene and group.
 
     Returns:
-        The ``classes`` with their shares, the ``accuracy`` on the random sample (None with too few labels),
-        a ``verdict`` in words, and the numbers of ``unfamiliar`` images and ``doubtful`` labels. With
-        tiles, ``maps`` is the folder that has a picture of each scene's classes. ``question`` is the heading
-        of the labels, and ``replaced`` the copy of an earlier classifier.
+        The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
 
     Raises:
         UsageError: for bad input, such as labels of one class only, or the classifier of another encoder.
+
+    Examples:
+        >>> result = sg.classify("runs/first", labels="labels.csv")  # doctest: +SKIP
+        >>> result.table.sort_values("confidence").head()  # doctest: +SKIP
     """
-    _check(path := place_of(out), labels, classifier, onnx)
+    outputs = {flag: place_of(file) for flag, file in ((OUT, out), (COUNTS, counts)) if file is not None}
+    _check(outputs, labels, classifier, onnx)
     changes = data_changes(data, tile=tile)
     with display(not quiet):
         if classifier is None:
-            outcome = _from_labels(run, changes, changes.pop("labels", labels), device, path)
+            outcome = _from_labels(run, changes, changes.pop("labels", labels), device, outputs)
         else:
-            outcome = _from_saved(Path(classifier), run, changes, device, path)
+            outcome = _from_saved(Path(classifier), run, changes, device, outputs)
         collection, answers = outcome.collection, outcome.answers
         if answers.is_new:
             _keep(outcome)
-        outcome.notes += write_result(path, {"id": collection.ids, **collection.positions, **answers.columns})
-        maps = _draw_maps(outcome, MapFolder(path))
+        table = {"id": collection.ids, **collection.positions, **answers.columns}
+        maps = _write(outcome, table, outputs)
+        if outcome.known is not None:
+            outcome.notes += figure_notes(
+                outcome.known, answers, has_scenes=bool(collection.source.settings.tile)
+            )
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))
     about, flags = collection.described(), Counter(answers.columns["flag"])
-    return {
+    entries = {
         **about,
-        "out": str(path),
+        "out": str(outputs[OUT]) if OUT in outputs else None,
         "classifier": str(outcome.file),
         "question": outcome.purpose.question or None,
         "replaced": outcome.replaced and str(outcome.replaced),
@@ -95,22 +108,28 @@ def classify(
         "maps": maps,
         "fitted": answers.is_new,
         "labels": sum(label is not None for label in answers.columns["label"]),
-        **dict.fromkeys(("classes", "accuracy", "cross_validated", "error")),
+        **dict.fromkeys(FIGURES),
+        "confusions": [],
+        "counts": {},
         **answers.figures,
         "unfamiliar": flags[UNFAMILIAR],
         "doubtful": flags[DOUBTFUL],
         "notes": list(dict.fromkeys([*about["notes"], *outcome.notes])),
     }
+    return Classified(entries, table)
 
 
-def _check(out: Place, labels: LabelsLike, classifier: object, onnx: str | Path | None) -> None:
+def _check(outputs: Outputs, labels: LabelsLike, classifier: object, onnx: str | Path | None) -> None:
     local_input(classifier)
     local_output(onnx, "--onnx")
-    check_result(out)
+    for flag, place in outputs.items():
+        check_result(place, flag=flag)
+    if len({resolved(place) for place in outputs.values()}) < len(outputs):
+        raise UsageError("--counts and --out name the same file; choose another name")
     if labels is not None and classifier is not None:
         raise UsageError("--labels makes a new classifier, and --classifier applies an old one; remove one")
-    if isinstance(labels, str | Path) and resolved(out) == resolved(place_of(labels)):
-        raise UsageError(f"--out {out}: this is your table of labels; choose another name")
+    if isinstance(labels, str | Path):
+        _spare(place_of(labels), outputs)
     if onnx is not None:
         require("onnx", "onnx")
         if Path(onnx).suffix.lower() != ".onnx" or Path(onnx).is_dir():
@@ -118,8 +137,14 @@ def _check(out: Place, labels: LabelsLike, classifier: object, onnx: str | Path 
         check_writable(Path(onnx))
 
 
+def _spare(labels: Place, outputs: Outputs) -> None:
+    for flag, place in outputs.items():
+        if resolved(place) == resolved(labels):
+            raise UsageError(f"{flag} {place}: this is your table of labels; choose another name")
+
+
 def _from_labels(
-    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, out: Place
+    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, outputs: Outputs
 ) -> Outcome:
     """Fit a new model. Images without any label get the run's saved one."""
     source, record = Source.labelled(run, data, labels, device)
@@ -128,13 +153,13 @@ def _from_labels(
     if not known.labels.classes:
         if is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
             raise _no_labels(source, notes)
-        outcome = _from_saved(file, run, data, device, out, source)
+        outcome = _from_saved(file, run, data, device, outputs, source)
         outcome.notes += notes
         return outcome
-    if any(resolved(out) == resolved(table) for table in record.tables):
-        raise UsageError(f"--out {out}: this is your table of labels; choose another name")
+    for table in record.tables:
+        _spare(table, outputs)
     purpose = Purpose.of(source, known)
-    collection = _embedded(source, out)
+    collection = _embedded(source, outputs)
     known = known.take(collection.rows)
     if labels is None and not source.own and file.exists():  # its subfolders may be plates or days
         notes.append(
@@ -145,7 +170,7 @@ def _from_labels(
 
 
 def _from_saved(
-    file: Path, run: str | Path, data: dict[str, Any], device: str, out: Place,
+    file: Path, run: str | Path, data: dict[str, Any], device: str, outputs: Outputs,
     source: Source | None = None,
 ) -> Outcome:  # fmt: skip
     """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these."""
@@ -161,13 +186,13 @@ def _from_saved(
         source = Source.unlabelled(run, {**data, "bands": bands}, device)
     if not saved.model.classes and purpose.question:
         notes.append(f"the column 'value' predicts '{purpose.question}'")
-    collection = _embedded(source, out)
+    collection = _embedded(source, outputs)
     return Outcome(collection, applied(saved.model, collection), purpose, file, notes)
 
 
-def _embedded(source: Source, out: Place) -> Collection:
-    if source.settings.tile:
-        MapFolder(out).check()
+def _embedded(source: Source, outputs: Outputs) -> Collection:
+    if source.settings.tile and OUT in outputs:
+        MapFolder(outputs[OUT]).check()
     return source.embedded()
 
 
@@ -196,6 +221,19 @@ def _keep(outcome: Outcome) -> None:
     )
 
 
+def _write(outcome: Outcome, table: dict[str, list[Any]], outputs: Outputs) -> str | None:
+    """Write the files that were asked for, and return the folder of the maps."""
+    if COUNTS in outputs and "class" in table:
+        columns = count_columns(outcome.answers.figures["counts"], table["class"])
+        outcome.notes += write_result(outputs[COUNTS], columns)
+    elif COUNTS in outputs:
+        outcome.notes.append(f"{outputs[COUNTS]} was not written: measurements have no classes to count")
+    if OUT not in outputs:
+        return None
+    outcome.notes += write_result(outputs[OUT], table)
+    return _draw_maps(outcome, MapFolder(outputs[OUT]))
+
+
 def _draw_maps(outcome: Outcome, map_folder: MapFolder) -> str | None:
     """Draw the classes of each scene, and return the folder of these pictures."""
     answers = outcome.answers
@@ -203,6 +241,4 @@ def _draw_maps(outcome: Outcome, map_folder: MapFolder) -> str | None:
     pictures = draw_scenes(outcome.collection, answers.columns["class" if classes else "value"], classes)
     maps = map_folder.replace(pictures)
     outcome.notes += map_folder.notes
-    if outcome.known is not None:
-        outcome.notes += group_notes(outcome.known, answers, has_scenes=bool(maps))
     return maps

@@ -4,18 +4,28 @@ from collections import Counter
 from typing import Any, NamedTuple
 
 import numpy as np
+import torch
 from numpy.typing import NDArray
 
+from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.answers import trust
 from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.model import Model
+from stopgrad.answers.held_out import Stretched
+from stopgrad.answers.model import Model, lead
 from stopgrad.answers.regression import fit_values
+from stopgrad.collection.counts import count_classes
 from stopgrad.collection.images import Collection
 from stopgrad.progress import phase
 from stopgrad.record.known import Known
+from stopgrad.run import Run
 
 UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
 """The values of the column ``flag``."""
+FIGURES = (
+    "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
+    "calibrated", "error",
+)  # fmt: skip
+"""The entries of the result that only some kinds of answers have."""
 
 
 class Answers(NamedTuple):
@@ -35,44 +45,66 @@ def fitted(collection: Collection, known: Known) -> Answers:
 def _classes(collection: Collection, known: Known) -> Answers:
     labels, unseen = known.labels, ~known.learned
     with phase("Classifying", kept=False):
-        fit = fit_classes(collection.space, labels, unseen, known.groups)
+        fit = fit_classes(collection.space, labels, unseen, known.groups, _stretched(collection, known))
         columns = _columns(fit.model, collection)
+        if fit.by_groups is not None:
+            confidence = fit.confidence(lead(fit.model.scores(collection.vectors)))
+            columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
     for row in np.flatnonzero(labels.known):
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
         columns["confidence"][row] = round(1 - float(fit.against[row]), 4)
         columns["doubt"][row] = round(float(fit.doubt[row]), 4)
-        doubtful = fit.doubtful[row]
+        doubtful = fit.against[row] > 0
         columns["flag"][row] = DOUBTFUL if doubtful else None
-        columns["instead"][row] = labels.classes[fit.left_out[row]] if doubtful else None
-    figures = trust.assess(labels, fit.left_out, unseen, fit.by_groups, lots=known.lots, later=known.later)
+        columns["instead"][row] = labels.classes[fit.instead[row]] if doubtful else None
+    numbers = {name: number for number, name in enumerate(labels.classes)}
+    predicted = np.array([numbers[name] for name in columns["class"]])
+    figures = trust.assess(
+        labels, fit.left_out, unseen, fit.by_groups, predicted=predicted, lots=known.lots, later=known.later
+    )
+    figures["calibrated"] = fit.is_calibrated
+    figures["counts"] = count_classes(collection, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
     return Answers(fit.model, columns, figures)
 
 
+def _stretched(collection: Collection, known: Known) -> Stretched | None:
+    """Return how the run's labels have changed its vectors, if that can be undone."""
+    run = Run(collection.source.loaded.folder.path)
+    if run.label_matrix is None or not known.learned.any():
+        return None
+    chosen = run.summary.get("adapted", {}).get("stretch")
+    stretch = Stretch(**chosen) if chosen else USUAL
+    if len(run.label_matrix) != collection.vectors.shape[1] or not stretch.share:
+        return None
+    return Stretched(torch.from_numpy(run.label_matrix), stretch.solve, known.inherited)
+
+
 def _values(collection: Collection, known: Known, values: NDArray[np.float64]) -> Answers:
-    model, error = fit_values(collection.space, values, known.groups)
+    model, error = fit_values(collection.space, values, known.groups, ~known.learned)
     columns = _columns(model, collection)
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
-    verdict = "There are too few labels to tell the error."
-    if error is not None:
-        verdict = (
-            f"Each measured image, predicted from the others, is off by {error['mean_absolute']:.3g} on "
-            f"average (R2 {error['r2']:.2f}). This holds for the rest only if they were picked at random."
-        )
-    return Answers(model, columns, {"error": error, "verdict": verdict})
+    figures = trust.assess_values(error, np.isfinite(values), ~known.learned, known.groups)
+    return Answers(model, columns, figures)
 
 
-def group_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
-    """Say what groups and scenes mean for the figures."""
+def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
+    """Say what groups, scenes and learned labels mean for the figures."""
     figures, groups, notes = answers.figures, known.groups, []
+    if figures.get("calibrated") is False:
+        where = "" if groups is None else " of other groups"
+        notes.append(
+            "the encoder has learned these labels, so the confidence is kept near that of guessing; "
+            f"label {trust.FEWEST} new images{where} to calibrate it"
+        )
     crossed = figures.get("cross_validated") or figures.get("error")
-    if crossed and groups is not None:
+    if groups is not None:
         labelled = [label is not None for label in answers.columns["label"]]
-        if (count := len(np.unique(groups.numpy()[labelled]))) > 1:
-            notes.append(f"cross-validation holds out whole groups, of which {count:,} have labels")
-        else:
+        if (count := len(np.unique(groups.numpy()[labelled]))) == 1:
             notes.append("all labels are in one group, so the figures say nothing about other groups")
+        elif crossed:
+            notes.append(f"cross-validation holds out whole groups, of which {count:,} have labels")
     if has_scenes and (crossed or figures.get("accuracy")):
         notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
     return notes
@@ -82,9 +114,15 @@ def applied(model: Model, collection: Collection) -> Answers:
     """Apply a saved model."""
     columns = _columns(model, collection)
     sizes = Counter(columns.get("class", ()))
-    classes = [{"name": name, "labels": 0, "share": None, "images": sizes[name]} for name in model.classes]
+    classes = [
+        {"name": name, "labels": 0, "share": None, "recall": None, "images": sizes[name]}
+        for name in model.classes
+    ]
     verdict = "Not measured on these images, since no labels of theirs were used."
-    return Answers(model, columns, {"classes": classes or None, "verdict": verdict}, is_new=False)
+    counts = count_classes(collection, None, columns["class"], model.classes) if classes else {}
+    return Answers(
+        model, columns, {"classes": classes or None, "verdict": verdict, "counts": counts}, is_new=False
+    )
 
 
 def _columns(model: Model, collection: Collection) -> dict[str, list[Any]]:

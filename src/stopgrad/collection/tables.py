@@ -19,10 +19,10 @@ def check_table(out: str | Path, suffixes: Sequence[str] = (".csv", ".parquet"))
     return path
 
 
-def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet")) -> None:
+def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet"), flag: str = "--out") -> None:
     """Raise `UsageError` if no table can be written under this name."""
     if path.suffix.lower() not in suffixes or path.is_dir():
-        raise UsageError(f"--out {path}: choose the name of a file that ends in {' or '.join(suffixes)}")
+        raise UsageError(f"{flag} {path}: choose the name of a file that ends in {' or '.join(suffixes)}")
     if path.suffix.lower() == ".parquet":
         require("pyarrow", "data")
     check_writable(path)

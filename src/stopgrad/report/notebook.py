@@ -7,11 +7,23 @@ from urllib.parse import quote
 
 from stopgrad.report.answer import accuracies, answer
 from stopgrad.report.sections import published
+from stopgrad.results import Result
 from stopgrad.run import Run
+from stopgrad.stored.summary import Learned
 
 
-class Summary(dict[str, Any]):
-    """Contents of a run's `summary.json`."""
+class Summary(Result):
+    """Contents of a run's `summary.json`. The main entries are attributes too."""
+
+    run: str
+    method: str
+    data: str
+    verdict: str
+    knn: float | None
+    linear_probe: float | None
+    quality: float | None
+    learned: Learned
+    skipped: list[dict[str, Any]]
 
     def _repr_html_(self) -> str | None:
         if not self:  # not the first process of a distributed run
@@ -32,8 +44,10 @@ class Summary(dict[str, Any]):
         )
 
 
-class PlanSummary(dict[str, Any]):
+class PlanSummary(Result):
     """What a run is going to do and how long it takes."""
+
+    says: list[str]
 
     def _repr_html_(self) -> str:
         return "<br>".join(map(escape, self["says"]))

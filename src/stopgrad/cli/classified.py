@@ -1,0 +1,64 @@
+"""What `stopgrad classify` prints."""
+
+from collections.abc import Sequence
+from typing import Any
+
+PARTS, CLASSES, CONFUSIONS = 12, 12, 3
+"""Most rows and columns of a printed table of counts, and most printed confusions."""
+
+
+def lines_of(result: dict[str, Any]) -> list[str]:
+    """Return the tables of classes and counts, and the facts below them."""
+    how = f"from {result['labels']:,} labels" if result["fitted"] else "with the saved classifier"
+    lines = [f"{result['images']:,} images in {result['out']}, {how}", ""]
+    if result["classes"]:
+        lines += _classes(result["classes"], result["scored_on"])
+    for way, parts in result["counts"].items():
+        lines += _counts(way, parts)
+    return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
+
+
+def _classes(classes: list[dict[str, Any]], scored_on: str | None) -> list[str]:
+    columns = [["class", *(one["name"] for one in classes)]]
+    columns += [[key, *(f"{one[key]:,}" for one in classes)] for key in ("labels", "images")]
+    recall = "recall" if scored_on == "random" else "cross-validated recall"
+    for key, heading in (("share", "share of the folder"), ("recall", recall)):
+        if any(one[key] for one in classes):
+            columns.append([heading, *(one[key]["text"] if one[key] else "?" for one in classes)])
+    return [*_aligned(columns), ""]
+
+
+def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
+    if all(sizes.get(part) == sum(sizes.values()) for part, sizes in parts.items()):
+        return []  # the subfolders are the classes
+    classes = list(next(iter(parts.values())))
+    if len(parts) > PARTS or len(classes) > CLASSES:
+        return [f"--counts FILE writes the classes of each of {len(parts):,} {way}s to a table", ""]
+    columns = [[name, *(f"{sizes[name]:,}" for sizes in parts.values())] for name in classes]
+    return [*_aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]
+
+
+def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:
+    """Return the lines of a table, with the first column aligned left and the others right."""
+    widths = [max(map(len, column)) for column in columns]
+    return [
+        "  ".join([first.ljust(widths[0]), *map(str.rjust, others, widths[1:])])
+        for first, *others in zip(*columns, strict=True)
+    ]
+
+
+def _facts(result: dict[str, Any]) -> dict[str, str]:
+    facts = {"accuracy": ". ".join(filter(None, [result["headline"], result["verdict"]]))}
+    if apart := result["new_groups"]:
+        facts["in new groups"] = f"{apart['text']}, with each random image's group held out"
+    if crossed := result["cross_validated"]:
+        facts["cross-validated"] = (
+            f"{crossed['text']} of {crossed['images']:,} labelled images; other images fare alike only if "
+            "these were picked at random"
+        )
+    if confusions := result["confusions"][:CONFUSIONS]:
+        facts["confusions"] = ", ".join(
+            f"{one['label']} taken for {one['predicted']} ({one['images']:,})" for one in confusions
+        )
+    facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
+    return facts | {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}

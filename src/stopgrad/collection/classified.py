@@ -1,0 +1,48 @@
+"""The result of `sg.classify`."""
+
+from stopgrad.answers.trust import ClassFigures, Confusion, Estimate
+from stopgrad.collection.counts import Counts
+from stopgrad.results import TableResult
+
+
+class Classified(TableResult):
+    """A dictionary of figures, with the ``table`` of all images. A figure that is not valid is None."""
+
+    accuracy: Estimate | None
+    """On the random sample: ``value``, the 95 % interval from ``low`` to ``high``, and that as ``text``."""
+    headline: str | None
+    """The accuracy as it should be quoted: only its interval, as long as that is wide."""
+    verdict: str
+    """What the accuracy rests on, or what to label to get one."""
+    random_needed: int | None
+    """How many more random images the accuracy needs."""
+    new_groups: Estimate | None
+    """The accuracy on the random sample, with each image's whole group held out."""
+    cross_validated: Estimate | None
+    """The accuracy on labels that were not asked for, with whole groups held out."""
+    classes: list[ClassFigures] | None
+    """Each class's ``name``, numbers of ``labels`` and ``images``, estimated ``share``, and ``recall``."""
+    confusions: list[Confusion]
+    """The ten most frequent mistakes: ``label``, ``predicted``, and the number of ``images``."""
+    scored_on: str | None
+    """Whether recall and confusions come from the "random" sample or from "given" labels."""
+    counts: Counts
+    """The images of each class in each "subfolder", "scene" and "group", if there are several."""
+    calibrated: bool | None
+    """False if the encoder has learned too many of the labels to calibrate the confidence."""
+    error: dict[str, float] | None
+    """Of a regression: the cross-validated ``mean_absolute`` error and ``r2``."""
+    labels: int
+    unfamiliar: int
+    doubtful: int
+    fitted: bool
+    """False if a saved classifier was applied."""
+    question: str | None
+    """The heading of the labels."""
+    classifier: str
+    replaced: str | None
+    """The copy of an earlier classifier."""
+    maps: str | None
+    """With tiles and ``out``, the folder that has a picture of each scene's classes."""
+    out: str | None
+    onnx: str | None
