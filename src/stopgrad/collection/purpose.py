@@ -47,13 +47,17 @@ class Purpose:
     def cut(self, data: Mapping[str, Any], notes: list[str]) -> dict[str, Any]:
         """Return the user's data settings with the classifier's tiles, unless these name others."""
         for name, value in self.cutting.items():
-            if name in data and (data[name] or None) != value:
+            if name in data and (data[name] or None) != (value or None):
                 made_for = f"data.{name}={value}" if value else f"images without data.{name}"
                 notes.append(f"the classifier was made for {made_for}, and gets data.{name}={data[name]}")
         if "tile" in data and not data["tile"]:
             return dict(data)
         return {
-            **{name: value or 0 for name, value in self.cutting.items() if value or name == "tile"},
+            **{
+                name: value or 0
+                for name, value in self.cutting.items()
+                if value is not None or name == "tile"
+            },
             **data,
         }
 

@@ -3,11 +3,12 @@
 import hashlib
 import io
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from stopgrad.data.sources.storage import Place, back_up, check_writable, open_raw, stamp_of, whole_output
-from stopgrad.errors import UsageError, local_output, require
+from stopgrad.errors import ReadFailure, UsageError, local_output, require
 from stopgrad.files import whole_file
 from stopgrad.record.sheet import as_text, csv_text
 
@@ -34,17 +35,37 @@ def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet"), fl
 
 
 def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[str]:
-    """Do `write_table`. A file that anything else has written or changed is kept; a note says where."""
-    notes, record = [], path.with_name(f".{path.name}.sha256")
-    written = record.read_bytes() if record.is_file() else None
-    if path.is_file() and stamp_of(path).size and _digest(path) != written:
+    """Do `write_table` through `replace_result`."""
+    return replace_result(path, lambda temporary: _write_columns(temporary, columns))
+
+
+def replace_result(path: Place, write: Callable[[Path], None]) -> list[str]:
+    """Write a file. One that anything else has written or changed is kept; a note says where."""
+    notes = []
+    if path.is_file() and stamp_of(path).size and not _is_ours(path):
         notes.append(f"{path} was written or changed by something else; it is kept as {back_up(path)}")
     with whole_output(path) as temporary:
-        _write_columns(temporary, columns)
+        write(temporary)
         digest = _digest(temporary)
-    with whole_output(record) as temporary:
+    with whole_output(_record_of(path)) as temporary:
         temporary.write_bytes(digest)
     return notes
+
+
+def remove_result(path: Place) -> None:
+    """Remove an outdated file of `replace_result`, unless anything else has changed it."""
+    with suppress(OSError, ReadFailure):  # many users of a bucket may write, but not delete
+        if path.is_file() and _is_ours(path):
+            path.unlink()
+            _record_of(path).unlink()
+
+
+def _record_of(path: Place) -> Place:
+    return path.with_name(f".{path.name}.sha256")
+
+
+def _is_ours(path: Place) -> bool:
+    return _record_of(path).is_file() and _record_of(path).read_bytes() == _digest(path)
 
 
 def _digest(path: Place) -> bytes:

@@ -111,5 +111,5 @@ def run_data(
             rules=RULES
         )  # a new table gets the present rules, if the pixels stay the same
     settings = with_changes(settings, changes or {})
-    with following(kept if same and settings.tile == own.tile else None):
+    with following(kept if same and settings.is_cut_as(own) else None):
         yield settings

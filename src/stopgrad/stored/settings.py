@@ -27,6 +27,9 @@ ADDED_IN_4: dict[str, Any] = {
     "drop_registers": True,
 }
 ADDED_TO_ADAPT: dict[int, dict[str, Any]] = {4: {"rule": 1, "fit": "crop"}}
+ADDED_TO_TILED: dict[int, dict[str, Any]] = {
+    5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0}}
+}
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
 
 # Versions 1 and 2 had no number. Unlike a file written by hand, theirs have all of these entries.
@@ -64,9 +67,11 @@ def migrate_settings(settings: Mapping[str, Any], source: object) -> dict[str, A
     """
     migrated = unstamped(settings)
     for version in range(version_of(settings, source) + 1, SETTINGS.version + 1):
-        migrated = renamed(_completed(migrated, ADDED[version]), warn=False)
+        migrated = renamed(_completed(migrated, ADDED.get(version, {})), warn=False)
         if migrated.get("method") == "adapt":
             migrated = _completed(migrated, ADDED_TO_ADAPT.get(version, {}))
+        if isinstance(migrated.get("data"), Mapping) and migrated["data"].get("tile"):
+            migrated = _completed(migrated, ADDED_TO_TILED.get(version, {}))
     return migrated
 
 

@@ -180,6 +180,11 @@ class DataSettings(Reading):
         """Return these settings for an encoder that crops, pads or squeezes. They are not for storing."""
         return self if fit == "crop" else _Fitted.model_validate({**dict(self), "fit": fit})
 
+    def is_cut_as(self, other: "DataSettings") -> bool:
+        """Whether both give the same tiles of a folder, or none."""
+        sizes = {self.pixel_size, other.pixel_size} - {None}
+        return self.tile == other.tile and not (self.tile and len(sizes) > 1)
+
     def cut_as(self, other: "DataSettings") -> Self:
         """Return these settings with the tiles of others."""
         return self.but(

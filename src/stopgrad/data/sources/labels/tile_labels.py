@@ -1,6 +1,6 @@
 """Labels for tiles. A row names a tile, a place in a scene, or a scene and with it all its tiles."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from typing import TypeVar
@@ -8,6 +8,7 @@ from typing import TypeVar
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.labels import _class_rasters
 from stopgrad.data.sources.labels._overlay import leading_class
+from stopgrad.data.sources.labels._positions import MICRONS, PIXELS
 from stopgrad.data.sources.labels._scene_files import NoSuchScene, label_files, scene_of
 from stopgrad.data.sources.labels._shape_labels import cover_notes, label_by_shapes
 from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, LabelTable, read_tables
@@ -64,7 +65,14 @@ def table_for_tiles(
         role: by_tile(values, mixed if role == "label" else ()) for role, values in table.columns.items()
     }
     table.measurements = by_tile(table.measurements, mixed)
+    # a label on the map holds for its place, whichever scene shows that
+    on_map = bool(table.shapes) and all(one.system not in (PIXELS, MICRONS) for one in table.shapes.values())
+    table.keys = {} if on_map else _ids(tiles, chain(*table.columns.values(), table.measurements))
     return table
+
+
+def _ids(tiles: Tiles, rows: Iterable[int]) -> dict[int, str]:
+    return {row: tiles.name(row) for row in set(rows)}
 
 
 def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings: DataSettings) -> LabelTable:
@@ -91,7 +99,8 @@ def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings
         notes.append(
             "the value 0 is read as a class; if it means no label, declare it as the raster's no-data"
         )
-    return LabelTable({"label": labels}, notes=notes, title="class")
+    keys = _ids(tiles, (row for row in labels if not tiles.grounds[tiles.scene[row]].is_mapped))
+    return LabelTable({"label": labels}, notes=notes, title="class", keys=keys)
 
 
 def _edges(tiles: Tiles) -> Iterator[tuple[int, str]]:

@@ -8,7 +8,7 @@ import numpy as np
 
 from stopgrad.data.sources.caches.file_checks import Checks, Ints
 from stopgrad.data.sources.decoding.choose_reading import tables_among
-from stopgrad.data.sources.decoding.decode import UnreadableImage, suffix_of
+from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable, suffix_of
 from stopgrad.data.sources.decoding.formats.pillow import COLOUR
 from stopgrad.data.sources.finding.folder_index import Index
 from stopgrad.data.sources.labels.usual_names import counted, some
@@ -118,7 +118,9 @@ def _grounds(files: Files, rows: list[int], skipped: list[Skipped]) -> dict[int,
     grounds = {}
     for row in rows:
         try:
-            if (ground := ground_of(paths_of(files, row))).is_result:
+            with denied_as_unreadable(files):
+                ground = ground_of(paths_of(files, row))
+            if ground.is_result:
                 raise UnreadableImage("a map of classes")
             grounds[row] = ground
         except UnreadableImage as error:

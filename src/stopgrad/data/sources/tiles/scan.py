@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad.data.sources.caches.file_checks import Ints, read_cache, write_cache
-from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable
 from stopgrad.data.sources.decoding.formats.raster import TRANSPARENT, Raster, Values, with_gaps
 from stopgrad.data.sources.parallel import own_processors
 from stopgrad.data.sources.sharing import shared_map
@@ -110,7 +110,8 @@ def scan_scenes(
                 if (known := _cached(_key(paths, size, grounds[at], nodata))) and known.stamps == stamps:
                     found[at] = known
                 else:
-                    new[at] = _within_limit(Scene(paths, stamps, size))
+                    with denied_as_unreadable(files):
+                        new[at] = _within_limit(Scene(paths, stamps, size))
             except UnreadableImage as error:
                 found[at] = str(error)
         if not new:
