@@ -146,7 +146,8 @@ def test_the_old_test_part_and_groups_hold_even_if_a_table_between_lacks_them(me
     probed = sg.probe(tmp_path / "out")
     assert probed["knn"] == summary["knn"]
     assert probed["seen"] == 0
-    assert probed["linear_probe_20"] is summary["linear_probe_20"] is None
+    for name in ("linear_probe_20", "linear_probe_20_raw"):
+        assert min(probed[name], summary[name]) > 0.5
 
 
 def test_new_groups_across_the_old_test_part_cost_no_label(measured, tmp_path):
@@ -179,7 +180,7 @@ def test_probe_and_compare_recognise_seen_images_under_other_names(old, new, ima
         folder = tmp_path / ("test" if i < 36 else "train") / "abc"[i % 3]
         folder.mkdir(parents=True, exist_ok=True)
         shutil.copy(images / f"{i}.png", folder / f"copy{i}.png")
-    assert sg.probe(new, tmp_path).items() >= {"seen": 10, "test_images": 6, "linear_probe_20": None}.items()
+    assert sg.probe(new, tmp_path).items() >= {"seen": 10, "test_images": 6}.items()
     ranking = sg.compare(old, new, data=tmp_path)["ranking"]
     assert {row["path"]: row.get("seen") for row in ranking} == {str(old): None, str(new): 10}
     with pytest.raises(UsageError, match="seen the labels of all test images"):

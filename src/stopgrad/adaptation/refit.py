@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 import torch
@@ -32,7 +31,7 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, measure
 from stopgrad.evaluation.probes import ACCURACIES, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
-from stopgrad.files import to_json, write_text
+from stopgrad.files import scratch_folder, to_json, write_text
 from stopgrad.networks.adapted import Adapted
 from stopgrad.progress import phase
 from stopgrad.record.in_memory import LabelsLike
@@ -43,7 +42,7 @@ from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, store_splits
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
-from stopgrad.runs.seen_labels import inherited, keep_inherited, recognised, without_few_labels
+from stopgrad.runs.seen_labels import inherited, keep_inherited, recognised
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
 from stopgrad.stored.formats import METRICS
 from stopgrad.stored.summary import Figures, Outcome, learned
@@ -237,10 +236,10 @@ def _whole_run(out: Path) -> Iterator[tuple[RunFolder, Path]]:
     """Yield a folder that becomes ``out`` on success, and one for scratch files."""
     out = out.resolve()
     out.parent.mkdir(parents=True, exist_ok=True)
-    with TemporaryDirectory(prefix=".refit-", dir=out.parent) as place:
-        folder = RunFolder(Path(place, "run"))
+    with scratch_folder(out.parent, ".refit-") as place:
+        folder = RunFolder(place / "run")
         folder.path.mkdir()
-        yield folder, Path(place)
+        yield folder, place
         if out.is_dir():
             out.rmdir()  # fails if something has been put there meanwhile
         folder.path.rename(out)
@@ -287,8 +286,9 @@ def _score(refit: Refit, new: LoadedRun, tested: Dataset | None) -> tuple[Figure
     settings = new.settings.evaluation
     vectors = [refit.vectors_of(part) for part in (tested.probe, tested.val, tested.test)]
     probed = Probed.of(vectors, tested, settings)
+    probed = probed and replace(probed, label_matrix=refit.solved.matrix)
     (figures,) = figures_of([probed], tested, settings, new.embedder.device)
-    return without_few_labels(figures), None if probed is None else probed.copies(tested)
+    return figures, None if probed is None else probed.copies(tested)
 
 
 def _summarise(refit: Refit, new: LoadedRun, dataset: Dataset, began: float) -> dict[str, Any]:

@@ -36,7 +36,6 @@ from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
 from stopgrad.runs.processes import on_first
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
-from stopgrad.runs.seen_labels import without_few_labels
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.checkpoint import save_checkpoint
 from stopgrad.stored.formats import METRICS
@@ -90,10 +89,8 @@ def _write(
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
         spread, views = _measure(features, result, h, labelled="probe" in parts)
-    scores = _score(features, parts)
+    scores = _score(features, parts, fitted.label_matrix)
     figures = scores.figures | {"quality": quality(*views) if len(views[0]) > 1 else math.nan}
-    if fitted.label_matrix is not None:
-        figures = without_few_labels(figures)
     compared = None
     if published is not None:
         train, unlabelled = parts.get("probe", fitted.pool), None if "probe" in parts else views
@@ -152,7 +149,7 @@ def _measure(
     return measure(h, *views), views
 
 
-def _score(features: Features, parts: dict[str, Embedded]) -> Scores:
+def _score(features: Features, parts: dict[str, Embedded], label_matrix: Tensor | None) -> Scores:
     """Run kNN and the linear probes. Without labels, all accuracies are None."""
     dataset, settings = features.dataset, features.settings.evaluation
     after = before = None
@@ -161,6 +158,7 @@ def _score(features: Features, parts: dict[str, Embedded]) -> Scores:
             dataset, probe=parts["probe"].images, val=parts["val"].images, test=parts["test"].images
         )
         after = Probed.of([one.adapted for one in parts.values()], dataset, settings)
+        after = after and replace(after, label_matrix=label_matrix)
         before = Probed.of([one.unchanged for one in parts.values()], dataset, settings)
     (figures,) = figures_of([after], dataset, settings, features.passes.device)
     if before is None:

@@ -206,7 +206,6 @@ def photographs(
             "images": 1024 if ample or started or stop_when_flat else 512,
             "labelled": 10_000,
             "calibrated": True,
-            "raw": False,
         },
         "methods": methods,
     }

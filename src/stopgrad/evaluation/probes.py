@@ -6,7 +6,7 @@ All choices are made on training and validation images. The test part is used on
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import torch
@@ -49,12 +49,15 @@ class Probed:
     Attributes:
         fit, val, test: vectors of the labelled, the validation and the test images, (N, D) each.
         hits: whether kNN is correct, one bool for each test image that was classified.
+        label_matrix: (D, D), if labels have changed the vectors. The probes with few labels undo it, or they
+            would profit from all labels.
     """
 
     fit: Tensor
     val: Tensor
     test: Tensor
     hits: Tensor
+    label_matrix: Tensor | None = None
 
     @classmethod
     def of(
@@ -104,6 +107,8 @@ class Probed:
     ) -> ProbeResult | None:
         """Fit one of the `LINEAR` probes in this process; see `probe_features`."""
         (few, standardise), fit, labels = LINEAR[name], self.fit, dataset.probe.labels
+        if few and self.label_matrix is not None:
+            return self._undone(self.label_matrix).fit_probe(name, dataset, settings, device)
         if few:
             rows = few_labels(labels, LABELS_A_CLASS, seed=0)
             fit, labels = fit[rows], None if labels is None else labels[rows]
@@ -114,6 +119,11 @@ class Probed:
         chosen_on = None if dataset.val.labels is None else (self.val, dataset.val.labels)
         truth = dataset.test.labels
         return linear_probe(fit, labels, self.test, truth, chosen_on, standardise, device=device)
+
+    def _undone(self, matrix: Tensor) -> "Probed":
+        undo = matrix.cpu().double().inverse()
+        fit, val, test = ((x.cpu().double() @ undo).float() for x in (self.fit, self.val, self.test))
+        return Probed(fit, val, test, self.hits)
 
 
 def probe_encoders(
@@ -169,10 +179,12 @@ def probe_features(
 
 
 def probe_with_copies(
-    encoder: Encoder, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings
-) -> dict[str, Any]:
+    encoder: Encoder, embedder: Embedder, dataset: Dataset, settings: EvaluationSettings,
+    label_matrix: Tensor | None = None,
+) -> dict[str, Any]:  # fmt: skip
     """Return the accuracies of `probe_features`, and `Probed.copies` as the entry ``copies``."""
     found, pixels = probe_encoders([encoder], embedder, dataset, settings)
+    found = found and replace(found, label_matrix=label_matrix)
     figures = figures_of([found], dataset, settings, embedder.device)[0]
     return {**figures, "copies": pixels and pixels.copies(dataset)}
 

@@ -236,6 +236,9 @@ def pretrain(
         with phase("Looking at the images", kept=False):
             facts = inspect(given)
         complete = resolve(given, facts)
+        if seconds is not None and complete.recipe == "auto":  # the slowest probe would shorten the training
+            given = merge({"evaluation": {"raw": False}}, given)
+            complete = resolve(given, facts)
         if plan:
             return PlanSummary(training.plan(complete, seconds, again).to_dict())
         folder = RunFolder(

@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import torch
 from torch import nn
 
 from stopgrad.config.auto import Precision
@@ -30,7 +31,7 @@ from stopgrad.run import Run
 from stopgrad.runs.images import what_was_read
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
 from stopgrad.runs.processes import connect, has_peers
-from stopgrad.runs.seen_labels import without_few_labels, without_seen
+from stopgrad.runs.seen_labels import without_seen
 
 
 @job(labels=True)
@@ -46,7 +47,8 @@ def probe(
     """Evaluate a run's encoder with kNN and linear probes, on the run's data or on another labelled set.
 
     ``data`` and ``labels`` are as for `adapt`. The run's own images keep their splits. Test images whose
-    labels the encoder has seen are left out, and counted in ``seen``. It then gets no probes with few labels.
+    labels the encoder has seen are left out, and counted in ``seen``. The probes with few labels then use
+    the vectors from before the head was fitted to labels.
 
     Raises:
         UsageError: if the run, the data or the labels are missing.
@@ -62,9 +64,10 @@ def probe(
             "--labels FILE"
         )
     unseen = without_seen(loaded, settings, dataset)
-    figures = probe_with_copies(loaded.encoder, loaded.embedder, unseen, loaded.settings.evaluation)
-    if Run(loaded.folder.path).labelled_ids:
-        figures = without_few_labels(figures)
+    stored = Run(loaded.folder.path)
+    matrix = None if stored.label_matrix is None else torch.from_numpy(stored.label_matrix)
+    figures = probe_with_copies(loaded.encoder, loaded.embedder, unseen, loaded.settings.evaluation, matrix)
+    if stored.labelled_ids:
         figures |= {"seen": len(dataset.test) - len(unseen.test), "test_images": len(unseen.test)}
     about = {"run": str(run), "data": settings.name, "step": loaded.step}
     return {

@@ -1,0 +1,38 @@
+"""Which probes give a number, and what those with few labels may know."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+import torch
+from PIL import Image
+
+import stopgrad as sg
+from stopgrad.adaptation.labels import fit_labels
+from stopgrad.config.schema import EvaluationSettings
+from stopgrad.evaluation.probes import Probed
+
+
+@pytest.mark.parametrize("name", ["linear_probe_20", "linear_probe_20_raw"])
+def test_few_labels_gain_nothing_from_a_head_that_has_seen_all(name, quick_probes):
+    labels = torch.arange(600) % 2
+    plain = torch.randn(3, 600, 80, generator=torch.Generator().manual_seed(0)) + 0.2 * labels[:, None]
+    matrix, part = fit_labels(plain[0], labels).matrix, SimpleNamespace(labels=labels)
+    given = name, SimpleNamespace(probe=part, val=part, test=part), EvaluationSettings()
+    before, after = Probed(*plain, hits=None), Probed(*plain @ matrix, hits=None)
+    undone = replace(after, label_matrix=matrix).fit_probe(*given).accuracy
+    assert undone == pytest.approx(before.fit_probe(*given).accuracy, abs=0.002)
+    assert undone < after.fit_probe(*given).accuracy - 0.03
+
+
+@pytest.mark.parametrize(
+    ("given", "raw"), [({}, True), ({"time": 600}, False), ({"time": 600, "evaluation": {"raw": True}}, True)]
+)
+def test_a_folder_gets_the_raw_probe_unless_time_is_limited(given, raw, draw, tmp_path, monkeypatch):
+    def plan(settings, _, again):
+        return SimpleNamespace(to_dict=lambda: {"raw": {one.evaluation.raw for one in (settings, again({}))}})
+
+    for i in range(24):
+        Image.fromarray(draw(16, 16, i)).save(tmp_path / f"{i}.png")
+    monkeypatch.setattr("stopgrad.training.pretrain.plan", plan)
+    assert sg.pretrain(tmp_path, plan=True, quiet=True, **given)["raw"] == {raw}
