@@ -28,7 +28,7 @@ def check_resumed(
     folder: RunFolder, before: RunSettings | AdaptSettings, settings: RunSettings | AdaptSettings
 ) -> None:
     """Raise a `UsageError` that names the first setting that differs from those of the run."""
-    before = before.but(data=moved(before.data, settings.data))
+    before = before.but(data=moved(before.data, settings.data), drop_registers=settings.drop_registers)
     if before != settings:
         name = _first_difference(before.model_dump(mode="json"), settings.model_dump(mode="json"))
         raise UsageError(
