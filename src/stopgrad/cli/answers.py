@@ -65,7 +65,9 @@ def label(
 @app.command()
 def classify(
     run: Run,
-    out: Annotated[Path, typer.Option(help="Table to write, perhaps in a bucket: .csv or .parquet.")],
+    out: Annotated[
+        Path, typer.Option(help="Table (.csv, .parquet) or map (.tif, .geojson), perhaps in a bucket.")
+    ],
     data: Folder = None,
     labels: Annotated[
         str | None,

@@ -24,7 +24,6 @@ from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError, require
 
 GEOJSON = ".geojson"
-SUFFIXES = (".tif", ".tiff", GEOJSON)
 _BLOCK = 512
 _CORNERS = [(0, 1), (0, 3), (2, 3), (2, 1), (0, 1)]
 """A closed ring around a box of left, top, right and bottom."""

@@ -6,12 +6,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from stopgrad.collection._geo_files import check_layers, write_layers
 from stopgrad.collection.class_maps import draw_scenes
 from stopgrad.collection.classified import Classified
 from stopgrad.collection.counts import count_columns
 from stopgrad.collection.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, Answers, applied, figure_notes, fitted
 from stopgrad.collection.images import Collection, Source, data_changes
-from stopgrad.collection.map_folder import MapFolder
+from stopgrad.collection.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.collection.model_files import FILE, Saved, export_onnx, save_model
 from stopgrad.collection.purpose import Purpose
 from stopgrad.collection.tables import check_result, write_result
@@ -55,7 +56,8 @@ def classify(
 
     Args:
         run: a run folder.
-        out: a file for the table, .csv or .parquet. It may be in a bucket.
+        out: a file for the table, .csv or .parquet. Tiles can also be written as a map, .tif or
+            .geojson. It may be in a bucket.
         data: a folder; by default the run's images.
         labels: a table's path, a DataFrame, a mapping from ids to labels, or an array with a label or None
             for each image. By default they come from subfolders, and from `stopgrad label`.
@@ -123,7 +125,7 @@ def _check(outputs: Outputs, labels: LabelsLike, classifier: object, onnx: str |
     local_input(classifier)
     local_output(onnx, "--onnx")
     for flag, place in outputs.items():
-        check_result(place, flag=flag)
+        check_result(place, (*TABLES, *LAYERS) if flag == OUT else TABLES, flag=flag)
     if len({resolved(place) for place in outputs.values()}) < len(outputs):
         raise UsageError("--counts and --out name the same file; choose another name")
     if labels is not None and classifier is not None:
@@ -139,7 +141,7 @@ def _check(outputs: Outputs, labels: LabelsLike, classifier: object, onnx: str |
 
 def _spare(labels: Place, outputs: Outputs) -> None:
     for flag, place in outputs.items():
-        if resolved(place) == resolved(labels):
+        if resolved(labels) in (resolved(place), resolved(MapFolder(place).place)):
             raise UsageError(f"{flag} {place}: this is your table of labels; choose another name")
 
 
@@ -191,6 +193,8 @@ def _from_saved(
 
 
 def _embedded(source: Source, outputs: Outputs) -> Collection:
+    if OUT in outputs and outputs[OUT].suffix.lower() in LAYERS:
+        check_layers(outputs[OUT], source.images.part)
     if source.settings.tile and OUT in outputs:
         MapFolder(outputs[OUT]).check()
     return source.embedded()
@@ -222,7 +226,10 @@ def _keep(outcome: Outcome) -> None:
 
 
 def _write(outcome: Outcome, table: dict[str, list[Any]], outputs: Outputs) -> str | None:
-    """Write the files that were asked for, and return the folder of the maps."""
+    """Write the files that were asked for, and return the folder of the maps.
+
+    If each scene gets a file of its own, their folder takes the place of ``outputs[OUT]``.
+    """
     if COUNTS in outputs and "class" in table:
         columns = count_columns(outcome.answers.figures["counts"], table["class"])
         outcome.notes += write_result(outputs[COUNTS], columns)
@@ -230,8 +237,15 @@ def _write(outcome: Outcome, table: dict[str, list[Any]], outputs: Outputs) -> s
         outcome.notes.append(f"{outputs[COUNTS]} was not written: measurements have no classes to count")
     if OUT not in outputs:
         return None
-    outcome.notes += write_result(outputs[OUT], table)
-    return _draw_maps(outcome, MapFolder(outputs[OUT]))
+    if (out := outputs[OUT]).suffix.lower() in LAYERS:
+        with phase("Writing the map", kept=False):
+            outputs[OUT], notes = write_layers(
+                out, outcome.collection.part, table, outcome.answers.model.classes
+            )
+    else:
+        notes = write_result(out, table)
+    outcome.notes += notes
+    return _draw_maps(outcome, MapFolder(out))
 
 
 def _draw_maps(outcome: Outcome, map_folder: MapFolder) -> str | None:

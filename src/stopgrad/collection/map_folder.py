@@ -15,6 +15,8 @@ from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import Place, back_up, check_writable, whole_output
 from stopgrad.errors import ReadFailure
 
+TABLES, LAYERS = (".csv", ".parquet"), (".tif", ".tiff", ".geojson")
+"""The formats of a result. All of one name share their pictures."""
 _MARK = b"<!-- stopgrad "
 
 
@@ -22,7 +24,7 @@ class MapFolder:
     """The folder at ``place`` for a ``table``. ``notes`` tell of files that were kept."""
 
     def __init__(self, table: Place) -> None:
-        self.place, self._table = table.with_name(f"{table.stem}-maps"), table.name
+        self.place, self._table = table.with_name(f"{table.stem}-maps"), table
         self.notes: list[str] = []
 
     def check(self) -> None:
@@ -39,7 +41,7 @@ class MapFolder:
             if (self.place / name).is_file() and not self._is_ours(name):
                 backups.append(back_up(self.place / name))
             with whole_output(self.place / name) as temporary:
-                temporary.write_bytes(self._marked(name, picture.encode()))
+                temporary.write_bytes(self._marked(name, picture.encode(), self._table.suffix))
             others.discard(name)
             drawn = str(self.place)
         if backups:
@@ -65,8 +67,9 @@ class MapFolder:
 
     def _is_ours(self, name: str) -> bool:
         content = (self.place / name).read_bytes()
-        return content == self._marked(name, content.rpartition(_MARK)[0])
+        picture, suffixes = content.rpartition(_MARK)[0], (self._table.suffix, *TABLES, *LAYERS)
+        return any(content == self._marked(name, picture, suffix) for suffix in suffixes)
 
-    def _marked(self, name: str, picture: bytes) -> bytes:
-        digest = hashlib.sha256(os.fsencode(f"{self._table}/{name}") + picture).hexdigest()
+    def _marked(self, name: str, picture: bytes, suffix: str) -> bytes:
+        digest = hashlib.sha256(os.fsencode(f"{self._table.stem}{suffix}/{name}") + picture).hexdigest()
         return picture + _MARK + f"{digest} -->\n".encode()
