@@ -111,12 +111,15 @@ def search(
     as_json: Json = False,
     tile: Tile = None,
     quiet: Quiet = False,
+    exact: Annotated[bool, typer.Option("--exact", help="Compare all images by their full vectors.")] = False,
 ) -> None:
     """List the images that are most similar to a picture."""
     with at_work(quiet):
         from stopgrad.collection import similar
 
-        result = similar.search(run, image, with_sets(data, sets, tile), count=count, device=device)
+        result = similar.search(
+            run, image, with_sets(data, sets, tile), count=count, device=device, exact=exact
+        )
     lines = [f"{match['similarity']:6.3f}  {match['id']}" for match in result["matches"]]
     show(result, as_json, lines + _remarks(result))
 
@@ -145,7 +148,8 @@ def duplicates(
     for group in groups[:LISTED]:
         where = f" in {' and '.join(sorted(set(group['splits'])))}" if group["across_splits"] else ""
         lines.append(f"{len(group['ids'])} {'exact' if group['exact'] else 'near'} copies{where}")
-        lines += [f"    {name}" for name in group["ids"][:LISTED]]
+        members = zip(group["scores"], group["ids"], strict=True)
+        lines += [f"    {score:.3f}  {name}" for score, name in members][:LISTED]
     if groups:
         lines.append(f"all are in {out}" if out else "--out FILE writes all of them to a table")
     show(result, as_json, lines + _remarks(result))
