@@ -51,6 +51,7 @@ class RunFolder:
         self.evaluation = path / "evaluation.npz"
         self.features = path / "cached-features"
         self.labelled = path / "labelled.npz"
+        self.given_labels = path / "given-labels.csv"
         self.label_table = path / "refit-labels.jsonl"
         self.neighbours = path / "neighbours.npz"
         self.known_vectors = path / "known-vectors"

@@ -4,11 +4,12 @@ import copy
 import logging
 import os
 import random
-import shutil
 import signal
 from contextlib import chdir, contextmanager
 from functools import partial
 from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -19,10 +20,13 @@ from torch import nn
 from torch.utils.data import TensorDataset
 
 import stopgrad as sg
-from stopgrad.data.sources.objects.labels import tables_folder
+from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
 from stopgrad.exports import Transform
+from stopgrad.jobs import all_images
 from stopgrad.run import Run, RunFolder
+from stopgrad.runs.loading import load_run
+from stopgrad.runs.seen_labels import _lesson, _Search
 from stopgrad.training.trainer import Interrupted
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
@@ -49,7 +53,7 @@ MODEL = backbone(0).eval()
 
 def state():
     logger = logging.getLogger("stopgrad")
-    inputs = [PIXELS, LABELS, *DATASET.tensors, *MODEL.state_dict().values()]
+    inputs = [PIXELS, LABELS, VECTORS, Z, *DATASET.tensors, *MODEL.state_dict().values()]
     return {
         "generators": (random.getstate(), str(np.random.get_state()), torch.get_rng_state().tolist()),  # noqa: NPY002
         "threads": torch.get_num_threads(),
@@ -86,7 +90,9 @@ def folder(tmp_path_factory):
 @pytest.fixture(scope="module")
 def adapted(tmp_path_factory):
     with unchanged(root := tmp_path_factory.mktemp("adapted")):
-        assert sg.adapt(PIXELS, root / "run", labels=LABELS, **ADAPT)["knn"] == 1
+        adapter = sg.Adapter(labels=LABELS, **ADAPT).fit(PIXELS)
+        adapter.save(root / "run")
+    assert adapter.summary_["knn"] == 1
     return root / "run"
 
 
@@ -95,6 +101,59 @@ def trained(tmp_path_factory):
     with unchanged(root := tmp_path_factory.mktemp("trained")):
         sg.pretrain(DATASET, "directpred", root / "run", model=MODEL, **TRAIN)
     return root / "run"
+
+
+@pytest.fixture(scope="module")
+def of_folder(tmp_path_factory, folder):
+    run, labels = tmp_path_factory.mktemp("run"), {f"{i:02}.png": label for i, label in enumerate(LABELS)}
+    with unchanged(run):
+        sg.adapt(folder, run / "run", labels=labels, **ADAPT)
+    return run / "run"
+
+
+VECTORS = np.random.default_rng(0).normal(LABELS[:, None], 0.3, (48, 6))
+Z = torch.from_numpy(VECTORS).float()
+OWN = {"data": PIXELS, "model": MODEL}
+PREDICTOR = sg.DirectPred(6)  # like any module, it draws its first weights
+CALLS = {
+    "Adapter": lambda at: sg.Adapter.load(at.adapted).transform(DATASET),
+    "Classifier": lambda _: sg.Classifier().fit(VECTORS, LABELS).predict(VECTORS),
+    "Regressor": lambda _: sg.Regressor().fit(VECTORS, VECTORS[:, 0]).predict(VECTORS),
+    "DirectPred": lambda _: PREDICTOR.after_step((Z, Z)),
+    "EmaTarget": lambda _: sg.EmaTarget(MODEL, 0.9),
+    "Monitor": lambda _: sg.Monitor(every=1).step(Z, Z + 1),
+    "classify": lambda at: sg.classify(at.trained, labels=LABELS, **OWN),
+    "compare": lambda at: sg.compare(at.trained, data=np.concatenate([PIXELS, ~PIXELS]), model=MODEL),
+    "diagnose": lambda at: sg.diagnose(at.trained),
+    "duplicates": lambda at: sg.duplicates(at.trained, **OWN),
+    "embed": lambda at: sg.embed(at.trained, **OWN),
+    "export": lambda at: sg.export(at.trained, out=at.out, model=MODEL),
+    "load_encoder": lambda at: sg.load_encoder(at.trained, model=MODEL),
+    "probe": lambda at: sg.probe(at.trained, labels=LABELS, **OWN),
+    "quality": lambda _: sg.quality(Z, Z + 1),
+    "refit": lambda at: sg.refit(at.of_folder, RunFolder(at.of_folder).given_labels, at.out),
+    "search": lambda at: sg.search(at.trained, PIXELS[3], **OWN),
+    "suggest": lambda at: sg.suggest(at.trained, 4, at.out.with_suffix(".csv"), **OWN),
+}
+"""The fixtures above check `Adapter.fit`, `adapt` and `pretrain`."""
+
+
+@pytest.mark.parametrize("name", CALLS)
+def test_a_call_leaves_the_state_alone(name, adapted, trained, of_folder, tmp_path):
+    with unchanged(tmp_path):
+        CALLS[name](
+            SimpleNamespace(adapted=adapted, trained=trained, of_folder=of_folder, out=tmp_path / "out")
+        )
+
+
+def test_learned_images_are_recognised_in_files_and_objects_alike(adapted, of_folder, folder):
+    for run, ids in ((adapted, ["3", "7"]), (of_folder, ["03.png", "07.png"])):
+        loaded = load_run(run)
+        for images, rows in ((folder, [3, 7]), (DATASET, [3, 7]), (PIXELS[::-1], [40, 44]), (~PIXELS, [])):
+            with as_data(images) as data:
+                settings, found = all_images(loaded, data)
+            seen = _Search(loaded, settings, found.part).find([_lesson(Run(run), ids)], np.ones(48, bool))
+            assert np.flatnonzero(seen).tolist() == rows
 
 
 def vectors(run, images, **more):
@@ -113,12 +172,10 @@ def test_objects_give_the_vectors_of_their_files(adapted, folder):
         vectors(adapted, None)
 
 
-def test_a_run_keeps_labels_that_were_given_as_a_mapping(folder, tmp_path):
-    labels = {f"{i:02}.png": label for i, label in enumerate(LABELS)}
-    sg.pretrain(folder, "simsiam", tmp_path, labels=labels, model=MODEL, **TRAIN)
-    shutil.rmtree(tables_folder())
-    vectors(tmp_path, folder, model=MODEL)
-    with np.load(tmp_path / "vectors.npz") as file:
+def test_a_run_keeps_labels_that_were_given_as_a_mapping(of_folder, folder):
+    Path(Run(of_folder).settings["data"]["labels"]).unlink()  # it lies in the cache
+    vectors(of_folder, folder)
+    with np.load(of_folder / "vectors.npz") as file:
         np.testing.assert_array_equal(file["labels"], LABELS)
 
 

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad.collection._geo_files import check_layers, write_layers
 from stopgrad.collection.class_maps import draw_scenes
 from stopgrad.collection.classified import Classified
@@ -49,6 +51,7 @@ def classify(
     run: str | Path, out: str | Path | None = None, data: Data = None, *, labels: LabelsLike = None,
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
+    model: nn.Module | None = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -58,13 +61,14 @@ def classify(
         run: a run folder.
         out: a file for the table, .csv or .parquet. Tiles can also be written as a map, .tif or
             .geojson. It may be in a bucket.
-        data: a folder; by default the run's images.
+        data: a folder, or images in Python; by default the run's images.
         labels: a table's path, a DataFrame, a mapping from ids to labels, or an array with a label or None
             for each image. By default they come from subfolders, and from `stopgrad label`.
         classifier: a saved classifier to apply, or the run that holds it. Subfolders are then no labels.
         onnx: a file for the encoder and the classifier together.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
+        model: the module of a run that has trained your own, see `load_encoder`.
         tile: cut the images into tiles of this size, or not at all with 0; by default as for the saved
             classifier, or as the run did.
         counts: a .csv or .parquet file for the size of each class in each subfolder, scene and group.

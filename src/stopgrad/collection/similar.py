@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad.answers._shortlist import search_candidates
 from stopgrad.answers.duplicates import find_groups
@@ -87,6 +87,7 @@ class Duplicates(TableResult):
 def search(
     run: str | Path, image: Picture, data: Data = None, *,
     count: int = 10, device: str = "auto", quiet: bool = False, exact: bool = False,
+    model: nn.Module | None = None,
 ) -> Matches:  # fmt: skip
     """Find the images that are most similar to a picture.
 
@@ -97,6 +98,7 @@ def search(
         count: number of images to return.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
+        model: the module of a run that has trained your own, see `load_encoder`.
         exact: whether to compute the full vectors of all images. By default, a large folder gets cheap
             vectors, and only the candidates that these find get full ones.
 
@@ -187,6 +189,7 @@ def query_reading(source: Source) -> Reading:
 def duplicates(
     run: str | Path, data: Data = None, *,
     out: str | Path | None = None, device: str = "auto", quiet: bool = False,
+    model: nn.Module | None = None,
 ) -> Duplicates:  # fmt: skip
     """Find groups of copies, also resized, recompressed or slightly cropped ones.
 

@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad import jobs
 from stopgrad.answers import choice
 from stopgrad.answers.labels import CHOSEN, RANDOM
@@ -21,6 +23,7 @@ from stopgrad.record.sheet import Sheet
 def suggest(
     run: str | Path, count: int, out: str | Path, data: jobs.Data = None, *,
     labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
+    model: nn.Module | None = None,
 ) -> dict[str, Any]:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -29,11 +32,12 @@ def suggest(
         count: number of images to choose.
         out: a .csv file. If it has labels already, they are used and kept, and the images are added below.
             A new file begins with the labels of your earlier table.
-        data: a folder; by default the run's images.
+        data: a folder, or images in Python; by default the run's images.
         labels: the labels so far, as for `classify`. By default those of the table that was last written.
         random: number of random images to add. From 20 on, `classify` gives the accuracy.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
+        model: the module of a run that has trained your own, see `load_encoder`.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images.

@@ -5,13 +5,15 @@ Legend: N images, D width.
 
 import logging
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-from torch import Tensor
+from torch import Tensor, nn
 
+from stopgrad._caller import state_kept
 from stopgrad.config.adapt import stored_settings
 from stopgrad.config.parse import read_yaml
 from stopgrad.data.sources import (
@@ -24,6 +26,7 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.dataset import ENOUGH
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import data_name, folder_of, is_own
+from stopgrad.data.sources.objects import PYTHON, ImagesLike, as_data
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.views import preset
@@ -32,6 +35,7 @@ from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
 from stopgrad.errors import UsageError, local_input
 from stopgrad.evaluation.intervals import interval_of_mean
 from stopgrad.evaluation.measures import materialise, view_quality
+from stopgrad.networks._given import as_model
 from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.progress import display, phase
@@ -74,10 +78,11 @@ class Compared:
 
 def compare(
     *paths: str | Path,
-    data: str | Path | None = None,
+    data: ImagesLike = None,
     data_dir: str | Path | None = None,
     device: str = "auto",
     quiet: bool = False,
+    model: nn.Module | None = None,
 ) -> dict[str, Any]:
     """Rank runs, checkpoints or files of vectors by `stopgrad.quality`, without labels.
 
@@ -92,6 +97,7 @@ def compare(
         data_dir: folder with the archive of a named data set.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
+        model: the module of a run that has trained your own, see `load_encoder`.
 
     Returns:
         A dictionary with ``ranking``, the best first: for each its ``path``, ``score`` (the quality in bits,
@@ -117,8 +123,9 @@ def compare(
             f"{files[0]}: a file of vectors cannot be compared with a run, because the images and views "
             "differ; compare runs with runs, and files with files"
         )
-    with display(not quiet):
-        found, images = (_of_files(files), None) if files else _of_runs(places, data, data_dir, device)
+    module = nullcontext() if model is None else as_model(model)
+    with state_kept(), display(not quiet), module, as_data(data) as name:
+        found, images = (_of_files(files), None) if files else _of_runs(places, name, data_dir, device)
     ranked = sorted(found, key=lambda one: one.order)
     return {
         "ranking": [_row(one, ranked[0]) for one in ranked],
@@ -191,8 +198,9 @@ def _of_runs(
     @cache
     def images(reading: Reading, fit: Fit) -> tuple[ArrayPart, Partition | None]:
         """Return the images; if a run has learned from this source, those that it has held out."""
-        if not any(learned) and folder_of(source) is not None:
-            whole = load_all(source.cut_as(settings[0].data).read_as(reading).fitted(fit))
+        if not any(learned) and (folder_of(source) is not None or source.name.startswith(f"{PYTHON}:")):
+            cut = source if folder_of(source) is None else source.cut_as(settings[0].data)
+            whole = load_all(cut.read_as(reading).fitted(fit))
             every = whole.images
             for line in every.losses.notes() if every.losses else ():
                 logging.getLogger(__name__).warning("%s", line)

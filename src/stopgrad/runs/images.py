@@ -25,16 +25,13 @@ from stopgrad.run import RunFolder
 
 log = logging.getLogger(__name__)
 
-GIVEN_LABELS = "given-labels.csv"
-"""A run's copy of labels that were given as a DataFrame or a mapping."""
-
 
 def store_splits(folder: RunFolder, dataset: Dataset, settings: DataSettings) -> None:
     """Write the splits of a run that has none yet. Call it before the settings are written."""
     if not (folder.config.exists() and folder.splits.exists()):
         keep_splits(folder.splits, dataset.partition, settings.workers)
         if settings.labels and Path(settings.labels).parent == tables_folder():
-            shutil.copyfile(settings.labels, folder.path / GIVEN_LABELS)
+            shutil.copyfile(settings.labels, folder.given_labels)
 
 
 def what_was_read(dataset: Dataset, fit: Fit = "squeeze") -> dict[str, Any] | None:
@@ -98,7 +95,7 @@ def run_data(
     settings = moved(own, asked) if same else asked
     if folder_of(settings) is not None:
         settings = settings.cut_as(own)
-    for table in (folder.path / GIVEN_LABELS, folder.label_table):  # they move with the run
+    for table in (folder.given_labels, folder.label_table):  # they move with the run
         if same and table.is_file():
             settings = settings.but(labels=str(table))
     if same and asked is not own:  # images that the user names are read whole

@@ -5,7 +5,7 @@ import os
 import posixpath
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,13 +15,18 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad.data.sources import Dataset, DataSettings, Part
+from stopgrad.data.sources.decoding.decode import UnreadableImage, open_raster
+from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import folder_of, is_own
 from stopgrad.data.sources.labels._other_folders import may_be_copies
 from stopgrad.data.sources.labels.usual_names import composed
+from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.sources.objects.store import OF_PIXELS, Objects, pixel_checksum
 from stopgrad.data.sources.splits.holdout import TRAIN
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.storage import place_of
+from stopgrad.data.sources.stores import Files, Store
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import LINEAR
@@ -148,6 +153,7 @@ class _Search:
         self._loaded, self._settings, self._part = loaded, settings, part
         self._read = np.zeros(len(part), bool)
         self._named: dict[int, Mask] = {}
+        self._of_row = cache(partial(_pixel_checksum, self._store, settings.reading))
 
     def find(self, lessons: Sequence[Lesson], checked: Mask) -> Mask:
         """Return the images of the lessons. Only the ``checked`` ones and those with new names are read."""
@@ -159,7 +165,8 @@ class _Search:
             self._read[unread] = True
         for lesson in lessons:
             if id(lesson) not in self._named:
-                self._named[id(lesson)] = self._by_name(lesson)
+                self._named[id(lesson)] = self._by_name(lesson) | self._files_among_objects(lesson)
+            found |= self._objects_among_files(lesson, checked)
             found |= self._named[id(lesson)] | np.isin(
                 self._checksums, [*filter(None, lesson.checksums.values())]
             )
@@ -187,6 +194,26 @@ class _Search:
         known = _checksums_of(self._kept) if self._is_own else {}
         return np.array([known.get(name, 0) for name in self._names], np.int64)
 
+    def _files_among_objects(self, lesson: Lesson) -> Mask:
+        """Return the objects with the pixels of a lesson's files; all, if those cannot be read again."""
+        if not isinstance(self._store, Objects) or _is_of_objects(lesson):
+            return np.zeros(len(self._part), bool)
+        files = Files(place_of(lesson.data), lesson.checksums)
+        known = []
+        for row in range(len(files)):
+            if not (checksum := _pixel_checksum(files, self._settings.reading, row)):
+                return np.ones(len(self._part), bool)
+            known.append(checksum)
+        return np.isin(self._checksums, known)
+
+    def _objects_among_files(self, lesson: Lesson, checked: Mask) -> Mask:
+        """Return the ``checked`` files with the pixels of a lesson's objects."""
+        found = np.zeros(len(self._part), bool)
+        if _is_of_objects(lesson) and not isinstance(self._store, Objects):
+            known = set(lesson.checksums.values())
+            found[checked] = [self._of_row(row) in known for row in self._rows[checked].tolist()]
+        return found
+
     def _by_name(self, lesson: Lesson) -> Mask:
         """Return the images that have the name of a lesson's, unless that is known to be another picture."""
         places = {_place(self._settings), *([_place(self._loaded.settings.data)] if self._is_own else ())}
@@ -202,6 +229,19 @@ class _Search:
             return np.zeros_like(named)  # these ids are positions, or checksums are of the pixels themselves
         pairs = [(self._part.name(at), unfound[_stem(self._names[at])]) for at in np.flatnonzero(named)]
         return named & may_be_copies(root, place_of(lesson.data), pairs)
+
+
+def _is_of_objects(lesson: Lesson) -> bool:
+    return lesson.data.startswith(f"{PYTHON}:") and max(lesson.checksums.values()) >= OF_PIXELS
+
+
+def _pixel_checksum(store: Store, reading: Reading, row: int) -> int:
+    """Return 0 if the image cannot be read."""
+    try:
+        with open_raster(store.open(row), reading) as raster:
+            return pixel_checksum(raster)
+    except (UnreadableImage, UsageError):
+        return 0
 
 
 def _stem(name: str) -> str:

@@ -29,6 +29,8 @@ from stopgrad.data.sources.stores import Files, Store
 from stopgrad.errors import ReadFailure, UsageError, first_line
 from stopgrad.progress import phase
 
+OF_PIXELS = 1 << 62
+"""Every `pixel_checksum` is at least this, and that of a file is less."""
 TRIED = 16
 """So many images show the order of the axes, and whether a data set changes its images at random."""
 _locks: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
@@ -227,7 +229,7 @@ def pixel_checksum(raster: Raster) -> int:
         is_grey = all(np.array_equal(band, values[0]) for band in values[1:])
         content = np.ascontiguousarray(values[0] if is_grey else values.transpose(1, 2, 0)).data
         cyclic, summed = zlib.crc32(content, cyclic), zlib.adler32(content, summed)
-    return cyclic << 31 | summed >> 1
+    return OF_PIXELS | cyclic << 30 | summed >> 2
 
 
 def _factor_to_8_bits(values: Values) -> int:
