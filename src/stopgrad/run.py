@@ -52,6 +52,7 @@ class RunFolder:
         self.features = path / "cached-features"
         self.labelled = path / "labelled.npz"
         self.given_labels = path / "given-labels.csv"
+        self.inherited_labels = path / "inherited-labels.json"
         self.label_table = path / "refit-labels.jsonl"
         self.neighbours = path / "neighbours.npz"
         self.known_vectors = path / "known-vectors"

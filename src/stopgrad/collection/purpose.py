@@ -6,11 +6,9 @@ from typing import Any
 
 from stopgrad.collection.channels import bands_for, in_use, listed, stored_channels
 from stopgrad.collection.images import Source
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.record.known import Known
-
-CUTTING = {"tile", "pixel_size"}
-"""The data settings that decide how much of a scene an image shows."""
 
 
 @dataclass(frozen=True)
@@ -20,7 +18,7 @@ class Purpose:
     Attributes:
         question: the heading of its labels; "" for subfolders.
         labels: their number.
-        cutting: the values of `CUTTING`.
+        cutting: the data settings ``tile`` and, with tiles, ``pixel_size``.
         channels: the names of the bands in use, if the files have any.
     """
 
@@ -34,10 +32,11 @@ class Purpose:
         """Describe a classifier for these images and labels."""
         settings = source.settings
         stored = stored_channels(source.images.part, settings)
+        cutting: dict[str, Any] = {"tile": settings.tile}
+        if isinstance(tiles := source.images.part.store, Tiles):
+            cutting["pixel_size"] = tiles.pixel_size or 0
         channels = [] if stored is None else list(in_use(stored, settings))
-        return cls(
-            known.question, int(known.labels.known.sum()), settings.model_dump(include=CUTTING), channels
-        )
+        return cls(known.question, int(known.labels.known.sum()), cutting, channels)
 
     def extends(self, other: "Purpose") -> bool:
         """Whether it differs from another only in having more labels."""
@@ -52,14 +51,7 @@ class Purpose:
                 notes.append(f"the classifier was made for {made_for}, and gets data.{name}={data[name]}")
         if "tile" in data and not data["tile"]:
             return dict(data)
-        return {
-            **{
-                name: value or 0
-                for name, value in self.cutting.items()
-                if value is not None or name == "tile"
-            },
-            **data,
-        }
+        return {name: value or 0 for name, value in self.cutting.items()} | dict(data)
 
     def bands(self, source: Source, are_chosen: bool, notes: list[str]) -> list[int] | None:
         """Return other ``data.bands``, if the files need them and the user's have not been chosen.

@@ -11,6 +11,7 @@ from stopgrad.data.sources import AllImages, DataSettings, load_all
 from stopgrad.data.sources.assemble import grouped
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.finding.folder import without_label_rasters
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.splits.scenes import with_scenes
 from stopgrad.data.sources.tiles.grid import file_of
@@ -30,8 +31,9 @@ class Folder:
     @classmethod
     def find(cls, settings: DataSettings, has_table: bool) -> "Folder":
         """Find the images without the table of the settings. Columns that they name may be another's."""
-        if folder_of(settings) is None:
+        if (root := folder_of(settings)) is None:
             return cls(settings, Images.find(settings, named=True, asked="all"))
+        settings = without_label_rasters(settings, settings.labels, root)
         bare = without_columns(settings).but(labels=NONE)
         try:
             listed = load_all(settings if settings.labels is None else bare)
@@ -65,7 +67,12 @@ class Folder:
         if found is None or found.group is None:
             return {}
         numbered = enumerate(found.group[self._rows].tolist())
-        groups = {row: found.group_names[number] for row, number in numbered if number >= 0}
+        return self.without_scenes(
+            {row: found.group_names[number] for row, number in numbered if number >= 0}
+        )
+
+    def without_scenes(self, groups: dict[int, str]) -> dict[int, str]:
+        """Return the groups that are not just a tile's scene or block."""
         if not self.settings.tile:
             return groups
         return {row: name for row, name in groups.items() if file_of(name) != file_of(self.images.name(row))}
@@ -75,14 +82,16 @@ class Folder:
         found = None if self.listed is None else self.listed.found
         return np.isin(self._rows, [] if found is None else found.rows["test"])
 
-    def scenes(self, labels: Ints, groups: Mapping[int, str]) -> dict[int, str]:
+    def scenes(self, labels: Ints, groups: Mapping[int, str], polygons: Mapping[int, str]) -> dict[int, str]:
         """Return the scene or block of each tile without a group. Which it is depends on the labels (N,)."""
         if not self.settings.tile or self.listed is None or (found := self.listed.found) is None:
             return {}
         label, group = np.full(len(found.store), -1), np.full(len(found.store), -1)
         label[self._rows] = labels
         group[self._rows], names = grouped(map(groups.get, range(len(labels))))
-        found = with_scenes(replace(found, label=label, group=group, group_names=names), self.settings)
+        shapes = {int(self._rows[row]): name for row, name in polygons.items()}
+        found = replace(found, label=label, group=group, group_names=names, polygons=shapes)
+        found = with_scenes(found, self.settings)
         numbers = [] if found.group is None else found.group[self._rows].tolist()
         return {row: found.group_names[number] for row, number in enumerate(numbers) if number >= 0}
 

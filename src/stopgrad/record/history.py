@@ -30,6 +30,7 @@ class Origin:
         subfolders: whether it adds to the labels of subfolders; None if nobody has said so.
         adds_to: a table whose labels hold where this one has none.
         copied_from: tables whose labels were copied into this one. Their groups still hold.
+        group: the column of its own groups, if the user has named one.
         columns: the data settings with which those tables are read.
         question, kind, classes: the heading of the copied labels, their ``data.label_kind`` and names.
     """
@@ -37,6 +38,7 @@ class Origin:
     subfolders: bool | None = None
     adds_to: list[str] | None = None
     copied_from: list[list[str]] = field(default_factory=list)
+    group: str | None = None
     columns: dict[str, Any] = field(default_factory=dict)
     question: str = ""
     kind: str = "auto"
@@ -51,12 +53,14 @@ class History:
         images: the image that it stands for.
         names: the id that this image had at first.
         labels: its label at the last reading.
+        unclear: the keys that were answered after their names had passed to other images.
         confirmed: what the page has saved. An editor may write an old copy over the table.
     """
 
     images: dict[str, Fingerprint] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
     labels: dict[str, str] = field(default_factory=dict)
+    unclear: set[str] = field(default_factory=set)
     confirmed: dict[str, Entry] = field(default_factory=dict)
     origin: Origin = field(default_factory=Origin)
 
@@ -69,7 +73,7 @@ class History:
                 for key, (name, status, *hashes) in content["images"].items():
                     history.images[key] = Fingerprint(name, Status(*status), *hashes)
                 history.names, history.labels = dict(content["names"]), dict(content["labels"])
-                history.origin = Origin(**content["origin"])
+                history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
         if (folder / _CONFIRMED).is_file():
             with _opened(folder / _CONFIRMED, CONFIRMED) as content:
                 history.confirmed = {key: Entry(*entry) for key, entry in content["labels"].items()}
@@ -85,6 +89,7 @@ class History:
         """Free a key for whichever image has this name."""
         for known in (self.images, self.names, self.labels, self.confirmed):
             known.pop(key, None)
+        self.unclear.discard(key)
 
     def save(self, folder: Path) -> None:
         """Write all but the confirmed labels."""
@@ -93,6 +98,7 @@ class History:
             "images": self.images,
             "names": self.names,
             "labels": self.labels,
+            "unclear": sorted(self.unclear),
         }
         _write(folder / _RECORD, RECORD.stamped(content))
 

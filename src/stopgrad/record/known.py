@@ -26,7 +26,7 @@ class Known:
         lots: (N,), see `lots_of`. An image keeps its lot when it is renamed.
         later: the images that came after the random sample began.
         learned: the images whose labels have shaped the encoder.
-        inherited: those of them that the encoder still knows when its label matrix is undone.
+        inherited: those of them that are in its networks, from training or from an earlier run.
         notes: what a user should know.
     """
 

@@ -1,5 +1,6 @@
 """What the lines of a table say, whatever its form. `placing` then finds the image of each."""
 
+import copy
 import posixpath
 import re
 import unicodedata
@@ -12,11 +13,13 @@ from stopgrad.answers.labels import ASKED, SKIPPED
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding.folder import table_of
+from stopgrad.data.sources.labels._shape_labels import POLYGON
 from stopgrad.data.sources.labels.label_table import LabelTable, one_spelling, take_measurements
 from stopgrad.data.sources.labels.spreadsheet import clean
 from stopgrad.data.sources.labels.table_columns import HEADINGS, heading, meanings, same
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.stores import Files
+from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.record.content import Contents
@@ -35,6 +38,7 @@ class Line(NamedTuple):
         name: the id that the key stands for, which the folder may not have any more.
         label: a class, the text of a measurement, or "".
         value: the measurement.
+        polygon: the name of the shape that has given a tile its label.
         at: its place among the cells of a `Sheet`.
     """
 
@@ -46,6 +50,7 @@ class Line(NamedTuple):
     split: str = ""
     value: float | None = None
     at: int | None = None
+    polygon: str = ""
 
 
 @dataclass
@@ -73,7 +78,7 @@ def of_sheet(
     answers = {at for at in typed if asked[at] or settings.label_kind == "classes"}
     confirmed = (entry.label for entry in history.confirmed.values())
     table = _labels(typed, answers, {*classes, *confirmed, *history.origin.classes}, kind)
-    groups = _column("group", group_column(sheet, settings), body)
+    groups = _column("group", group_column(sheet, settings, history), body)
     groups = one_spelling("group", groups, table.notes)
     splits = _column("split", next((one for one in HEADINGS["split"] if one in sheet.headings), None), body)
     names = _names({at: cells["id"] for at, cells in body.items()}, contents, history)
@@ -92,27 +97,31 @@ def of_any_table(contents: Contents, history: History, settings: DataSettings, o
     """Read ``settings.labels`` as `adapt` does. It may also name images that have another name by now."""
     part, ids = contents.part, contents.ids
     if isinstance(tiles := part.store, Tiles):
-        table = table_of(tiles.files, (), sorted(set(tiles.scene.tolist())), settings, tiles)
-        names = keys = {part.row(row): name for row, name in enumerate(ids)}
+        table, tiles = _of_tiles(tiles, _under_former_names(tiles, contents, history), settings)
+        names = {row: tiles.name(row) for row in map(part.row, range(len(ids)))}
+        # labels in map coordinates have no keys: they hold for a place, whichever scene shows it
+        keys = {row: names[row] for row in table.keys if row in names}
     else:
         names = dict(enumerate([*ids, *_former_names(contents, history, own)]))
         table = table_of(Files(contents.root, names.values()), (), list(names), settings)
         keys = table.keys
-    columns = [table.columns.get(role, {}) for role in ("label", "asked", "group", "split")]
+    columns = [table.columns.get(role, {}) for role in ("label", "asked", "group", "split", POLYGON)]
     lines = []
     for row in sorted(names.keys() & set(chain(*columns, table.measurements))):
-        label, asked, group, split = (column.get(row, "") for column in columns)
+        label, asked, group, split, polygon = (column.get(row, "") for column in columns)
         if (value := table.measurements.get(row)) is not None:
             label = repr(value)
         asked = asked.lower() if asked.lower() in ASKED else ""
-        lines.append(Line(keys.get(row, ""), names[row], label, asked, group, split, value))
+        lines.append(Line(keys.get(row, ""), names[row], label, asked, group, split, value, polygon=polygon))
     return Lines(lines, table.title, table.notes, table.rows_without_file)
 
 
-def group_column(sheet: Sheet, settings: DataSettings) -> str | None:
+def group_column(sheet: Sheet, settings: DataSettings, history: History) -> str | None:
     """Return the heading of a sheet's groups; `UsageError` if it lacks the one that the settings name."""
     if settings.group is None:
-        return next((name for name in HEADINGS["group"] if name in sheet.headings), None)
+        return next(
+            (name for name in (history.origin.group, *HEADINGS["group"]) if name in sheet.headings), None
+        )
     if (named := settings.group_column) is not None and heading(named) in sheet.headings:
         return heading(named)
     if named is not None and named not in GROUP_TAGS:
@@ -183,6 +192,48 @@ def _names(keys: Mapping[int, str], contents: Contents, history: History) -> dic
         rows = contents.names.rows([keys[at] for at in asked], [at + 1 for at in asked])
         names |= {at: contents.ids[row] for at, row in zip(asked, rows, strict=True) if row >= 0}
     return names
+
+
+class _Renamed(Files):
+    """Files, some of which go by their ``former`` names."""
+
+    def __init__(self, files: Files, former: Mapping[str, str]) -> None:
+        super().__init__(
+            files.root, (former.get(path, path) for path in files.paths), files.reading, files.listing
+        )
+        self._files = files
+
+    def open(self, row: int) -> str:
+        return self._files.open(row)
+
+    path = open
+
+
+def _of_tiles(tiles: Tiles, renamed: Tiles, settings: DataSettings) -> tuple[LabelTable, Tiles]:
+    """Read a table under the present or the former names of the scenes, whichever more rows use."""
+    scenes, readings, errors = sorted(set(tiles.scene.tolist())), [], []
+    for named in dict.fromkeys([tiles, renamed]):
+        try:
+            readings.append((table_of(named.files, (), scenes, settings, named), named))
+        except UsageError as error:
+            errors.append(error)
+    if not readings:
+        raise errors[0]
+    return min(readings, key=lambda reading: reading[0].rows_without_file)
+
+
+def _under_former_names(tiles: Tiles, contents: Contents, history: History) -> Tiles:
+    """Return tiles whose scenes are called as when the table was first read."""
+    present, scenes = set(tiles.files.paths), set(map(file_of, history.images))
+    gone = scenes - present
+    keys = [key for key in history.images if file_of(key) in gone]
+    former = {}
+    for key, rows in zip(keys, contents.search([history.images[key] for key in keys]), strict=True):
+        if rows and (scene := file_of(contents.ids[rows[0]])) not in scenes:
+            former[scene] = file_of(key)
+    renamed = copy.copy(tiles)
+    renamed.files = _Renamed(tiles.files, former)
+    return renamed if former else tiles
 
 
 def _former_names(contents: Contents, history: History, own: bool) -> list[str]:

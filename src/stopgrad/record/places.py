@@ -10,13 +10,14 @@ from stopgrad.data.sources.finding.data_names import folder_of, is_own
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.storage import Place, exists, place_of, resolved
 from stopgrad.files import write_text
+from stopgrad.record.history import History, folder_beside
 from stopgrad.runs.loading import LoadedRun
 
 
 def are_own(loaded: LoadedRun, data: DataSettings) -> bool:
     """Whether some images are those of a run, cut in the same way."""
     before = loaded.settings.data
-    return data.tile == before.tile and is_own(before, Kept.read(loaded.folder.splits), data)
+    return data.is_cut_as(before) and is_own(before, Kept.read(loaded.folder.splits), data)
 
 
 def suffix_of(data: DataSettings, own: bool) -> str:
@@ -52,6 +53,14 @@ class Places:
         pointer = self.default.with_suffix(".path")
         named = [self.run / pointer.read_text(encoding="utf-8")] if pointer.is_file() else []
         return next((table for table in (*named, self.default) if table.is_file()), None)
+
+    @property
+    def added_to(self) -> Place | None:
+        """The labels that the `last` table adds to, or has copied."""
+        if (last := self.last) is None:
+            return None
+        origin = History.read(folder := folder_beside(last)).origin
+        return followed(origin.adds_to or next(iter(origin.copied_from), []), folder)
 
     def remember(self, table: Path) -> None:
         """Make a table the `last`."""

@@ -110,6 +110,16 @@ class Placer:
         unexplained = len(compared) - sum(max(counts.values()) for counts in became.values())
         return reused if unexplained >= max(FEWEST_REWRITTEN, REWRITTEN * len(compared)) else []
 
+    def unclear(self, placed: Placed, history: History, written: int) -> set[str]:
+        """Return the keys of moved images whose new labels may be meant for those that took their names."""
+        keys = set()
+        for line in placed.moved:
+            is_new = bool(line.label) and same(line.label) != same(history.labels.get(line.key, ""))
+            named = self._named(line, history)
+            if is_new and named is not None and 0 < self._contents.status(named).changed < written:
+                keys.add(line.key)
+        return keys
+
     def bind(self, placed: Placed, history: History, most: int | None) -> int:
         """Record the images of the lines, the labelled ones first. Return their number, up to ``most``."""
         contents, wanted = self._contents, []

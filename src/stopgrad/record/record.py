@@ -14,6 +14,7 @@ import torch
 from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Entry, Labels, Mask
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.finding.folder import without_label_rasters
 from stopgrad.data.sources.labels.table_columns import same
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.settings import NONE
@@ -53,10 +54,13 @@ class Record:
     ) -> None:  # fmt: skip
         self._places, self._loaded = Places(run, suffix_of(settings, own)), loaded
         no_table = isinstance(labels, str) and labels == NONE
-        self.settings = settings.but(labels=NONE) if no_table and folder_of(settings) else settings
+        if (root := folder_of(settings)) is not None:
+            for table in (settings.labels, None if is_in_memory(labels) else labels, self._places.added_to):
+                settings = without_label_rasters(settings, None if table is None else str(table), root)
+        self.settings = settings.but(labels=NONE) if no_table and root else settings
         self.folder = Folder.find(self.settings, labels is not None or self._places.last is not None)
         self.images, self.own = self.folder.images, own
-        self._contents = Contents(self.images.part, folder_of(settings) or Path(), RunFolder(run).splits)
+        self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of
         scope = Scope(self._contents, RunFolder(run), own, self.images.classes or (), writing)
         of_run = loaded.settings.data if loaded and (own or settings.labels) else DataSettings()
@@ -177,6 +181,8 @@ class Record:
 
         A table that has only other classes is about another question, and gets none.
         """
+        self._layers.notes += self._about_lost()
+        self._last = None
         if self._layers.tables[-1].is_at(path):
             return self
         if not (table := self._finder.table(path)).can_write:
@@ -184,6 +190,7 @@ class Record:
             raise UsageError(f"--out {path}: {why}; choose another name")
         other = copy.copy(self)
         other._layers, other._last, other._draw_is_saved = self._finder.below(table), None, False
+        other._layers.notes += self._layers.notes
         earlier = [one for one in self._layers.tables if one.read().lines and not one.is_at(path)]
         other._layers.for_groups += [*self._layers.for_groups, *earlier]
         lines, classes = self._merged(self._said()), table.read().classes
@@ -192,6 +199,8 @@ class Record:
             other._draw = other._read_draw()
         if keep and related:
             other._take_over(earlier, lines, self._layers.subfolders)
+        elif keep and lines:
+            other._layers.notes.append(f"{path} has other classes, so your earlier labels were not added")
         return other
 
     def with_run(self, loaded: LoadedRun) -> "Record":
@@ -296,6 +305,13 @@ class Record:
             groupings.insert(0, self.folder.groups)
         return groupings
 
+    def _polygons(self, tables: list[Said]) -> dict[int, str]:
+        """Return the shape in which each labelled tile lies."""
+        polygons = {}
+        for number, said in enumerate([*(table.read() for table in self._layers.for_groups), *tables]):
+            polygons |= {row: f"{number}/{line.polygon}" for row, line in said.lines.items() if line.polygon}
+        return polygons
+
     def _known(self) -> Known:
         tables, count, overruled = self._said(), len(self.ids), list[int]()
         lines = self._current(tables, overruled)
@@ -305,7 +321,9 @@ class Record:
             values[list(lines)] = [np.nan if line.value is None else line.value for line in lines.values()]
         groupings = self._groupings(tables)
         classes = labels.index if values is None else np.full(count, -1)
-        if scenes := self.folder.scenes(classes, _names(groupings)):
+        if polygons := self._polygons(tables):  # the blocks that `refit` has stored may cut through new ones
+            groupings = list(map(self.folder.without_scenes, groupings))
+        if scenes := self.folder.scenes(classes, _names(groupings), polygons):
             groupings.insert(0, scenes)
         learned = inherited = np.zeros(count, bool)
         if self._learned is not None:
@@ -320,7 +338,7 @@ class Record:
             later=self._draw.later,
             learned=learned,
             inherited=inherited,
-            notes=tuple(self._notes(tables, labels, overruled)),
+            notes=tuple(dict.fromkeys(self._notes(tables, labels, overruled))),
         )
 
     def _notes(self, tables: list[Said], labels: Labels, overruled: list[int]) -> Iterator[str]:
@@ -332,7 +350,18 @@ class Record:
             yield f"{counted(count, 'random image')} got no label; the figures leave out such images"
         if overruled:
             yield f"{self.path} overrules your other labels for {some(self.ids[row] for row in overruled)}"
-        if tables and (lost := len(tables[-1].lost)) and not self._finder.scope.writing:
+        if not self._finder.scope.writing:  # the page offers to restore them
+            yield from self._about_lost()
+        for earlier in self._layers.for_groups:
+            answered = [row for row, line in earlier.read().lines.items() if line.label and line.asked]
+            if not earlier.is_of_run and (count := int((~labels.known[answered]).sum())):
+                yield (
+                    f"{earlier.place} has {counted(count, 'label')} that {self.path} lacks; to add them, "
+                    "give these tables to --labels and --out of stopgrad label --suggest"
+                )
+
+    def _about_lost(self) -> Iterator[str]:
+        if lost := len(self.lost()):
             yield f"{self.path} lacks {counted(lost, 'label')} of the page; stopgrad label restores them"
 
     @contextmanager

@@ -6,6 +6,7 @@ Each change reads the file again, under a lock, and replaces it whole, so edits 
 import hashlib
 import os
 import shutil
+import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
@@ -145,7 +146,8 @@ class Table:
         sheet, history = said.sheet, said.history
         if sheet is None or sheet.separator is None:
             raise UsageError(f"Not saved: {self.place}: needs one column 'id' and one column 'label'")
-        column, touched = group_column(sheet, self.settings) or "group", list[int]()
+        history.origin.group = group_column(sheet, self.settings, history) or history.origin.group
+        column, touched = history.origin.group or "group", list[int]()
         for number, (row, entry) in enumerate(changes.items()):
             lines = self._lines_for(said, sheet, row, entry)
             for at in lines:
@@ -158,10 +160,12 @@ class Table:
             if entry.label or (row in said.lines and said.lines[row].label):
                 for line in filter(None, [*said.placed.lines.get(row, ()), said.lost.get(row)]):
                     history.confirmed.pop(line.key, None)
-                    history.labels.pop(line.key, None)
-            if entry.label and confirm:
-                history.confirmed[sheet.get(lines[0], "id")] = entry
-            touched += lines
+            for key in (sheet.get(at, "id") for at in lines if entry.label):
+                history.labels[key] = entry.label
+                history.unclear.discard(key)
+                if confirm:
+                    history.confirmed[key] = entry
+            touched += [line.at for line in said.placed.lines.get(row, ()) if line.at is not None]
         sheet.put(sheet.top, "asked", sheet.get(sheet.top, "asked") or "asked")
         sheet.drop_bare(touched)
         # In this order, a kill leaves no line without its image, and confirms nothing that was not saved.
@@ -172,15 +176,17 @@ class Table:
 
     def _lines_for(self, said: Said, sheet: Sheet, row: int, entry: Entry) -> list[int]:
         """Return the lines to put an entry in. Only a label replaces a cell such as NA."""
-        present = said.placed.lines.get(row, [])
-        lines = [
-            line.at
-            for line in present
-            if line.at is not None and (entry.label or line.label or not sheet.get(line.at, "label"))
-        ]
+        lines = []
+        for line in said.placed.lines.get(row, ()):
+            if line.at is None or not (entry.label or line.label or not sheet.get(line.at, "label")):
+                continue
+            if line in said.placed.moved and not (entry.label or line.label):
+                sheet.put(line.at, "asked", "")  # a person finds an image by its present name
+            else:
+                lines.append(line.at)
         if lines or not any(entry):
             return lines
-        return [sheet.add_line(present[0].key if present else self._free_key(row, said.history))]
+        return [sheet.add_line(self._free_key(row, said.history))]
 
     def _free_key(self, row: int, history: History) -> str:
         """Return an image's id, after ./ if a line about an earlier image of this name has taken it."""
@@ -200,18 +206,20 @@ class Table:
         history = self._history(sheet)
         found = self._lines(sheet, history)
         confirmed = [Line(key, key, *entry) for key, entry in history.confirmed.items()]
-        is_ours = any(line.asked for line in found.lines)
-        may_be_older = self._is_first_reading and isinstance(self.place, Path) and bool(found.lines)
+        if self._is_first_reading and (scope.own or any(line.asked for line in found.lines)):
+            placer.recall_run([*found.lines, *confirmed], history, self._written())
         self._is_first_reading = not self.tracked
-        if may_be_older and (scope.own or is_ours):
-            placer.recall_run([*found.lines, *confirmed], history, stamp_of(self.place).modified)
         placed = placer.place(found.lines, history)
         if outdated := placer.rewritten(placed, history):
             for line in outdated:
                 history.forget(line.key)
             found = self._lines(sheet, history)
             placed = placer.place(found.lines, history)
+        history.unclear |= placer.unclear(placed, history, self._written())
         history.labels = {line.key: line.label for line in found.lines if line.key and line.label}
+        history.unclear &= history.labels.keys()
+        if history.unclear:
+            placed = placer.place([_unless_unclear(line, history) for line in found.lines], history)
         with self._named_in_errors():
             lines = {row: placed.merged(row) for row in placed.lines}
         saved = placer.place([line for line in confirmed if line.key in history.confirmed], history)
@@ -220,9 +228,14 @@ class Table:
             for row, (*_, line) in saved.lines.items()
             if row not in lines or same(lines[row].label) != same(line.label)
         }
-        notes = [*found.notes, *self._notes(placed)]
+        notes = [*found.notes, *self._notes(placed, history)]
         unknown = found.unknown + len(placed.missing) + len(placed.replaced)
         return Said(lines, lost, found.question, notes, unknown, placed, history, sheet)
+
+    def _written(self) -> int:
+        """Return when the table was saved, in nanoseconds; now, if that is not known."""
+        is_known = isinstance(self.place, Path) and self.place.is_file()
+        return stamp_of(self.place).modified if is_known else time.time_ns()
 
     def _sheet(self) -> Sheet | None:
         """Return the cells, if the table has our form, or can take it for labelling."""
@@ -292,13 +305,18 @@ class Table:
             history.save(self.folder)
             history.save_confirmed(self.folder)
 
-    def _notes(self, placed: Placed) -> Iterator[str]:
+    def _notes(self, placed: Placed, history: History) -> Iterator[str]:
         table = self.place.name
         if missing := [line for line in placed.missing if line.label or not self._of_refit]:
             names = (line.name if line.at is None else f"{line.key} (line {line.at + 1})" for line in missing)
             yield f"{table}: {counted(len(missing), 'row')} without a file: {some(names)}"
         if moved := sorted(line.key for line in placed.moved if line.label):
             yield f"{table}: {counted(len(moved), 'label')} followed a file to its new name: {some(moved)}"
+        if unclear := sorted(history.unclear):
+            yield (
+                f"{table}: {counted(len(unclear), 'label')} not used, because the names have passed to other "
+                f"images, and either may be meant: {some(unclear)}; empty these cells, and label them again"
+            )
         if any(line.label for line in placed.replaced):
             yield f"{table}: {about_replaced(placed)}"
 
@@ -319,6 +337,10 @@ def about_replaced(placed: Placed) -> str:
         f"{counted(len(keys), 'label')} not used, because other images have these names now: {some(keys)}; "
         "if the labels are meant for the new images, save the table under another name"
     )
+
+
+def _unless_unclear(line: Line, history: History) -> Line:
+    return line._replace(label="", value=None) if line.key in history.unclear else line
 
 
 def _hidden_folder(table: Place, run: RunFolder) -> Path:

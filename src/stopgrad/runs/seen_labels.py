@@ -27,15 +27,13 @@ from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.storage import place_of
 from stopgrad.data.sources.stores import Files, Store
-from stopgrad.data.sources.tiles.grid import file_of
+from stopgrad.data.sources.tiles.grid import file_of, parsed
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.probes import LINEAR
 from stopgrad.files import write_text
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.formats import KEY, LEARNED
 
-INHERITED = "inherited-labels.json"
 Mask = NDArray[np.bool_]
 
 
@@ -82,7 +80,7 @@ def recognised(ids: Collection[str], loaded: LoadedRun, settings: DataSettings, 
 
 def inherited(run: Run) -> list[Lesson]:
     """Return what the runs had learned from which this one has started, or which have taught it."""
-    if not (file := run.path / INHERITED).is_file():  # earlier releases wrote none
+    if not (file := run.folder.inherited_labels).is_file():  # earlier releases wrote none
         return _of_sources(run.settings, {run.path.resolve()})
     try:
         content = json.loads(file.read_bytes())
@@ -98,7 +96,7 @@ def keep_inherited(folder: RunFolder, lessons: Sequence[Lesson] | None = None) -
     """Store `inherited` in a run whose settings are written, since the earlier runs may be removed."""
     if lessons := inherited(Run(folder.path)) if lessons is None else lessons:
         content = LEARNED.stamped({"lessons": [lesson._asdict() for lesson in lessons]})
-        write_text(folder.path / INHERITED, json.dumps(content))
+        write_text(folder.inherited_labels, json.dumps(content))
 
 
 def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]:
@@ -113,7 +111,7 @@ def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]
             visited.add(folder)
             source = Run(folder)
             lessons += _own_lessons(source)
-            has_file = (folder / INHERITED).is_file()
+            has_file = source.folder.inherited_labels.is_file()
             lessons += inherited(source) if has_file else _of_sources(source.settings, visited)
     return lessons
 
@@ -214,10 +212,20 @@ class _Search:
             found[checked] = [self._of_row(row) in known for row in self._rows[checked].tolist()]
         return found
 
+    def _is_cut_otherwise(self, lesson: Lesson) -> bool:
+        """Whether any scene of a lesson has tiles of another size now, as with another pixel size."""
+        then, now = (
+            {scene: size for scene, _, _, size in filter(None, map(parsed, names))}
+            for names in (lesson.checksums, self._names)
+        )
+        return lesson.tile != self._settings.tile or any(
+            now.get(one, size) != size for one, size in then.items()
+        )
+
     def _by_name(self, lesson: Lesson) -> Mask:
         """Return the images that have the name of a lesson's, unless that is known to be another picture."""
         places = {_place(self._settings), *([_place(self._loaded.settings.data)] if self._is_own else ())}
-        if lesson.data in places and lesson.tile != self._settings.tile:  # other tiles of the same pixels
+        if lesson.data in places and self._is_cut_otherwise(lesson):  # other tiles of the same pixels
             scenes = set(map(file_of, lesson.checksums))
             return np.array([file_of(name) in scenes for name in self._names], bool)
         present = set(self._checksums.tolist()) - {0}
@@ -270,8 +278,3 @@ def without_seen(loaded: LoadedRun, settings: DataSettings, dataset: Dataset) ->
             "give other labelled images with --labels or --data"
         )
     return replace(dataset, test=test.take(torch.nonzero(~seen)[:, 0]))
-
-
-def without_few_labels(figures: Mapping[str, Any]) -> dict[str, Any]:
-    """Empty the probes with few labels. They mean nothing for an encoder that has seen more."""
-    return {**figures, **{name: None for name, (few, _) in LINEAR.items() if few}}
