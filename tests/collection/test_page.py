@@ -1,6 +1,7 @@
 """The server of `stopgrad label`, and the file that it writes."""
 
 import io
+import shlex
 from pathlib import Path
 
 import numpy as np
@@ -10,7 +11,9 @@ from PIL import Image
 from starlette.testclient import TestClient
 
 import stopgrad as sg
+from stopgrad import cli
 from stopgrad.collection.labelling import Labelling
+from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.explorer.app import create_app
 from stopgrad.explorer.labelling import LabelPage
 from stopgrad.run import Run
@@ -20,8 +23,8 @@ from .conftest import KINDS, adapt, kind, rows_of
 FILE = Path("labels.csv")
 
 
-def open_page(run, labels=FILE):
-    app = create_app([Path(run)], Path("store"), LabelPage(Labelling.open(run, None, labels, "cpu")).router())
+def open_page(run, labels=FILE, data=None):
+    app = create_app([Path(run)], Path("store"), LabelPage(Labelling.open(run, data, labels, "cpu")).router())
     client = TestClient(app, base_url="http://127.0.0.1:8474/api/label")
     client.headers["x-table"] = client.get("summary").json()["table"]
     return client
@@ -159,3 +162,76 @@ def test_the_button_solves_a_head_that_never_sees_the_random_sample(page, run):
     assert sg.classify(summary["run"], "c.csv", labels=FILE)["accuracy"] == summary["accuracy"]
     FILE.write_bytes(FILE.read_bytes().replace(b"chosen", b"random"))
     assert "the encoder has learned their labels: 20" in page.get("summary").json()["verdict"]
+
+
+def table():
+    return {row["id"]: (row["label"], row["asked"]) for row in rows_of(FILE)}
+
+
+def members(page, name, **wanted):
+    return page.post("members", json={"name": name, **wanted}).json()
+
+
+def test_a_review_shows_the_whole_class_with_a_wrong_label_first(page):
+    for number in range(45):
+        save(page, name := f"{number:03}.png", "red" if number == 31 else kind(name))
+    first, *others = members(page, "red")["images"]
+    assert first == {"id": "031.png", "label": "red", "asked": "chosen", "instead": KINDS[1]}
+    assert not any(one["instead"] for one in others)
+    shown = [one["id"] for one in (*others, *members(page, "red", predicted=True)["images"])]
+    assert sorted(shown) == [f"{number:03}.png" for number in range(0, 135, 3)]
+    rest = members(page, "red", shown=["031.png"], first="012.png")
+    assert (rest["total"], len(rest["images"]), rest["images"][0]["id"]) == (16, 15, "012.png")
+
+
+def test_a_random_label_gets_no_hint_and_stays_random_when_corrected(page):
+    answer(page, 6)
+    answer(page, 5, only_random=True)
+    assert page.get("summary").json()["headline"] == "83 to 100 %"
+    name = next(name for name, entry in table().items() if entry == ("red", "random"))
+    save(page, name, KINDS[1], "confirmed", "red").raise_for_status()
+    assert table()[name][1] == "random"
+    assert page.get("summary").json()["accuracy"]["value"] == 19 / 20
+    assert not any(one["instead"] for one in members(page, KINDS[1])["images"])
+
+
+def test_classes_are_renamed_and_merged_and_a_merge_is_taken_back(page):
+    save(page, "000.png", "cat")
+    save(page, "001.png", "dog", "confirmed")
+    page.post("rename", json={"old": "cat", "new": "Cat"}).raise_for_status()
+    assert (apart := table()) == {"000.png": ("Cat", "chosen"), "001.png": ("dog", "confirmed")}
+    for old, new in (("dog", " "), ("dog", ""), ("owl", "Cat")):
+        assert page.post("rename", json={"old": old, "new": new}).status_code == 422
+    (merged,) = page.post("rename", json={"old": "dog", "new": "cat"}).json()
+    assert table() == {**apart, "001.png": ("Cat", "confirmed")}
+    save(page, merged["id"], **merged["was"], before=merged["label"])
+    assert table() == apart
+
+
+@pytest.fixture
+def tile_page(run):
+    Path("scenes").mkdir()
+    scene = np.random.default_rng(0).integers(0, 200, (96, 128, 3), np.uint8)
+    Image.fromarray(scene).save("scenes/a.png")
+    return open_page(run, data={"name": "scenes", "tile": 32, "bands": [3, 2, 1]}), scene[..., ::-1]
+
+
+def test_the_command_has_the_settings_of_the_images(tile_page):
+    page, _ = tile_page
+    for offer, name in zip(page.get("next").json(), "abab", strict=True):
+        save(page, offer["id"], name)
+    words = shlex.split(page.get("summary").json()["command"])
+    assert "data.bands=[3, 2, 1]" in words
+    cli.app(words[1:], standalone_mode=False)
+    assert sorted(row["label"] for row in rows_of("classes.csv")) == [""] * 8 + list("aabb")
+
+
+def test_a_tile_is_framed_within_its_surroundings(tile_page):
+    page, scene = tile_page
+    ids = [one["id"] for one in page.get("similar", params={"id": page.get("next").json()[0]["id"]}).json()]
+    (name,) = (name for name in ids if parsed(name)[1:3] == (32, 32))
+    shown = page.get("image", params={"id": name, "side": 96, "around": True}).content
+    expected = scene[:, :96].copy()
+    expected[30:66, 30:66], expected[31:65, 31:65] = (0, 0, 0), (255, 255, 0)
+    expected[32:64, 32:64] = scene[32:64, 32:64]
+    np.testing.assert_array_equal(Image.open(io.BytesIO(shown)), expected)

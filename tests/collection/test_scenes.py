@@ -104,7 +104,7 @@ def test_label_only_reads_a_table_of_pixels(run, scenes):
     write_rows(path := Path("points.csv"), [("id", "x", "y", "label"), *rows])
     before, data = path.read_bytes(), {"name": str(scenes), "tile": SIDE}
     work = Labelling.open(run, data, path, "cpu")
-    assert np.flatnonzero(work.labels().known).tolist() == list(range(9))
+    assert np.flatnonzero(work.record.read().labels.known).tolist() == list(range(9))
     assert work.record.path != path
     with pytest.raises(UsageError, match="name scenes"):
         suggest(run, 2, path, data, labels=path, quiet=True)

@@ -9,6 +9,7 @@ accuracy on them would be too high.
 
 from collections.abc import Sequence
 from typing import NamedTuple
+from weakref import WeakKeyDictionary
 
 import numpy as np
 import torch
@@ -33,6 +34,9 @@ UNCERTAIN = 0.2
 """A lead of this size lowers an image's weight by the factor e."""
 TEACHERS = 1000
 """Most labels that suggestions are computed from."""
+PREPARED = 5000
+"""Number of images that `prepare` expects as candidates: enough beside reserved and labelled ones."""
+_prepared = WeakKeyDictionary[Space, Tensor]()
 
 
 class Offer(NamedTuple):
@@ -57,19 +61,32 @@ def draw(labels: Labels, lots: Lots, count: int) -> Ints:
 
 
 def next_round(space: Space, labels: Labels, lots: Lots, only_random: bool = False) -> list[Offer]:
-    """Return what the page shows next."""
-    chosen = [] if only_random else choose(space, labels, lots, ROUND).tolist()
+    """Return what the page shows next, once all images have a vector."""
+    return with_random([] if only_random else chosen_round(space, labels, lots), labels, lots)
+
+
+def chosen_round(space: Space, labels: Labels, lots: Lots) -> list[Offer]:
+    """Return a few chosen images, with suggestions if there are enough labels."""
+    chosen = choose(space, labels, lots, ROUND).tolist()
+    if not chosen or (scores := _scores(space, labels, torch.tensor(chosen), TYPICAL)) is None:
+        return [Offer(row, CHOSEN) for row in chosen]
+    return [Offer(row, CHOSEN, labels.classes[one.argmax()]) for row, one in zip(chosen, scores, strict=True)]
+
+
+def with_random(chosen: Sequence[Offer], labels: Labels, lots: Lots) -> list[Offer]:
+    """Mix random images into a round. They need no vector."""
     if not chosen:
         return [Offer(row, RANDOM) for row in draw(labels, lots, ROUND).tolist()]
-    offers = [Offer(row, CHOSEN) for row in chosen]
-    if (scores := _scores(space, labels, torch.tensor(chosen), TYPICAL)) is not None:
-        offers = [
-            Offer(row, CHOSEN, labels.classes[own.argmax()]) for row, own in zip(chosen, scores, strict=True)
-        ]
+    offers = list(chosen)
     if labels.known.sum() >= BEFORE_RANDOM:
         for at, row in enumerate(draw(labels, lots, ROUND // 2).tolist()):
             offers.insert(3 * at, Offer(row, RANDOM))
     return offers
+
+
+def prepare(space: Space) -> None:
+    """Compute ahead what all choices in a space share, which is most of their work."""
+    _prepared[space] = space.kernel(space.order[:PREPARED], space.anchors)
 
 
 def of_class(
@@ -105,15 +122,24 @@ def _scores(space: Space, labels: Labels, rows: Tensor, fewest: int) -> Tensor |
     return scores.where(torch.from_numpy(taught), -torch.inf)
 
 
+def _alike(space: Space, rows: Tensor) -> Tensor:
+    """Return the kernel of some rows with the anchors. They must be in the order of the space."""
+    places = torch.isin(space.order[:PREPARED], rows).nonzero()[:, 0]
+    if space in _prepared and len(places) == len(rows):
+        return _prepared[space].index_select(0, places)
+    return space.kernel(rows, space.anchors)
+
+
 def _cover(space: Space, labels: Labels, candidates: Tensor, count: int) -> Ints:
     """Choose candidates greedily. Gains only fall, so few of them have to be computed again (Minoux 1978)."""
     skipped = _first(space, labels.asked == SKIPPED, TEACHERS)  # their like would be skipped too
     done = torch.cat([_teachers(labels), skipped])
-    alike = space.kernel(candidates, space.anchors)
-    covered = space.kernel(done, space.anchors).amax(0) if len(done) else alike.amin(0)
+    alike = _alike(space, candidates)
+    covered = space.kernel(space.anchors, done).amax(1) if len(done) else alike.amin(0)
     scores = _scores(space, labels, space.anchors, TYPICAL)
     weights = torch.ones(len(covered)) if scores is None else (-lead(scores) / UNCERTAIN).exp()
-    gains, taken = (alike - covered).relu_() @ weights, list[int]()
+    gains = torch.cat([(some - covered).relu_() @ weights for some in alike.split(256)])
+    taken = list[int]()
     for number in range(len(done) + 1, len(done) + 1 + min(count, len(candidates))):
         if number > TYPICAL and number % RARE == 0:
             known = space.units[torch.cat([done, candidates[taken]])[-TEACHERS:]]

@@ -20,7 +20,9 @@ LISTED = 20
 
 @app.command()
 def label(
-    run: Run,
+    run: Annotated[
+        str, typer.Argument(metavar="RUN", help="A run, or a folder of images to adapt a run to meanwhile.")
+    ],
     data: Folder = None,
     labels: Annotated[
         str | None,
@@ -33,7 +35,10 @@ def label(
     random: Annotated[
         int, typer.Option(min=0, metavar="N", help="With --suggest: add N random images, for the accuracy.")
     ] = 0,
-    out: Annotated[Path | None, typer.Option(help="With --suggest: CSV file to write or extend.")] = None,
+    out: Annotated[
+        Path | None,
+        typer.Option(help="With --suggest: CSV file to write or extend. Otherwise the folder of a new run."),
+    ] = None,
     port: Annotated[int, typer.Option(min=0, max=65535, help="Port of the page. 0: any free port.")] = PORT,
     browser: Annotated[bool, typer.Option(help="Open the page in the browser.")] = True,
     device: Device = "auto",
@@ -41,20 +46,24 @@ def label(
     as_json: Json = False,
     tile: Tile = None,
     quiet: Quiet = False,
+    time: Annotated[str | None, typer.Option(help="For a folder of images: as for adapt.")] = None,
+    weights: Annotated[list[str] | None, typer.Option(help="For a folder of images: as for adapt.")] = None,
 ) -> None:
     """Label a few well-chosen images in the browser."""
     images = with_sets(data, sets, tile)
-    if suggest is None and out is None and not random:
+    shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
+    names_table = out is not None and out.suffix.lower() == ".csv"
+    if suggest is None and not names_table and not random:
         from stopgrad.explorer.serve import label as serve
 
-        serve(run, images, labels=labels, port=port, browser=browser, device=device, as_json=as_json)
+        serve(run, images, out=out, port=port, browser=browser, as_json=as_json, quiet=quiet, **shared)
         return
     if suggest is None or out is None:
         raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
     with at_work(quiet):
         from stopgrad.collection.suggest import suggest as job
 
-        result = job(run, suggest, out, images, labels=labels, random=random, device=device)
+        result = job(run, suggest, out, images, random=random, **shared)
     lines = [
         f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
         "Fill in its column 'label', and give it to stopgrad classify with --labels.",

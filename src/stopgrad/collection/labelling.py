@@ -1,81 +1,223 @@
-"""Labelling a collection: which images to offer, saving the answers, and what they amount to."""
+"""Labelling a folder: which images to offer, and what the answers amount to. Rows are those of the folder."""
 
 import itertools
-from collections.abc import Mapping
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from threading import Lock
+from typing import Any, NamedTuple
+
+import numpy as np
 
 from stopgrad import jobs
-from stopgrad.answers import trust
-from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.labels import RANDOM, RESERVED, Entry, Labels
-from stopgrad.collection.images import Collection, Source
+from stopgrad.answers import choice, trust
+from stopgrad.answers.labels import CONFIRMED, RANDOM, RESERVED, Ints
+from stopgrad.answers.sample import RandomSample
+from stopgrad.collection._first_look import MOST, FirstLook
+from stopgrad.collection._new_run import NewRun
+from stopgrad.collection._pool import FIRST, Pool, Supply, drawable
+from stopgrad.collection._preview import Preview
+from stopgrad.collection.images import Collection, Source, data_changes
+from stopgrad.data.sources import listed_once
+from stopgrad.data.sources.describe import crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.errors import UsageError
+from stopgrad.progress import phase
+from stopgrad.record.in_memory import LabelsLike
 from stopgrad.record.known import Known
 from stopgrad.record.record import Record
+from stopgrad.shell import quote
+
+
+@dataclass(frozen=True, eq=False)
+class Arguments:
+    """What the user has named."""
+
+    run: Path
+    data: dict[str, Any]
+    labels: LabelsLike
+    device: str
+
+
+class Member(NamedTuple):
+    """An image of a class, its label if any, how a new one counts, and a class that seems likelier."""
+
+    row: int
+    label: str
+    asked: str
+    instead: str | None = None
 
 
 class Labelling:
-    """A collection with the record of its labels."""
+    """The ``record`` of the labels, and the ``pool`` of vectors, which is replaced as the ``supply`` grows.
 
-    def __init__(self, collection: Collection, record: Record) -> None:
-        self.collection, self.record = collection, record
-        self.lots = self.known().lots
+    Until a run is finished, ``encoder`` is that `NewRun`.
+    """
+
+    def __init__(self, arguments: Arguments, record: Record, encoder: Source | NewRun) -> None:
+        self.arguments, self.record, self.encoder = arguments, record, encoder
+        record.read()  # a wrong table is reported before any long work
+        if isinstance(encoder, Source):
+            self.supply = Supply.of(encoder)
+        else:
+            self.supply = Supply(FirstLook(record.images.part, encoder.settings.sources), most=MOST)
+        self.supply.fill(FIRST)
+        self.pool = self.supply.pool()
+        self._previewing = Lock()
+        self._last: tuple[Known, Pool, Preview | None] | None = None
 
     @classmethod
-    def open(cls, run: str | Path, data: jobs.Data, labels: str | Path | None, device: str) -> "Labelling":
-        """Embed the images. A table in a bucket or in another form is only read; the run's is written."""
-        source, record = Source.labelled(run, data, labels, device, writing=True)
-        return cls(source.embedded(), record)
+    def open(cls, run: str | Path, data: jobs.Data, labels: LabelsLike, device: str) -> "Labelling":
+        """Begin with a run. A table in a bucket or in another form is only read; the run's is written."""
+        changes = data_changes(data)
+        labels = changes.pop("labels", labels)
+        source, record = Source.labelled(run, changes, labels, device, writing=True)
+        return cls(Arguments(Path(run), changes, labels, device), record, source)
 
-    def known(self) -> Known:
-        """Return what the record says now about the collection's images."""
-        return self.record.read().take(self.collection.rows)
+    @classmethod
+    def of_new_run(cls, new: NewRun, labels: LabelsLike) -> "Labelling":
+        """Begin with the images of a run, whether or not it is finished."""
+        if new.is_finished:
+            return cls.open(new.out, None, labels, new.settings.device)
+        with phase("Finding the images", kept=False), listed_once():
+            record = Record(new.settings.data, new.out, labels=labels, writing=True)
+        work = cls(Arguments(new.out, {}, labels, new.settings.device), record, new)
+        new.begin()
+        return work
 
-    def labels(self) -> Labels:
-        """Return the labels as they are now."""
-        return self.known().labels
+    def reopened(self) -> "Labelling":
+        """Find the images again, and use the run if it has been finished meanwhile."""
+        given = self.arguments
+        if isinstance(self.encoder, NewRun):
+            return self.of_new_run(self.encoder, self.table)
+        return self.open(given.run, given.data, self.table, given.device)
 
-    def notes(self, labels: Labels) -> list[str]:
-        """Return what a user should know about the labels."""
-        notes = list(self.record.read().notes)
-        if (self.lots < RESERVED).sum() < trust.FEWEST and not labels.known.all():
+    @property
+    def source(self) -> Source:
+        """The run with the images; `UsageError` if it is not finished."""
+        if not isinstance(self.encoder, Source):
+            raise UsageError("This needs the encoder, which is still being adapted.")
+        return self.encoder
+
+    @property
+    def folder(self) -> Path:
+        """The folder of the run."""
+        return self.encoder.loaded.folder.path if isinstance(self.encoder, Source) else self.encoder.out
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the run is finished, and all images are in the pool."""
+        return isinstance(self.encoder, Source) and self.pool.is_complete
+
+    @property
+    def table(self) -> LabelsLike:
+        """The argument ``labels`` with which another command gets the same labels."""
+        return self.record.path if self.record.path.exists() else self.arguments.labels
+
+    def described(self) -> dict[str, Any]:
+        """Return what the results of all commands say about the images."""
+        counts = self.supply.described(self.record.images)
+        if isinstance(self.encoder, Source):
+            counts["notes"] += crop_notes(self.record.images.oblong, self.encoder.loaded.embedder.resize.fit)
+        return {"run": str(self.arguments.run), "data": self.record.settings.name, **counts}
+
+    def collection(self, pool: Pool) -> Collection:
+        """Return the images of a pool with one kind of vectors, so that copies have equal ones."""
+        ids = [self.record.ids[row] for row in pool.rows]
+        vectors = pool.space.vectors if pool.cheap is None else pool.cheap
+        return Collection(self.source, ids, vectors, pool.rows, {})
+
+    def offers(self, only_random: bool = False) -> list[choice.Offer]:
+        """Return a few images to label. Chosen ones come from the pool, random ones from the whole folder."""
+        known, pool = self.record.read(), self.pool
+        inside = known.take(pool.rows)
+        chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
+        chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
+        return choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))
+
+    def of_class(self, name: str, refused: Sequence[int], count: int) -> Ints:
+        """Do `choice.of_class` in the pool."""
+        pool = self.pool
+        inside, places = self.record.read().take(pool.rows), np.flatnonzero(np.isin(pool.rows, refused))
+        return pool.rows[
+            choice.of_class(pool.space, inside.labels, inside.lots, name, places.tolist(), count)
+        ]
+
+    def members(self, name: str, predicted: bool) -> list[Member]:
+        """Return the images that are labelled or else ``predicted`` as a class, likely errors first."""
+        known = self.record.read()
+        labels, preview = known.labels, self._preview(known, self.pool)
+        if name not in labels.classes:
+            return []
+        number = labels.classes.index(name)
+        if predicted:
+            rows = [] if preview is None else preview.least_certain(number, ~labels.known).tolist()
+            return [Member(row, "", CONFIRMED) for row in rows]
+        members = [
+            Member(int(row), name, str(labels.asked[row])) for row in np.flatnonzero(labels.index == number)
+        ]
+        if preview is None:
+            return members
+        # Hints would bring the labels that test the classifier closer to it, and so raise its accuracy.
+        is_test = RandomSample.of(labels, known.lots, known.later).labelled
+        doubt, instead = np.where(is_test, -1, preview.doubt), np.where(is_test, -1, preview.instead)
+        names = (*labels.classes, None)
+        members.sort(key=lambda member: -doubt[member.row])
+        return [member._replace(instead=names[instead[member.row]]) for member in members]
+
+    def assess(self) -> dict[str, Any]:
+        """Return `trust.assess`, and ``notes``. Only the run's own encoder gives an accuracy."""
+        known, pool = self.record.read(), self.pool
+        labels, lots, notes = known.labels, drawable(known, pool.unreadable), list(known.notes)
+        left_out = by_groups = predicted = None
+        has_sample = labels.labelled_as(RANDOM).any()
+        if has_sample and isinstance(self.encoder, NewRun):
+            notes.append("the accuracy is measured once the encoder is adapted")
+        elif has_sample and (preview := self._preview(known, pool)) is not None:
+            left_out, by_groups, predicted = preview.left_out, preview.by_groups, preview.strata
+        figures = trust.assess(
+            labels, left_out, ~known.learned, by_groups, predicted=predicted, lots=lots, later=known.later
+        )
+        if (lots < RESERVED).sum() < trust.FEWEST and not labels.known.all():
             notes.append("this folder is too small to draw the random images for an accuracy")
-        return notes
+        return {**figures, "labelled": int(labels.known.sum()), "notes": notes}
 
-    def assess(self, labels: Labels) -> dict[str, Any]:
-        """Return `trust.assess`, without a classifier as long as there is no accuracy to tell."""
-        measurable = len(labels.classes) > 1 and labels.labelled_as(RANDOM).sum() >= trust.FEWEST
-        collection, known = self.collection, self.known()
-        if not measurable:
-            return trust.assess(labels, None, ~known.learned)
-        fit = fit_classes(collection.space, labels, groups=known.groups)
-        return trust.assess(labels, fit.left_out, ~known.learned, fit.by_groups)
-
-    def save(self, changes: Mapping[int, Entry], before: Mapping[int, str]) -> dict[int, Entry]:
-        """Save a person's answers, see `Record.save`. Return them with the classes' usual spelling."""
-        rows = {row: int(self.collection.rows[row]) for row in changes}
-        entries = {rows[row]: entry for row, entry in changes.items()}
-        saved = self.record.save(entries, {rows[row]: before.get(row, "") for row in changes})
-        return {row: saved[rows[row]] for row in changes}
+    def command(self, out: Path) -> str:
+        """Return the command that classifies these images with these labels."""
+        words: list[object] = ["stopgrad", "classify", self.arguments.run]
+        table = self.table if self.record.read().labels.classes else self.record.path
+        for name, value in self.arguments.data.items():
+            if name in ("name", "tile"):
+                words += ["--data" if name == "name" else "--tile", value]
+            else:
+                words += ["--set", f"data.{name}={json.dumps(value, default=str, ensure_ascii=False)}"]
+        if isinstance(table, str | Path):
+            words += ["--labels", table]
+        return " ".join(quote(str(word)) for word in (*words, "--out", out))
 
     @property
     def can_refit(self) -> bool:
-        """Whether these are the images of a run of `adapt`."""
-        source = self.collection.source
+        """Whether these are the images of a finished run of `adapt`."""
+        if not isinstance(source := self.encoder, Source):
+            return False
         return source.own and source.loaded.learner is None and folder_of(source.settings) is not None
 
     def refitted(self) -> "Labelling":
         """Solve the head again in a new run, and continue with that. It never sees the random sample."""
-        source = self.collection.source
-        out, data = (
-            _next_run(source.loaded.folder.path),
-            {"name": source.settings.name, "dir": source.settings.dir},
-        )
+        source = self.source
+        out = _next_run(source.loaded.folder.path)
+        data = {"name": source.settings.name, "dir": source.settings.dir}
         table = next((str(table) for table in reversed(self.record.tables) if table.exists()), "none")
-        jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type)
-        collection = source.with_run(out).embedded()
-        return Labelling(collection, self.record.with_run(collection.source.loaded))
+        jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type, quiet=True)
+        source = source.with_run(out)
+        return Labelling(replace(self.arguments, run=out), self.record.with_run(source.loaded), source)
+
+    def _preview(self, known: Known, pool: Pool) -> Preview | None:
+        with self._previewing:
+            if self._last is None or self._last[:2] != (known, pool):
+                self._last = known, pool, Preview.of(pool, known)
+            return self._last[2]
 
 
 def _next_run(run: Path) -> Path:

@@ -6,9 +6,14 @@ from typing import Any
 from torch import nn
 
 from stopgrad import jobs
+from stopgrad.adaptation.request import Names
 from stopgrad.answers import choice
 from stopgrad.answers.labels import CHOSEN, RANDOM
-from stopgrad.collection.images import Source
+from stopgrad.answers.ridge import in_turns
+from stopgrad.collection._new_run import new_run_for
+from stopgrad.collection._pool import FIRST, drawable
+from stopgrad.collection.images import Source, data_changes
+from stopgrad.collection.labelling import Arguments, Labelling
 from stopgrad.collection.tables import check_table
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import place_of
@@ -18,17 +23,21 @@ from stopgrad.progress import display
 from stopgrad.record.in_memory import LabelsLike
 from stopgrad.record.sheet import Sheet
 
+CANDIDATES, SECONDS = 3, 15.0
+"""Least number of images with a vector for each that is chosen, and the time in which more get one."""
+
 
 @job()
 def suggest(
     run: str | Path, count: int, out: str | Path, data: jobs.Data = None, *,
     labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
     model: nn.Module | None = None,
+    time: str | float | None = None, weights: Names = None,
 ) -> dict[str, Any]:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
     Args:
-        run: a run folder.
+        run: a run folder, or a folder of images, to which a run is first adapted.
         count: number of images to choose.
         out: a .csv file. If it has labels already, they are used and kept, and the images are added below.
             A new file begins with the labels of your earlier table.
@@ -38,24 +47,38 @@ def suggest(
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
         model: the module of a run that has trained your own, see `load_encoder`.
+        time: for a folder of images, as for `label`.
+        weights: likewise.
 
     Returns:
-        The ids of the ``chosen`` and of the ``random`` images.
+        The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
+        ones, which have a vector; each call adds to these.
     """
     path = check_table(out, (".csv",))
     _check(path, count, random, labels)
     with display(not quiet):
+        if (new := new_run_for(run, data, device, time=time, weights=weights)) is not None:
+            new.adapt()
+            run, data = new.out, None
         source, record = Source.labelled(run, data, labels, device, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())
-        collection = source.embedded()
         record = record.continued_in(path, keep=not afresh)
-        known = record.read().take(collection.rows)
-        chosen = choice.choose(collection.space, known.labels, known.lots, count)
-    drawn = choice.draw(known.labels, known.lots, random + count - len(chosen))
-    rows = {CHOSEN: collection.rows[chosen].tolist(), RANDOM: collection.rows[drawn].tolist()}
+        work = Labelling(Arguments(Path(run), data_changes(data), path, device), record, source)
+        known = record.read()
+        teachers = in_turns(known.labels.index)[: choice.TEACHERS].numpy()
+        work.supply.fill(FIRST + CANDIDATES * count, teachers, SECONDS, among=known.labels.open)
+        pool = work.pool if work.pool.is_complete else work.supply.pool()
+        inside = known.take(pool.rows)
+        chosen = pool.rows[choice.choose(pool.space, inside.labels, inside.lots, count)]
+    drawn = choice.draw(known.labels, drawable(known, pool.unreadable), random + count - len(chosen))
+    rows = {CHOSEN: chosen.tolist(), RANDOM: drawn.tolist()}
     record.ask({row: asked for asked, picked in rows.items() for row in picked})
-    about = collection.described()
+    about = work.described()
     notes = [*about["notes"], *known.notes]
+    if about["ready"] < about["images"]:
+        notes.append(f"chosen among {about['ready']:,} of {about['images']:,} images; each round embeds more")
+    if new is not None:
+        notes.append(f"the run for stopgrad classify is {new.out}")
     if afresh and not known.labels.known.all():
         notes.append("every image has a label already; these were chosen as if none had")
     if len(chosen) + len(drawn) < count + random:

@@ -310,11 +310,16 @@ def _resumes(asked: bool, out: str | Path | None) -> bool:
 
 
 def _new_folder(data: str, method: str, seed: int) -> Path:
+    return next(path for path in run_names(data, method, seed) if not path.exists())
+
+
+def run_names(data: str, method: str, seed: int) -> list[Path]:
+    """Return the folders that a run without ``out`` may get, the first choice first."""
     stem = f"{Path(data).resolve().name}-{method}-{seed}"
     if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
         stem = re.sub(r'[<>:"|?*]', "-", stem)
     names = [stem, *(f"{stem}-{i}" for i in range(2, 10_000))]
-    return next(Path("runs") / name for name in names if not (Path("runs") / name).exists())
+    return [Path("runs") / name for name in names]
 
 
 def _write_report(folder: RunFolder) -> None:

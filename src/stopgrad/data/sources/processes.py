@@ -36,6 +36,11 @@ def context(fork: bool = False) -> BaseContext:
     """Return the context of `multiprocessing` for workers. They are forked if `forks`, or with ``fork``."""
     if sys.platform != "win32" and (fork or forks()):
         return _Forking()
+    return spawning()
+
+
+def spawning() -> SpawnContext:
+    """Return the context for workers that are new interpreters."""
     return _Spawning()
 
 

@@ -1,6 +1,6 @@
 // Confirm the suggestions for one class at once.
 import { make, say } from "../page.js";
-import { button, enlarge, picture } from "./images.js";
+import { button, tickable } from "./images.js";
 
 export class Grid {
   refused = new Map(); // class -> the images that the user has unticked
@@ -30,10 +30,7 @@ export class Grid {
     const { names, state } = this.labels, name = this.name.value || names[0];
     const refused = this.refused.get(name) ?? [];
     const ids = names.length > 1 ? await this.labels.post("grid", { name, refused }) : [];
-    const tiles = ids.map((id) => make(
-      "figure", {}, make("label", {}, make("input", { type: "checkbox", checked: true, value: id }), picture(id)),
-      button("+", "", () => enlarge(id, state.bands), { className: "corner", ariaLabel: `Enlarge ${id}`, title: "Enlarge" }),
-    ));
+    const tiles = ids.map((id) => tickable(id, true, state));
     await Promise.all(tiles.map((one) => one.querySelector("img").decode().catch(() => { one.querySelector("input").checked = false; })));
     this.shown = name;
     this.name.replaceChildren(...names.map((one) => new Option(one, one, false, one === name)));

@@ -2,6 +2,8 @@
 import { make } from "../page.js";
 import { Grid } from "./grid.js";
 import { Labels } from "./labels.js";
+import { Progress } from "./progress.js";
+import { Review } from "./review.js";
 import { Duplicates, Search } from "./similar.js";
 import { Single } from "./single.js";
 import { Summary } from "./summary.js";
@@ -9,6 +11,7 @@ import { Summary } from "./summary.js";
 const TABS = [
   ["", "One by one", Single],
   ["grid", "Many at once", Grid],
+  ["review", "Review", Review],
   ["search", "Search", Search],
   ["duplicates", "Duplicates", Duplicates],
 ];
@@ -32,6 +35,12 @@ export class Label {
     this.fault = make("p", { className: "wrong", role: "alert" });
     const work = make("section"), act = (action) => this.act(action);
     const tab = new Tab(work, labels, act), summary = new Summary(labels, act, () => tab.load());
+    const progress = new Progress(labels, act, (now, before) => {
+      summary.drawWork(now);
+      if (now.version === before?.version) return;
+      labels.refreshSoon().then(() => tab.grown?.());
+    });
+    summary.element.prepend(progress.element);
     this.root.append(
       make("nav", { className: "tabs", "aria-label": "Tasks" }, ...links), this.fault,
       make("div", { className: "labelling" }, work, summary.element),
@@ -42,6 +51,7 @@ export class Label {
     addEventListener("keydown", (event) => this.pressed(event, tab), { signal });
     summary.draw();
     await act(() => tab.load(query));
+    progress.follow(signal);
   }
 
   /** Does one thing at a time: a key that comes too early must not label an image that nobody has seen. */

@@ -25,21 +25,28 @@ export class Search {
   }
 
   draw(name, found) {
-    this.heading.textContent = `Similar to ${name}`;
-    this.tiles.replaceChildren(...found.map(({ id, similarity }) => tile(id, `${similarity.toFixed(2)} ${id}`, this.labels.state.bands)));
+    this.heading.textContent = `Similar to ${name}${this.labels.state.complete ? "" : ", among the images that are ready"}`;
+    this.tiles.replaceChildren(...found.map(({ id, similarity }) => tile(id, `${similarity.toFixed(2)} ${id}`, this.labels.state)));
   }
 }
 
 export class Duplicates {
-  constructor(root, labels) {
-    this.labels = labels;
-    this.about = make("p", { className: "note", role: "status", textContent: "Comparing the images …" });
+  constructor(root, labels, act) {
+    Object.assign(this, { labels, act });
+    this.about = make("p", { className: "note", role: "status" });
     this.list = make("div", { className: "groups" });
     this.more = button("Show more", "", () => this.draw(), { hidden: true });
     root.append(make("h1", { textContent: "Duplicates" }), this.about, this.list, this.more);
   }
 
+  grown() {
+    if (!this.groups) this.act(() => this.load());
+  }
+
   async load() {
+    const { complete } = this.labels.state;
+    this.about.textContent = complete ? "Comparing the images …" : "Copies are shown once all images are embedded.";
+    if (!complete) return;
     this.groups = await ask(address("duplicates"));
     const count = this.groups.length;
     this.about.textContent = count ? `${count} group${count > 1 ? "s" : ""} of copies. Your files are not changed.` : "No copies were found.";
@@ -50,7 +57,7 @@ export class Duplicates {
   draw() {
     for (const { ids, splits, across_splits: across, exact } of this.groups.splice(0, GROUPS)) {
       const textContent = `${ids.length} ${exact ? "exact" : "near"} copies${across ? ", across splits" : ""}`;
-      const tiles = ids.slice(0, MEMBERS).map((id, i) => tile(id, across ? `${id} (${splits[i]})` : id, this.labels.state.bands));
+      const tiles = ids.slice(0, MEMBERS).map((id, i) => tile(id, across ? `${id} (${splits[i]})` : id, this.labels.state));
       this.list.append(make("div", {}, make("h2", { textContent }), make("div", { className: "tiles" }, ...tiles)));
     }
     this.more.hidden = !this.groups.length;

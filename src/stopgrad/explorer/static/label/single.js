@@ -1,7 +1,7 @@
 // Label one image after the other.
 import { ask, make } from "../page.js";
 import { button, enlarge, picture, tile } from "./images.js";
-import { address } from "./labels.js";
+import { address, reviewAddress } from "./labels.js";
 
 const DIGITS = [..."1234567890"], SIDE = 768, RECENT = 8;
 const WHY = {
@@ -48,13 +48,29 @@ export class Single {
       n: () => this.name.focus(),
       s: () => this.answer(""),
       u: () => this.undo(),
-      e: () => now && enlarge(now.id, this.labels.state.bands),
+      e: () => now && enlarge(now.id, this.labels.state),
     };
+  }
+
+  picture(id) {
+    return picture(id, SIDE, this.labels.state.tiled);
+  }
+
+  /** A small image whose caption leads to where its label is corrected. */
+  answered({ id, label }) {
+    const figure = tile(id, label ? "" : "(no label)", this.labels.state);
+    if (label) figure.lastChild.append(make("a", { href: reviewAddress({ name: label, id }), textContent: label, title: "Correct" }));
+    return figure;
+  }
+
+  /** More images are ready, so there may be something to show again. */
+  grown() {
+    if (!this.queue.length) this.act(() => this.load());
   }
 
   async load() {
     this.queue = await ask(address("next", { only_random: this.random.checked }));
-    for (const { id } of this.queue) picture(id, SIDE); // loads them ahead
+    for (const { id } of this.queue) this.picture(id); // loads them ahead
     await this.draw();
   }
 
@@ -75,21 +91,21 @@ export class Single {
 
   async undo() {
     const undone = await this.labels.undo();
-    if (undone.length === 1) this.queue.unshift({ id: undone[0].id, asked: undone[0].random ? "random" : "chosen" });
+    if (undone.length === 1 && !undone[0].was.label) this.queue.unshift({ id: undone[0].id, asked: undone[0].random ? "random" : "chosen" });
     await this.draw();
   }
 
   async draw() {
     const [now] = this.queue, first = !this.labels.names.length;
-    const images = now ? [picture(now.id, SIDE)] : [];
+    const images = now ? [this.picture(now.id)] : [];
     await images[0]?.decode().catch(() => {}); // the name stands in for a file that has gone
     this.stage.replaceChildren(...images);
-    this.heading.textContent = now ? "What is this?" : `No ${this.random.checked ? "random " : ""}image is left to label`;
+    const question = this.labels.state.tiled ? "What is in the frame?" : "What is this?";
+    this.heading.textContent = now ? question : `No ${this.random.checked ? "random " : ""}image is left to label`;
     this.why.textContent = now ? WHY[now.asked] : "To start afresh, name a new file with --labels.";
     if (now && first) this.why.textContent = "Type the name of its class and press Enter. After that, the class has a key.";
     if (now && this.labels.names.length === 1) this.why.textContent = "Press 1 for the same class, or N to name another.";
-    const last = this.labels.saved.flatMap(({ written }) => written).slice(-RECENT).reverse();
-    this.recent.replaceChildren(...last.map(({ id, label }) => tile(id, label || "(skipped)", this.labels.state.bands)));
+    this.recent.replaceChildren(...this.labels.recent(RECENT).map((one) => this.answered(one)));
     this.drawClasses();
     (first ? this.name : this.heading).focus({ preventScroll: true });
   }

@@ -1,11 +1,32 @@
 // What the labels amount to: accuracy, classes, and the next step.
 import { copier, make, say } from "../page.js";
 import { button } from "./images.js";
+import { number, reviewAddress } from "./labels.js";
 
-const percent = (value) => Math.round(100 * value);
-const range = ({ low, high }) => `${percent(low)} to ${percent(high)} %`;
-const row = (tag, ...cells) => make("tr", {}, ...cells.map((textContent, i) => make(tag, { textContent, className: i ? "number" : "" })));
+const CONFUSIONS = 3; // that are listed
+const row = (tag, ...cells) => make("tr", {}, ...cells.map((cell, i) => make(tag, { className: i ? "number" : "" }, cell)));
 const note = (textContent) => make("p", { className: "note", textContent });
+
+function classTable(classes) {
+  const columns = ["share", "recall"].filter((column) => classes.some((one) => one[column]));
+  const rows = classes.map((one) => row(
+    "td", make("a", { href: reviewAddress({ name: one.name }), textContent: one.name }), number(one.labels),
+    ...columns.map((column) => one[column]?.text ?? "?"),
+  ));
+  const table = make("table", {}, make("thead", {}, row("th", "class", "labels", ...columns)), make("tbody", {}, ...rows));
+  return make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table);
+}
+
+function figuresOf({ headline, verdict, new_groups: newGroups, classes, confusions, labelled, images, file, notes }) {
+  const mistakes = confusions.slice(0, CONFUSIONS).map((one) => `${one.label} taken for ${one.predicted} (${one.images})`);
+  return [
+    make("h2", { textContent: headline ? `Accuracy: ${headline}` : "Accuracy" }),
+    make("p", { textContent: newGroups ? `${verdict} On new groups: ${newGroups.text}.` : verdict }),
+    make("h2", { textContent: `${number(labelled)} of ${number(images)} labelled` }), classTable(classes),
+    ...(mistakes.length ? [note(`Usual mistakes: ${mistakes.join(", ")}.`)] : []),
+    note(`Each label is saved at once in ${file}.`), ...notes.map(note),
+  ];
+}
 
 export class Summary {
   constructor(labels, act, reload) {
@@ -30,29 +51,42 @@ export class Summary {
       this.refit.textContent = words;
       if (labels.state.run !== before) say(`Now using ${labels.state.run}. ${before} is unchanged.`);
     }, { title });
+    this.write = button("Write classes.csv", "", () => act(async () => {
+      await labels.post("classify");
+      this.drawWork({ classifying: true });
+    }), { className: "main" });
+    this.written = make("p", { className: "note", role: "status" });
+    const copy = copier("Copy the command", () => labels.state.command);
     this.element = make(
       "section", { className: "summary", ariaLabel: "Summary" }, this.lost, this.figures,
-      make("h2", { textContent: "Classify all images" }), this.command,
-      make("div", { className: "buttons" }, copier("Copy the command", () => labels.state.command), this.refit),
+      make("h2", { textContent: "Classify all images" }), make("div", { className: "buttons" }, this.write, this.refit),
+      this.written, make("details", {}, make("summary", { textContent: "As a command" }), this.command, copy),
     );
   }
 
+  drawWork({ classifying, classified }) {
+    let words = classifying ? "The table is written in the background. Keep stopgrad running." : "";
+    if (classified) {
+      const { images, out, labels, headline, notes } = classified;
+      words = [
+        `${number(images)} images are in ${out}, from ${number(labels)} labels.`,
+        ...(headline ? [`Accuracy: ${headline}.`] : []), ...notes.map((one) => `Note: ${one}.`),
+      ].join(" ");
+    }
+    if (this.written.textContent !== words) this.written.textContent = words;
+  }
+
   draw() {
-    const { accuracy, verdict, classes, labelled, images, file, notes, lost, command, adapted } = this.labels.state;
+    const { classes, file, lost, command, adapted } = this.labels.state, content = JSON.stringify(this.labels.state);
+    if (content === this.drawn) return; // new links would lose the focus, or a click
+    this.drawn = content;
     this.lost.hidden = !lost;
     this.missing.textContent = `Labels that you gave here were removed or changed in ${file}: ${lost}.`;
     if (this.command.textContent !== command) { // lines break between words, not after a flag's dashes
       this.command.replaceChildren(...command.split(/(?<= )/).map((textContent) => make("span", { textContent })));
     }
     this.refit.hidden = !adapted;
-    this.refit.disabled = classes.length < 2;
-    const rows = classes.map(({ name, labels, share }) => row("td", name, labels, share ? range(share) : "?"));
-    const table = make("table", {}, make("thead", {}, row("th", "class", "labels", "share")), make("tbody", {}, ...rows));
-    this.figures.replaceChildren(
-      make("h2", { textContent: accuracy ? `Accuracy: ${percent(accuracy.value)} %` : "Accuracy" }), make("p", { textContent: verdict }),
-      make("h2", { textContent: `${labelled.toLocaleString("en")} of ${images.toLocaleString("en")} labelled` }),
-      make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table),
-      note(`Each label is saved at once in ${file}.`), ...notes.map(note),
-    );
+    this.refit.disabled = this.write.disabled = classes.length < 2;
+    this.figures.replaceChildren(...figuresOf(this.labels.state));
   }
 }

@@ -1,0 +1,226 @@
+"""The images of a folder that have a vector so far, and which vectors to compute next.
+
+Shapes: N images of the folder, P of them in the pool, D width of the vectors.
+"""
+
+import time
+from collections.abc import Iterable, Iterator, Sized
+from dataclasses import dataclass, field
+from threading import Event
+from typing import Any, NamedTuple, Protocol
+
+import numpy as np
+from torch import Tensor
+
+from stopgrad.answers import choice
+from stopgrad.answers.labels import Ints, Mask
+from stopgrad.answers.ridge import in_turns
+from stopgrad.answers.space import Space
+from stopgrad.collection.cascade import is_large
+from stopgrad.collection.images import Source
+from stopgrad.embedding import pipeline
+from stopgrad.embedding.images import Images
+from stopgrad.embedding.on_demand import CheapVectors, FolderVectors, VectorCache
+from stopgrad.embedding.vector_store import RECORD
+from stopgrad.errors import UsageError
+from stopgrad.progress import phase
+from stopgrad.record.known import Known
+
+FIRST = 150
+"""Number of images that labelling waits for."""
+AHEAD = 20
+"""Number of random images that are embedded before they are asked for."""
+AT_ONCE = 4096
+"""Most images in a step. A much longer pass would fork readers, which a server must not do."""
+
+
+class Vectors(Protocol):
+    """What is needed here of a `VectorCache`."""
+
+    unreadable: dict[int, str]
+
+    @property
+    def known(self) -> Mask:
+        """Which images (N,) have a vector."""
+
+    def compute(self, rows: Ints, stops: Sized = ()) -> None:
+        """Compute vectors in this order, until ``stops`` is no longer empty."""
+
+    def of(self, rows: Ints) -> Tensor:
+        """Return the vectors of rows that are `known`."""
+
+
+@dataclass(frozen=True, eq=False)
+class Pool:
+    """The vectors at one moment. It never changes, so any thread may use it.
+
+    Attributes:
+        rows: (P,), of the folder, sorted.
+        space: the full vectors of the images that have one, and the cheap vectors of the others.
+        exact: (P,), the former.
+        cheap: (P, D), with full vectors only where there is no cheap one; None without a cheap encoder.
+        novel: (P,), where the cheap vector may mislead.
+        unreadable: why some rows of the folder get no vector.
+        is_complete: whether all other rows are here.
+    """
+
+    rows: Ints
+    space: Space
+    exact: Mask
+    cheap: Tensor | None
+    novel: Mask
+    unreadable: dict[int, str]
+    is_complete: bool
+
+
+def drawable(known: Known, unreadable: Iterable[int]) -> choice.Lots:
+    """Return lots (N,) by which no image is drawn that cannot be read."""
+    lots = known.lots.copy()
+    lots[[row for row in unreadable if known.labels.index[row] < 0]] = 1
+    return lots
+
+
+class Task(NamedTuple):
+    """The ``rows`` that some ``vectors`` lack, out of a ``total``. The figures need ``urgent`` ones."""
+
+    title: str
+    vectors: Vectors
+    rows: Ints
+    total: int
+    urgent: bool
+
+    def work(self, seconds: float, stop: Event | None = None) -> None:
+        """Compute for a while. The results are saved when this returns."""
+        self.vectors.compute(self.rows[:AT_ONCE], _Limit(time.monotonic() + seconds, stop or Event()))
+
+
+@dataclass(frozen=True)
+class _Limit:
+    """Looks like a list of signals, which gets one at the ``end`` or on a ``stop``."""
+
+    end: float
+    stop: Event = field(default_factory=Event)
+
+    def __len__(self) -> int:
+        return int(self.stop.is_set() or time.monotonic() >= self.end)
+
+
+class Supply:
+    """Computes vectors in the order in which labelling needs them. One thread at a time may use it.
+
+    Apart from labelled ones, it embeds at ``most`` so many images; by default all.
+    """
+
+    def __init__(self, full: Vectors, cheap: CheapVectors | None = None, most: int | None = None) -> None:
+        self.full, self.cheap = full, cheap
+        # files are often sorted by class or by day, but any beginning of this order is a fair sample
+        self._order = np.random.default_rng(0).permutation(len(full.known))[:most]
+        self._novel: Ints | None = None
+
+    @classmethod
+    def of(cls, source: Source) -> "Supply":
+        """Return the supply of the vectors that `classify` will need too."""
+        vectors = FolderVectors(source.loaded, source.images.part)
+        return cls(vectors.full, vectors.cheap if is_large(source) else None)
+
+    @property
+    def ready(self) -> Mask:
+        """Which images (N,) have a vector of either kind."""
+        return self.full.known if self.cheap is None else self.full.known | self.cheap.known
+
+    @property
+    def unreadable(self) -> dict[int, str]:
+        """Why the rows that were tried in vain cannot be read."""
+        return self.full.unreadable | ({} if self.cheap is None else self.cheap.unreadable)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all readable images have the same kind of vector."""
+        known = (self.cheap or self.full).known
+        return not len(self._lacking(known, np.arange(len(known))))
+
+    def refresh(self) -> None:
+        """Take in what other processes have saved."""
+        for vectors in (self.full, self.cheap):
+            if isinstance(vectors, VectorCache):
+                vectors.refresh()
+
+    def described(self, images: Images) -> dict[str, Any]:
+        """Return the counts of `Collection.described`, as far as the images have been read."""
+        caches = [vectors for vectors in (self.full, self.cheap) if isinstance(vectors, VectorCache)]
+        reused = np.any([vectors.known & ~vectors.computed for vectors in caches], axis=0)
+        rows = np.flatnonzero(caches[-1].known) if caches else self._order[:0]
+        records = caches[-1].records(rows) if caches else np.empty(0, RECORD)
+        about = pipeline.describe(images, rows, records, self.unreadable)
+        return {
+            "images": len(images.part) - len(self.unreadable),
+            "ready": int(self.ready.sum()),
+            "reused": int(np.sum(reused)),
+            "skipped": about["skipped"],
+            "notes": about["notes"],
+        }
+
+    def next_task(self, known: Known) -> Task | None:
+        """Return what to compute first; None if nothing is missing."""
+        return next((task for task in self._tasks(known) if len(task.rows)), None)
+
+    def fill(
+        self, count: int, first: Ints | None = None, seconds: float = 0, among: Mask | None = None
+    ) -> None:
+        """Make the rows ``first`` `ready`, and ``count`` images ``among`` some; go on for ``seconds``."""
+        if first is not None:
+            self._complete(self._lacking(self.ready, first))
+        while len(rows := self._short_of(count, among)):  # some may turn out to be unreadable
+            self._complete(rows)
+        if seconds:
+            rest = self._lacking(self.ready, self._order)
+            with phase("Embedding more images", kept=False):
+                (self.cheap or self.full).compute(rest, _Limit(time.monotonic() + seconds))
+
+    def pool(self) -> Pool:
+        """Return the vectors that exist now; `UsageError` if there are none."""
+        rows, unreadable = np.flatnonzero(self.ready), self.unreadable
+        if not len(rows):
+            raise UsageError(f"no image can be read: {next(iter(unreadable.values()), 'there are none')}")
+        exact, novel, cheap = self.full.known[rows], np.zeros(len(rows), bool), None
+        vectors = full = self.full.of(rows[exact])
+        if self.cheap is not None:
+            has_cheap = self.cheap.known[rows]
+            cheap = full.new_empty(len(rows), full.shape[1])
+            cheap[exact] = full
+            cheap[has_cheap] = self.cheap.of(rows[has_cheap])
+            novel[has_cheap] = self.cheap.novel(rows[has_cheap]).numpy()
+            vectors = cheap.clone()
+            vectors[exact] = full
+        with phase("Finding neighbours", kept=False):
+            space = Space(vectors)
+            choice.prepare(space)
+        return Pool(rows, space, exact, cheap, novel, unreadable, self.is_complete)
+
+    def _complete(self, rows: Ints) -> None:
+        with phase("Embedding the first images", len(rows), kept=False):
+            (self.cheap or self.full).compute(rows)
+
+    def _tasks(self, known: Known) -> Iterator[Task]:
+        labelled = in_turns(known.labels.index).numpy()
+        asked = np.concatenate([labelled[: choice.TEACHERS], choice.draw(known.labels, known.lots, AHEAD)])
+        for vectors in filter(None, (self.cheap, self.full)):
+            yield self._task("Embedding the labelled images", vectors, asked, urgent=True)
+        yield self._task("Embedding the images", self.cheap or self.full, self._order)
+        if self.cheap is not None:
+            if self._novel is None:  # rare kinds show only in their full vectors
+                rows = self._order[self.cheap.known[self._order]]
+                self._novel = rows[self.cheap.novel(rows).numpy()]
+            yield self._task("Embedding unusual images", self.full, self._novel)
+            yield self._task("Embedding the labelled images", self.full, labelled)
+
+    def _task(self, title: str, vectors: Vectors, rows: Ints, urgent: bool = False) -> Task:
+        return Task(title, vectors, self._lacking(vectors.known, rows), len(rows), urgent)
+
+    def _short_of(self, count: int, among: Mask | None) -> Ints:
+        ready, rows = self.ready, self._order if among is None else self._order[among[self._order]]
+        return self._lacking(ready, rows)[: max(0, count - int(ready[rows].sum()))]
+
+    def _lacking(self, known: Mask, rows: Ints) -> Ints:
+        lacking: Ints = rows[~known[rows] & ~np.isin(rows, list(self.unreadable))]
+        return lacking

@@ -1,0 +1,209 @@
+"""The work that goes on while a person labels: adapting, embedding, and writing the table of classes.
+
+A thread embeds, a few seconds at a time, and so follows the labels. Adapting and classifying are whole
+commands, and get a process.
+"""
+
+import atexit
+import contextvars
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from threading import Event, Thread
+from typing import Any
+
+import torch
+
+from stopgrad.collection._new_run import NewRun
+from stopgrad.collection._pool import Task
+from stopgrad.collection.classify import classify
+from stopgrad.collection.labelling import Labelling
+from stopgrad.data.sources.objects import PYTHON
+from stopgrad.errors import UsageError
+from stopgrad.explorer._process import Job, Step, reason_of
+from stopgrad.progress import note
+
+SECONDS = 5.0
+"""Length of a step of embedding. Its vectors are saved when it ends."""
+PAUSE = 0.5
+"""Seconds between two looks for new work."""
+POOLING = 0.08
+"""Largest share of a long pass that is spent on finding the neighbours in the growing pool."""
+ADAPTING, EMBEDDING = "Adapting the encoder", "Embedding the images"
+
+
+class Background:
+    """Keeps ``work`` growing, and replaces it when its run is finished. `classify` writes ``out``."""
+
+    def __init__(self, work: Labelling, out: Path, own_network: bool = False) -> None:
+        self.work, self.out = work, out
+        # no other process has the images or the network of a Python program
+        self._uses_objects = own_network or work.record.settings.name.startswith(f"{PYTHON}:")
+        self.failure: str | None = None
+        self.classified: dict[str, Any] | None = None
+        self._stop, self._retry, self._classify = Event(), Event(), Event()
+        self._job: Job | None = None
+        self._task: str | None = None
+        self._step: Step | None = None
+        self._version, self._halted = 0, False
+        self._pool_is_old, self._pool_due = False, 0.0
+        # images that are Python objects are known only in the caller's context
+        self._thread = Thread(target=contextvars.copy_context().run, args=(self._run,), daemon=True)
+
+    def start(self) -> None:
+        """Begin to work."""
+        self._task = EMBEDDING
+        atexit.register(self.close)  # torch aborts a program that ends while a thread computes
+        self._thread.start()
+
+    def close(self) -> None:
+        """Save what has been computed, and stop."""
+        self._stop.set()
+        if self._thread.is_alive():
+            self._thread.join()
+        atexit.unregister(self.close)
+
+    def classify(self) -> None:
+        """Write the table as soon as the vectors allow, with the labels of that moment."""
+        if len(self.work.record.read().labels.classes) < 2:
+            raise UsageError("First label images of two classes.")
+        self.classified = None
+        self._classify.set()
+        if not self._halted:
+            self.failure = None
+
+    def retry(self) -> None:
+        """Repeat what has failed."""
+        if self.failure is not None:
+            self.failure = None
+            (self._retry if self._halted else self._classify).set()
+
+    def state(self) -> dict[str, Any]:
+        """Return what the page shows. ``version`` changes with the vectors."""
+        job, pool, classifying = self._job, self.work.pool, self._classify.is_set()
+        step = self._step if job is None else job.step
+        return {
+            "busy": self.failure is None and (self._task is not None or classifying or self._halted),
+            "task": self._task,
+            "step": step and step._asdict(),
+            "ready": len(pool.rows),
+            "images": len(self.work.record.ids) - len(pool.unreadable),
+            "version": self._version,
+            "failure": self.failure,
+            "classifying": classifying,
+            "classified": self.classified,
+        }
+
+    def _run(self) -> None:
+        torch.get_num_threads()  # or its first use would take over the single thread of a request
+        while not self._stop.is_set():
+            try:
+                if not self._advance():
+                    self._task = self._step = None
+                    self._stop.wait(PAUSE)
+            except Exception as error:
+                self._halted = True
+                self._report(error)
+
+    def _advance(self) -> bool:
+        """Do the next piece of work; return whether there was any."""
+        if self._retry.is_set():
+            self._retry.clear()
+            self._task, self._halted = "Finding the images", False
+            self._reopen()
+        elif self._halted:
+            return False
+        elif isinstance(new := self.work.encoder, NewRun):
+            self._in_process(ADAPTING, new.adapt, meanwhile=self._embed)
+            self._reopen()
+        elif self._classify.is_set() and self.work.pool.is_complete:
+            self._write_classes()
+        else:
+            return self._embed()
+        return True
+
+    def _reopen(self) -> None:
+        """Change to new vectors, once they give suggestions and figures."""
+        work = self.work.reopened()
+        while not self._stop.is_set() and (task := _next_task(work)) is not None and task.urgent:
+            self._work_on(task)
+        self._renew_pool(work)
+        self.work = work
+        self._version += 1
+
+    def _embed(self) -> bool:
+        work = self.work
+        task = _next_task(work)
+        ends_pass = not work.pool.is_complete and work.supply.is_complete
+        if self._pool_is_old and (task is None or ends_pass or time.monotonic() > self._pool_due):
+            self._renew_pool(work)
+        elif task is not None:
+            self._work_on(task)
+        else:
+            return False
+        return True
+
+    def _work_on(self, task: Task) -> None:
+        """Embed for a step. The few images that each new label needs do not interrupt the progress bar."""
+        left, began = len(task.rows), time.monotonic()
+        is_shown = self._job is None and (not task.urgent or left > 8)
+        if is_shown and self._task != task.title:
+            self._task, self._step = task.title, Step("", task.total - left, task.total, None)
+        task.work(SECONDS, self._stop)
+        self._pool_is_old = True
+        if is_shown and (made := int(task.vectors.known[task.rows].sum())):
+            left -= made
+            self._step = Step("", task.total - left, task.total, left * (time.monotonic() - began) / made)
+
+    def _renew_pool(self, work: Labelling) -> None:
+        began = time.monotonic()
+        work.pool = work.supply.pool()
+        self._pool_is_old, self._pool_due = False, began + (time.monotonic() - began) / POOLING
+        self._version += 1
+
+    def _write_classes(self) -> None:
+        work, title = self.work, f"Writing {self.out.name}"
+        given = work.arguments
+        call = partial(_classified, given.run, self.out, given.data, labels=work.table, device=given.device)
+        try:
+            if self._uses_objects:
+                self._task, self._step = title, None
+                self.classified = call()
+            else:
+                self.classified = self._in_process(title, call)
+        except Exception as error:
+            self._report(error)
+        self._classify.clear()
+        work.supply.refresh()
+        self._pool_is_old = True
+
+    def _in_process(self, title: str, call: Callable[[], Any], meanwhile: Callable[[], bool] = bool) -> Any:
+        self._task, self._step = title, None
+        self._job = job = Job(call)
+        try:
+            while not job.has_ended and not self._stop.is_set():
+                if not meanwhile():
+                    self._stop.wait(PAUSE)
+        finally:
+            job.stop()
+            self._job = None
+        return job.result()
+
+    def _report(self, error: Exception) -> None:
+        if not self._stop.is_set():
+            self.failure = f"{self._task or EMBEDDING} failed: {reason_of(error)}"
+            note(self.failure)
+
+
+def _next_task(work: Labelling) -> Task | None:
+    try:
+        known = work.record.read()
+    except UsageError:  # the page says what is wrong with the table, and the user mends it
+        return None
+    return work.supply.next_task(known)
+
+
+def _classified(*arguments: Any, **named: Any) -> dict[str, Any]:
+    """Return the entries of `classify`, without its table."""
+    return dict(classify(*arguments, **named, quiet=True))

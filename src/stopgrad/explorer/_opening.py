@@ -1,0 +1,40 @@
+"""Turn the arguments of `label` into its page."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from stopgrad.collection._new_run import new_run_for
+from stopgrad.collection.images import data_changes
+from stopgrad.collection.labelling import Labelling
+from stopgrad.data.sources.settings import NONE
+from stopgrad.errors import is_url
+from stopgrad.explorer.labelling import LabelPage
+from stopgrad.jobs.arguments import Data, job
+from stopgrad.progress import display
+from stopgrad.record.in_memory import LabelsLike
+
+
+@job()
+def open_page(
+    run: str | Path, data: Data, labels: LabelsLike, device: str, adapting: Mapping[str, Any], anchored: bool,
+    model: object = None,
+) -> LabelPage:  # fmt: skip
+    """Return the page of a run, or of a folder and the arguments for ``adapting`` to it.
+
+    ``anchored`` makes paths absolute, for a caller who goes on and may change the working directory.
+    """
+    if anchored and isinstance(labels, str | Path) and labels != NONE and not is_url(labels):
+        labels = Path(labels).expanduser().absolute()
+    if (new := new_run_for(run, data, device, **adapting)) is not None:
+        work = Labelling.of_new_run(replace(new, out=new.out.absolute()) if anchored else new, labels)
+        with display() as shown:
+            if shown.visible and not new.is_finished:
+                shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")
+        return LabelPage(work)
+    changes = data_changes(data)
+    if anchored and "name" in changes and Path(changes["name"]).is_dir():
+        changes["name"] = Path(changes["name"]).absolute()
+    work = Labelling.open(Path(run).absolute() if anchored else run, changes, labels, device)
+    return LabelPage(work, own_network=model is not None)

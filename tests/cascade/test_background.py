@@ -1,0 +1,206 @@
+"""The page opens before the vectors exist, and the rest is done while a person labels."""
+
+import csv
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+import httpx2
+import numpy as np
+import psutil
+import pytest
+import torch
+
+import stopgrad as sg
+from stopgrad.answers import choice
+from stopgrad.answers.labels import Entry, Labels, lots_of
+from stopgrad.answers.space import Space
+from stopgrad.collection._new_run import NewRun, new_run_for
+from stopgrad.collection.labelling import Labelling
+from stopgrad.errors import UsageError
+from stopgrad.explorer._background import Background
+from stopgrad.explorer._process import Job
+from stopgrad.run import Run
+
+
+@pytest.fixture(autouse=True)
+def large_folder(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("stopgrad.collection.cascade.LARGE", 100)
+    monkeypatch.setattr("stopgrad.collection.labelling.FIRST", 20)
+
+
+def kind(name):
+    return "abc"[int(name[-7:-4]) % 3]
+
+
+def column(path, name):
+    with open(path, encoding="utf-8", newline="") as file:
+        return {row["id"]: row[name] for row in csv.DictReader(file)}
+
+
+def client(address):
+    page = httpx2.Client(base_url=f"{address}/api/label", timeout=300, trust_env=False)
+    page.headers["x-table"] = page.get("summary").json()["table"]
+    return page
+
+
+def answer(page, rounds, **query):
+    for _ in range(rounds):
+        offers = page.get("next", params=query).json()
+        page.post("labels", json=[{**one, "label": kind(one["id"])} for one in offers]).raise_for_status()
+
+
+def until(condition):
+    end = time.monotonic() + 900
+    while not condition():
+        assert time.monotonic() < end
+        time.sleep(0.2)
+
+
+def settled(state):
+    until(lambda: not state()["busy"])
+    return state()
+
+
+def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(cheap_run):
+    work = Labelling.open(cheap_run, None, None, "cpu")
+    assert not work.supply.full.computed.any()
+    assert not work.supply.cheap.computed.any()
+    drawn = []
+    for only_random in (False, False, False, True, True, True):
+        offers = work.offers(only_random)
+        work.record.save({row: Entry(kind(work.record.ids[row]), asked) for row, asked, _ in offers}, {})
+        drawn += [offer.row for offer in offers if only_random]
+    assert drawn == np.argsort(work.record.read().lots)[:12].tolist()
+    assert not set(drawn) <= set(work.pool.rows)
+    assert all(offer.suggestion == kind(work.record.ids[offer.row]) for offer in work.offers())
+
+    background = Background(work, Path("classes.csv"))
+    background.start()
+    assert settled(background.state)["ready"] == 150
+    background.close()
+    assert work.pool.exact[drawn].all()
+    assert not work.pool.exact.all()
+    members = work.members("b", predicted=False) + work.members("b", predicted=True)
+    assert sorted(member.row for member in members) == list(range(1, 150, 3))
+    assert Labelling.open(cheap_run, None, None, "cpu").described()["reused"] == 150
+
+
+def test_a_failure_is_reported_and_the_work_can_be_repeated(cheap_run, waves):
+    work = Labelling.open(cheap_run, shutil.copytree(waves, "copy"), None, "cpu")
+    gone = work.record.ids[np.flatnonzero(~work.supply.ready)[0]]
+    Path("copy").rename("away")
+    background = Background(work, Path("classes.csv"))
+    background.start()
+    assert "copy" in settled(background.state)["failure"]
+    (Path("away").rename("copy") / gone).unlink()
+    background.retry()
+    state = settled(background.state)
+    background.close()
+    assert (state["failure"], state["ready"], state["images"]) == (None, 149, 149)
+
+
+def test_suggest_does_not_wait_for_all_images(cheap_run, monkeypatch):
+    monkeypatch.setattr("stopgrad.collection.suggest.FIRST", 20)
+    monkeypatch.setattr("stopgrad.collection.suggest.SECONDS", 0)
+    result = sg.suggest(cheap_run, 6, "todo.csv", random=20, quiet=True)
+    assert result["reused"] == result["ready"] < result["images"] == 150
+    assert set(map(kind, result["chosen"])) == set("abc")
+    assert len(result["random"]) == 20
+
+
+def test_preparing_a_space_changes_no_choice():
+    space = Space(torch.randn(200, 8, generator=torch.Generator().manual_seed(0)))
+    labels = Labels.of({row: Entry("ab"[row % 2], "chosen") for row in range(20)}, 200)
+    choose = partial(choice.choose, space, labels, lots_of(list(map(str, range(200)))), 10)
+    before = choose()
+    choice.prepare(space)
+    assert choose().tolist() == before.tolist()
+
+
+def test_a_notebook_goes_on_while_its_array_is_labelled(cheap_run, tmp_path, monkeypatch):
+    images = np.random.default_rng(0).integers(0, 60, (30, 32, 32, 3), np.uint8)
+    images[::2, ..., 0] += 150
+    with sg.label("run", images, labels="l.csv", browser=False, block=False, quiet=True) as server:
+        monkeypatch.chdir(cheap_run)
+        assert f'href="{server.address}"' in server._repr_html_()
+        page = client(server.address)
+        assert page.post("classify").status_code == 422
+        page.post("labels", json=[{"id": str(i), "label": "ab"[i % 2], "asked": "chosen"} for i in range(6)])
+        page.post("classify").raise_for_status()
+        assert settled(lambda: page.get("progress").json())["failure"] is None
+    assert list(column(tmp_path / "l.csv", "label").values()) == list("ab" * 3)
+    assert list(column(tmp_path / "classes.csv", "class").values()) == list("ab" * 15)
+    with pytest.raises(httpx2.TransportError):
+        page.get("summary")
+    page.close()
+
+
+def test_a_folder_finds_its_own_run_again_and_takes_no_other(waves, cheap_run):
+    (first := NewRun.of(waves, None, "cpu")).begin()
+    assert NewRun.of(os.path.relpath(waves), None, "auto").out == first.out
+    Path(waves.name).mkdir()
+    for images, data, weights in (
+        (waves.name, None, None),
+        (waves, {"tile": 16}, None),
+        (waves, None, "patches"),
+    ):
+        assert NewRun.of(images, data, "cpu", weights=weights).out.name == f"{first.out.name}-2"
+    assert new_run_for(cheap_run, None, "cpu") is None
+    for place, adapting, message in (
+        (waves, {"out": cheap_run}, "choose another folder"),
+        (cheap_run, {"time": "1m"}, "is a run already"),
+        (first.out, {}, "not finished"),
+        ("nothing", {}, "not a run"),
+    ):
+        with pytest.raises(UsageError, match=message):
+            new_run_for(place, None, "cpu", **adapting)
+
+
+def test_a_job_that_dies_says_so():
+    job = Job(partial(time.sleep, 900))
+    job.stop()
+    with pytest.raises(UsageError, match="was stopped"):
+        job.result()
+
+
+def is_gone(process):
+    try:
+        return process.status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
+
+
+@pytest.mark.ci
+def test_a_killed_command_keeps_its_labels_and_continues_with_more_images(waves):
+    shutil.copytree(waves, "photos", ignore=shutil.ignore_patterns("1*", "0[5-9]*"))
+    command = "-m stopgrad label photos --weights patches --port 0 --no-browser --json"
+    run = Path("runs/photos-adapt-0")
+    with subprocess.Popen([sys.executable, *command.split()], stdout=subprocess.PIPE) as server:
+        try:
+            answer(page := client(json.loads(server.stdout.readline())["address"]), 3)
+            page.close()
+            until((run / "config.yaml").exists)
+            children = psutil.Process(server.pid).children(recursive=True)
+        finally:
+            server.kill()
+    assert children
+    until(lambda: all(map(is_gone, children)))
+    assert not (run / "summary.json").exists()
+
+    shutil.copy(waves / "100.png", "photos")
+    with sg.label("photos", weights="patches", browser=False, block=False, quiet=True) as again:
+        page = client(again.address)
+        page.post("classify").raise_for_status()
+        state = settled(lambda: page.get("progress").json())
+        page.close()
+    assert state["failure"] is None
+    assert state["classified"]["labels"] == 12
+    assert column("classes.csv", "class") == {name: kind(name) for name in os.listdir("photos")}
+    assert Run(run).adapted
