@@ -78,6 +78,7 @@ nav:
           - reference/diagnostics.md
           - reference/theory.md
       - reference/settings.md
+      - reference/scenes.md
       - reference/methods.md
       - reference/verdicts.md
       - reference/formats.md

@@ -7,7 +7,8 @@ patch features, so that reading shows.
 
 Memory: the scene is a colour TIFF with JPEG tiles of 240 pixels, as slide scanners write, made of these
 images. It is cut into tiles of 256. The figure is the peak resident size of the command, which reads in its
-own process (data.workers=0). The first command also finds the empty tiles.
+own process (data.workers=0). The first command also finds the empty tiles. `classify` reads 10,000 polygons
+in another reference system, and writes a GeoTIFF.
 
 Mosaic: 100 images of each class are saved as files, and as one scene without loss. Each folder gets its own
 run of `adapt`, without labels. `classify` gets the same fifth of the labels, and is scored on the others.
@@ -21,17 +22,27 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 
 import imagecodecs
 import numpy as np
+import pyogrio
+import shapely
 import tifffile
 from PIL import Image
+from rasterio import warp
 
 from benchmarks.harness import machine, markdown, options, save
 
 EACH, ACROSS = 100, 40
 STORED, TILE = 240, 256
+POLYGONS, EAST, NORTH, UTM = 10_000, 500_000, 4_000_000, 32633
+GEOTIFF = [
+    (33550, "d", 3, (1, 1, 0)),
+    (33922, "d", 6, (0, 0, 0, EAST, NORTH, 0)),
+    (34735, "H", 12, (1, 1, 0, 2, 1024, 0, 1, 1, 3072, 0, 1, UTM)),
+]
 
 
 def sample(folder: Path) -> tuple[list[np.ndarray], list[str]]:
@@ -47,6 +58,21 @@ def write_labels(path: Path, rows: Iterable[tuple[str, str]]) -> Path:
     """Write a table of ids and labels."""
     with path.open("w", encoding="utf-8", newline="") as file:
         csv.writer(file).writerows([("id", "label"), *rows])
+    return path
+
+
+def polygons(work: Path, side: int, classes: list[str]) -> Path:
+    """Write circles of 64 corners with random classes, in longitude and latitude."""
+    random = np.random.default_rng(0)
+    centres = random.uniform(0, side, (POLYGONS, 2)) + np.array([EAST, NORTH - side])
+    circles = shapely.buffer(shapely.points(centres), random.uniform(100, 250, POLYGONS), quad_segs=16)
+    circles = shapely.transform(
+        circles, partial(warp.transform, f"EPSG:{UTM}", "EPSG:4326"), interleaved=False
+    )
+    names, path = random.choice(classes, POLYGONS).astype(object), work / "huge.gpkg"
+    pyogrio.raw.write(
+        path, shapely.to_wkb(circles), [names], ["class"], crs="EPSG:4326", geometry_type="Polygon"
+    )
     return path
 
 
@@ -74,12 +100,10 @@ def memory(work: Path, images: list[np.ndarray], classes: list[str], side: int) 
     (folder := work / "huge").mkdir()
     tifffile.imwrite(
         folder / "scene.tif", (encoded[at] for at in chosen), shape=(side, side, 3), dtype="u1",
-        tile=(STORED, STORED), compression="jpeg", bigtiff=True,
+        tile=(STORED, STORED), compression="jpeg", bigtiff=True, extratags=GEOTIFF,
     )  # fmt: skip
-    first_row = range(0, side - TILE, TILE)
-    rows = ((f"scene.tif/x{x}_y0_s{TILE}", classes[chosen[(x + TILE // 2) // STORED]]) for x in first_row)
     labels, run, data = (
-        write_labels(work / "huge.csv", rows),
+        polygons(work, side, sorted(set(classes))),
         work / "run",
         ("--data", folder, "--tile", TILE),
     )
@@ -88,7 +112,7 @@ def memory(work: Path, images: list[np.ndarray], classes: list[str], side: int) 
         ["command", "peak memory", "CPU seconds"],
         measured(work, "adapt", *data, *cheap, "--out", run),
         measured(work, "embed", run, *data, "--out", work / "vectors.parquet"),
-        measured(work, "classify", run, *data, "--labels", labels, "--out", work / "classes.csv"),
+        measured(work, "classify", run, *data, "--labels", labels, "--out", work / "classes.tif"),
     ]
     return f"One scene of {side:,}² pixels, {3 * side**2 / 1e9:.1f} GB decoded:\n\n{markdown(lines)}"
 

@@ -55,7 +55,7 @@ def covers_of(shapes: Sequence[Shape], classes: Sequence[Hashable], tiles: Tiles
     for part, (number, _) in enumerate(parts):
         by_scene[shapes[number].scene][shapes[number].system].append(part)
     for scene, ground in tiles.grounds.items():
-        polygons = {}
+        polygons: dict[tuple[int, int], Any] = {}
         for system, members in (*by_scene[scene].items(), *by_scene[ANY_SCENE].items()):
             near = np.array(members)[near_scene(bounds[members], tiles, scene, system)].tolist()
             in_pixels = partial(_in_pixels, ground, system)

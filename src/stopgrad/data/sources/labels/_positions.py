@@ -175,7 +175,7 @@ def _refuse_ambiguous(
         raise UsageError("the positions seem to be fractions of the scene; give them in pixels")
 
 
-def _boxes(numbers: Points, positions: Positions, system: str, scene_sizes: Points) -> Points:
+def _boxes(numbers: Points, positions: Positions, system: str, scene_sizes: np.ndarray) -> Points:
     """Return two corners for each x, y, width and height; only x and y if the size is that of the scene."""
     start, size = numbers[:, :2], numbers[:, 2:]
     if start.any() and (size == scene_sizes).all():
@@ -257,5 +257,5 @@ def _check_system(system: str, scenes: Sequence[int], tiles: Tiles) -> None:
             )
         try:
             rasterio.crs.CRS.from_user_input(system)
-        except (ValueError, *gdal_errors()):
+        except ValueError:
             raise UsageError(f"{some([system])} is no known reference system (see data.label_crs)") from None

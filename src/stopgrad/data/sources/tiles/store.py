@@ -112,7 +112,7 @@ class Tiles(Store):
         rows, size, ends = self.rows_of(scene), self.sizes[scene], self.sides[scene, ::-1]
         if not rows:
             return np.full(len(pixels), -1)
-        inside = ((pixels >= 0) & (pixels < ends)).all(1)
+        inside = np.asarray(((pixels >= 0) & (pixels < ends)).all(1))
         whole, last = np.where(inside[:, None], pixels, 0).astype(np.int64), np.maximum(ends - size, 0)
         is_corner = ((whole == last) | (whole % size == 0)).all(1, keepdims=True)
         x, y = np.minimum(np.where(is_corner, whole, whole - whole % size), last).T
