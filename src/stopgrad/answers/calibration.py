@@ -5,25 +5,30 @@ Shapes: N images, L held-out labels, T classes.
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from scipy.optimize import minimize
-from scipy.special import expit
+from scipy.special import expit, logit, logsumexp
 from torch import Tensor
 
 PRIOR_LEADS, PRIOR_LABELS = np.array([0.0, 0.6]), 10
 """Two leads at which the prior says how often a class is right, and as how many labels each counts."""
-USUAL = np.array([0.4, 0.95])
 LEAST_SLOPE = 0.1
 """Keeps the order of the images, even if the labels show no skill."""
 
 
-def fit_curve(leads: Tensor, right: Tensor, prior: np.ndarray = USUAL) -> Tensor:
+def usual_prior(classes: int) -> tuple[float, float]:
+    """Return how often the best class is usually right at the `PRIOR_LEADS`. Many classes make ties worse."""
+    return min(0.4, 1.2 / classes**0.5), 0.95
+
+
+def fit_curve(leads: Tensor, right: Tensor, prior: tuple[float, float]) -> Tensor:
     """Return slope and intercept (2,) of the log-odds, from held-out leads (L,) and which were ``right``."""
     values = np.concatenate([leads.numpy(), PRIOR_LEADS])
     inputs = np.stack([values, np.ones_like(values)], axis=1)
     outcomes = np.concatenate([right.numpy(), prior])
     weights = np.concatenate([np.ones(len(leads)), np.full(len(prior), PRIOR_LABELS)])
 
-    def loss_and_gradient(curve: np.ndarray) -> tuple[float, np.ndarray]:
+    def loss_and_gradient(curve: NDArray[np.float64]) -> tuple[float, NDArray[np.float64]]:
         odds = inputs @ curve
         return weights @ (np.logaddexp(0, odds) - outcomes * odds), weights * (
             expit(odds) - outcomes
@@ -31,6 +36,17 @@ def fit_curve(leads: Tensor, right: Tensor, prior: np.ndarray = USUAL) -> Tensor
 
     found = minimize(loss_and_gradient, [1, 0], jac=True, bounds=[(LEAST_SLOPE, None), (None, None)])
     return torch.from_numpy(found.x).float()
+
+
+def shrunk(curve: Tensor, hits: float, count: float, guessing: float) -> Tensor:
+    """Move a curve towards that of ``guessing``, as far as ``hits`` of ``count`` could be luck.
+
+    Two hypotheses start with even odds: the accuracy is that of guessing, or anything above it.
+    """
+    accuracies = np.linspace(guessing, 1, 200, endpoint=False)
+    log_likelihoods = hits * np.log(accuracies) + (count - hits) * np.log1p(-accuracies)
+    skill = float(expit(logsumexp(log_likelihoods) - np.log(len(accuracies)) - log_likelihoods[0]))
+    return skill * curve + (1 - skill) * curve.new_tensor([LEAST_SLOPE, logit(guessing)])
 
 
 def probabilities(scores: Tensor, confidence: Tensor) -> Tensor:

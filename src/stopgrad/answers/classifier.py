@@ -10,12 +10,12 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from stopgrad.answers.calibration import fit_curve
+from stopgrad.answers.calibration import fit_curve, shrunk, usual_prior
 from stopgrad.answers.held_out import HeldOut, Stretched, hold_out
-from stopgrad.answers.labels import Ints, Labels, Mask
+from stopgrad.answers.labels import GIVEN, Ints, Labels, Mask
 from stopgrad.answers.model import Model, chance_of, lead
 from stopgrad.answers.space import Space
-from stopgrad.answers.trust import FEWEST, ByGroups
+from stopgrad.answers.trust import FEWEST, ByGroups, image_weight
 
 SHARPNESS = 3.0
 """Factor of the scores in the softmax that ranks labels by doubt."""
@@ -72,7 +72,7 @@ def fit_from(space: Space, labels: Labels, held: HeldOut) -> Fit:
     curve = within = _curve(labels, rows, held.scores, fair)
     if held.by_groups is not None and held.fair_by_groups is not None:
         fair = held.fair_by_groups
-        curve = _curve(labels, rows, held.by_groups, fair)
+        curve = _curve(labels, rows, held.by_groups, fair, held.groups)
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
     doubt, against = _doubts(labels, witnesses)
     return Fit(
@@ -91,12 +91,27 @@ def _can_calibrate(fair: Tensor) -> bool:
     return bool(fair.all() or fair.sum() >= FEWEST)
 
 
-def _curve(labels: Labels, rows: Tensor, scores: Tensor, fair: Tensor) -> Tensor:
-    """Calibrate on the ``fair`` (L,) ones of the held-out scores (L, T)."""
-    right = scores.argmax(1) == torch.from_numpy(labels.index)[rows]
+def _curve(
+    labels: Labels, rows: Tensor, scores: Tensor, fair: Tensor, groups: Tensor | None = None
+) -> Tensor:
+    """Calibrate on the ``fair`` (L,) ones of the held-out scores (L, T).
+
+    The only label of a class is always wrong when it is held out. It counts all the same, because it stands
+    for the classes that have no label yet (Good and Turing's estimate of unseen species).
+    """
+    truth, classes = torch.from_numpy(labels.index)[rows], len(labels.classes)
+    leads, right, sizes = lead(scores), scores.argmax(1) == truth, truth.bincount()
     if not _can_calibrate(fair):
-        return fit_curve(lead(scores)[fair], right[fair], np.full(2, 1 / len(labels.classes)))
-    return fit_curve(lead(scores)[fair], right[fair])
+        return fit_curve(leads[fair], right[fair], (1 / classes, 1 / classes))
+    if labels.labelled_as(GIVEN).sum() == len(rows) == classes:  # one example of each class, on purpose
+        fair = torch.zeros_like(fair)
+    curve = fit_curve(leads[fair], right[fair], usual_prior(classes))
+    testable = fair & (sizes[truth] > 1)
+    if testable.sum() < FEWEST:
+        return curve
+    weight = 1 if groups is None else image_weight(right[testable], groups[rows[testable]])
+    guessing = float((sizes.double() / len(rows)).square().sum())
+    return shrunk(curve, weight * int(right[testable].sum()), weight * int(testable.sum()), guessing)
 
 
 def _doubts(labels: Labels, held: HeldOut) -> tuple[Tensor, Tensor]:

@@ -104,7 +104,7 @@ class _FewLabels:
         return known, given
 
 
-class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):  # type: ignore[misc]
+class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
     """A semi-supervised classifier for few labels: kernel ridge regression with label spreading.
 
     Vectors are compared by their cosine after centring, which suits the embeddings of any network.
@@ -175,7 +175,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):  # type: ignore[mi
         return probabilities(scores, self._model.confidence(lead(scores))).numpy()
 
 
-class Regressor(_FewLabels, RegressorMixin, BaseEstimator):  # type: ignore[misc]
+class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
     """The same method as `Classifier`, for a measurement such as an age or a concentration.
 
     Args:

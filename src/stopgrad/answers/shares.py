@@ -13,9 +13,9 @@ from stopgrad.answers.sample import RandomSample
 from stopgrad.evaluation.intervals import Interval
 
 DRAWS = 4000
-PRIOR = 0.5
-"""Jeffreys' prior of a rate: half an image for it, and half an image against it."""
-MISSED = 2.0
+OUTWARD, INWARD = 0.5, 0.1
+"""The prior of a rate, in images that pull an end of its interval outward and inward. Jeffreys' interval has
+0.5 and 0.5, and is too narrow for rare classes. That of Clopper and Pearson has 1 and 0."""
 
 
 def estimate_shares(labels: Labels, sample: RandomSample, predicted: Ints | None) -> list[Interval]:
@@ -26,31 +26,36 @@ def estimate_shares(labels: Labels, sample: RandomSample, predicted: Ints | None
     """
     classes, total, unlabelled = len(labels.classes), len(labels.index), int((~labels.known).sum())
     rest = ~labels.labelled_as(GIVEN)
-    size, random = int(rest.sum()), np.random.default_rng(0)
+    size = int(rest.sum())
     known = np.bincount(labels.index[labels.known], minlength=classes)
     given = np.bincount(labels.index[~rest], minlength=classes)
     values = known + _expected(labels, sample.labelled, rest, predicted)
     shares = []
     for number in range(classes):
-        members = labels.index == number
-        strata = [(rest, PRIOR)]
-        if predicted is not None:
-            hit = predicted == number
-            strata = [(rest & hit, PRIOR), (rest & ~hit, min(PRIOR, MISSED / classes))]
-        counts = np.zeros(DRAWS)
-        for stratum, prior in strata:
-            asked = stratum & sample.labelled
-            found = (asked & members).sum()
-            rate = random.beta(found + prior, asked.sum() - found + PRIOR, DRAWS)
-            fewest = (stratum & members).sum()
-            most = fewest + (stratum & ~labels.known).sum()
-            counts += np.clip(found + random.binomial((stratum & ~asked).sum(), rate), fewest, most)
-        of_rest = sample.widened(Interval(*np.quantile(counts, [0.5, 0.025, 0.975]) / size))
+        strata = [rest] if predicted is None else [rest & (predicted == number), rest & (predicted != number)]
+        fewest, most = _bounds(labels.index == number, labels.known, sample.labelled, strata)
+        of_rest = sample.widened(
+            Interval((values[number] - given[number]) / size, fewest / size, most / size)
+        )
         ends = np.round(given[number] + size * np.array([of_rest.low, of_rest.high]))
         low, high = ends.clip(known[number], known[number] + unlabelled).tolist()
         value = float(values[number])
         shares.append(Interval(value / total, min(low, value) / total, max(high, value) / total))
     return shares
+
+
+def _bounds(members: Mask, known: Mask, sampled: Mask, strata: list[Mask]) -> tuple[float, float]:
+    """Return the ends of the interval for the size of a class, whose labelled ``members`` are marked."""
+    random, counts = np.random.default_rng(0), np.zeros((DRAWS, 2))
+    prior = np.array([INWARD, OUTWARD])  # for the lower and the upper end
+    for stratum in strata:
+        asked, found = (stratum & sampled).sum(), (stratum & sampled & members).sum()
+        rates = random.beta(found + prior, asked - found + prior[::-1], counts.shape)
+        certain, unlabelled = (stratum & members).sum(), (stratum & ~known).sum()
+        counts += np.clip(
+            found + random.binomial(stratum.sum() - asked, rates), certain, certain + unlabelled
+        )
+    return float(np.quantile(counts[:, 0], 0.025)), float(np.quantile(counts[:, 1], 0.975))
 
 
 def _expected(labels: Labels, sampled: Mask, rest: Mask, predicted: Ints | None) -> NDArray[np.float64]:

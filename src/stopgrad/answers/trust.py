@@ -171,12 +171,12 @@ class _Test(NamedTuple):
             return None
         right, weight = self.predicted[images] == self.labels.index[images], 1.0
         if self.groups is not None:
-            weight = _weight(torch.from_numpy(right), self.groups[torch.from_numpy(images)])
+            weight = image_weight(torch.from_numpy(right), self.groups[torch.from_numpy(images)])
         interval = proportion(weight * int(right.sum()), weight * len(right))
         return {**_estimate(self.sample.widened(interval) if self.sample else interval), "images": len(right)}
 
 
-def _weight(right: Tensor, groups: Tensor) -> float:
+def image_weight(right: Tensor, groups: Tensor) -> float:
     """Return how much an image counts: 1 if all are independent, less if groups succeed or fail together."""
     least = len(groups.unique()) / len(groups)
     value, _, high = interval_of_mean(right, groups)
