@@ -64,6 +64,7 @@ nav:
       - guides/adapt.md
       - guides/pretrain.md
       - guides/classify.md
+      - guides/keeping_labels.md
       - guides/vectors.md
       - guides/compare.md
       - guides/diagnosis.md

@@ -17,7 +17,7 @@ from stopgrad.answers import choice
 from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.collection.images import Source
 
-from .conftest import COUNT, EACH, coin, number_of, opened, paint, read, table_of, write
+from .conftest import COUNT, EACH, number_of, opened, paint, read, table_of, write
 
 seeds = st.integers(0, 999).map(np.random.default_rng)
 
@@ -159,7 +159,10 @@ class CoinFlips(Labelling):
         self.run = shutil.copytree(study / "run", "run")
 
     def truth(self, number):
-        return coin(number // self.at_a_time)
+        """Half of the first patients get heads, and so on. Otherwise one side alone would beat 50 %."""
+        block, at = divmod(number, self.begun)
+        order = np.random.default_rng(block).permutation(self.begun // self.at_a_time)
+        return ("heads", "tails")[order[at // self.at_a_time] % 2]
 
     corrected = truth
 

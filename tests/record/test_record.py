@@ -63,6 +63,11 @@ def test_suggest_erases_measurements_no_more():
     assert sorted(values[~np.isnan(values)]) == [-2 + i / 2 for i in range(13)]
 
 
+def test_how_labels_were_asked_for_is_never_taken_for_them():
+    with pytest.raises(UsageError, match="choose the column of labels"):
+        opened(table_of(range(8), lambda i: (CHOSEN, RANDOM)[i % 2], headings=("id", "asked")))
+
+
 def test_a_placeholder_stays_and_becomes_no_class():
     ask([5], table_of(range(6), lambda i: (0, 1, -1)[i % 3]))
     assert [row["label"] for row in read("labels.csv")] == ["0", "1", "-1"] * 2 + [""]

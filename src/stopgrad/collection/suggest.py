@@ -98,4 +98,4 @@ def _check(out: Path, count: int, random: int, labels: LabelsLike) -> None:
         raise UsageError(f"--out {out}: exists, and is no table with 'id' and 'label'; choose another name")
     is_another_file = isinstance(labels, str | Path) and labels != NONE and Path(labels) != out
     if is_another_file and not place_of(str(labels)).exists():
-        raise UsageError(f"--labels {labels}: no such file")
+        raise UsageError(f"--labels {labels!s}: no such file")

@@ -108,6 +108,11 @@ class History:
             _write(folder / _CONFIRMED, CONFIRMED.stamped({"labels": self.confirmed}))
 
 
+def files_in(folder: Path) -> list[Path]:
+    """Return the files of a `History`."""
+    return [folder / _RECORD, folder / _CONFIRMED]
+
+
 def folder_beside(table: Path) -> Path:
     """Return the hidden folder of a table."""
     real = Path(os.path.realpath(table))

@@ -71,7 +71,7 @@ def of_sheet(
     asked = {at: cells["asked"].lower() for at, cells in body.items()}
     if wrong := [at for at in body if asked[at] not in ASKED]:
         raise UsageError(f"line {wrong[0] + 1}: 'asked' must be empty or one of {', '.join(ASKED[1:])}")
-    kind = settings.label_kind
+    kind: str = settings.label_kind
     if kind == "auto":  # the page names classes, even if it calls one 0.5
         kind = "classes" if history.confirmed else history.origin.kind
     typed = {at: cells["label"] for at, cells in body.items() if cells["label"]}

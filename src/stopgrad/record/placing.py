@@ -100,7 +100,9 @@ class Placer:
         if all(line.label == history.labels[line.key] for line in compared):
             return []
         # the files were numbered anew, and the table with them
-        had = {row: history.labels.get(lines[0].key) for row, lines in placed.lines.items()}
+        had: dict[int | None, str | None] = {
+            row: history.labels.get(lines[0].key) for row, lines in placed.lines.items()
+        }
         if len(compared) > 1 and all(had.get(self._named(line, history)) == line.label for line in compared):
             return reused
         # renaming or merging classes changes all labels of a class alike
@@ -122,6 +124,8 @@ class Placer:
 
     def bind(self, placed: Placed, history: History, most: int | None) -> int:
         """Record the images of the lines, the labelled ones first. Return their number, up to ``most``."""
+        if most == 0:
+            return 0
         contents, wanted = self._contents, []
         for row, lines in placed.lines.items():
             for line in filter(lambda line: line.key, lines):
@@ -146,7 +150,7 @@ class Placer:
     def _named(self, line: Line, history: History) -> int | None:
         """Return the image that has a line's name now."""
         row_of = self._contents.row_of
-        return row_of.get(line.name, row_of.get(history.names.get(line.key, "")))
+        return row_of.get(line.name if line.name in row_of else history.names.get(line.key, ""))
 
     def _find(self, lines: Sequence[Line], history: History) -> None:
         """Look for images where they were last, then under their names, and then anywhere."""

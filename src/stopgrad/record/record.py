@@ -268,6 +268,8 @@ class Record:
                 lines = {}  # classes and measurements answer different questions
             spelling = {same(label): label for label in {line.label for line in lines.values()}}
             for row, line in said.lines.items():
+                if not (line.label or line.asked):
+                    continue
                 below = lines[row].label if row in lines else ""
                 confirmed = line.key in said.history.confirmed
                 # older tables hold copies of the labels of subfolders; moving a file corrects such a label
@@ -276,10 +278,8 @@ class Record:
                     continue
                 if below and same(below) != same(line.label) and overruled is not None:
                     overruled.append(row)
-                if not confirmed:
-                    line = line._replace(label=spelling.get(same(line.label), line.label))
-                if line.label or line.asked:
-                    lines[row] = line
+                usual = line.label if confirmed else spelling.get(same(line.label), line.label)
+                lines[row] = line if usual == line.label else line._replace(label=usual)
         return lines
 
     def _current(self, tables: list[Said], overruled: list[int] | None = None) -> dict[int, Line]:

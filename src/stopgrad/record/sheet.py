@@ -17,7 +17,7 @@ from stopgrad.errors import ReadFailure, UsageError
 
 COLUMNS = ("id", "label", "asked")
 _TITLES = 20  # lines above the headings at most
-_OF_MAPS = {".geojson", ".gpkg", ".shp", ".tif", ".tiff"}  # they may be too large to look into
+OF_MAPS = {".geojson", ".gpkg", ".shp", ".tif", ".tiff"}  # they may be too large to look into
 
 
 @dataclass
@@ -31,7 +31,7 @@ class Sheet:
     @classmethod
     def read(cls, place: Place, ids: Sequence[str] = ()) -> "Sheet | None":
         """Read a file, which need not exist; None if it has another form. ``ids`` tell its encoding."""
-        if is_folder(place) or place.suffix.lower() in _OF_MAPS:
+        if is_folder(place) or place.suffix.lower() in OF_MAPS:
             return None
         if is_new(place):
             return cls([list(COLUMNS)])
@@ -54,13 +54,14 @@ class Sheet:
 
     def body(self) -> dict[int, dict[str, str]]:
         """Return the cells by heading of each line with an id or a label; `UsageError` for a broken one."""
-        body = {}
+        body, empty = {}, dict.fromkeys(COLUMNS, "")
         for at, cells in enumerate(self.cells):
-            named = dict.fromkeys(COLUMNS, "") | dict(zip(self.headings, map(clean, cells), strict=False))
+            named = empty | dict(zip(self.headings, map(clean, cells), strict=False))
             said = named["id"] + named["label"]
             # sorting may have moved the headings down
             is_title = at < self.top and not (named["label"] or named["asked"])
-            if is_title or not said or (heading(named["id"]), heading(named["label"])) == ("id", "label"):
+            is_header = at == self.top or said.lower() == "idlabel"  # also of tables that were joined
+            if is_title or is_header or not said:
                 continue
             if any(map(clean, cells[len(self.headings) :])):
                 raise UsageError(

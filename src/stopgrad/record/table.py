@@ -22,11 +22,11 @@ from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.errors import ReadFailure, UsageError, first_line
 from stopgrad.files import write_text
 from stopgrad.record.content import Contents
-from stopgrad.record.history import History, Origin, folder_beside, locked
+from stopgrad.record.history import History, Origin, files_in, folder_beside, locked
 from stopgrad.record.lines import Line, Lines, group_column, of_any_table, of_sheet
 from stopgrad.record.lots import FILE as LOTS
 from stopgrad.record.placing import DECODED, Placed, Placer
-from stopgrad.record.sheet import Sheet, as_text, csv_text, is_new
+from stopgrad.record.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
 from stopgrad.run import RunFolder
 
 BEFORE_LABELLING = 500
@@ -91,6 +91,7 @@ class Table:
         self._placer = Placer(scope.contents)
         self._to_read = BEFORE_LABELLING if scope.writing else None
         self._is_first_reading = True
+        self._stored: list[bytes] = []
         self._last: tuple[Stamp | None, Said] | None = None
 
     @property
@@ -110,9 +111,11 @@ class Table:
         if self._last is None or (self.is_file and self._last[0] != stamp):
             keeps = self.tracked and not is_new(self.place)
             with locked(self.folder) if keeps else nullcontext():
+                table = self._bytes_of(self.place)
                 said = self._read()
                 if keeps:
                     self._keep(said)
+                self._stored = [table, *map(self._bytes_of, files_in(self.folder))]
             self._last = stamp, said
         return self._last[1]
 
@@ -121,7 +124,8 @@ class Table:
         """Context for `write`, with the table as it is now. No other writer comes in between."""
         try:
             with locked(self.folder):
-                yield self._read()
+                is_current = self._stored == list(map(self._bytes_of, [self.place, *files_in(self.folder)]))
+                yield self._last[1] if self._last and is_current else self._read()
         except ReadFailure:
             raise
         except OSError as error:
@@ -231,6 +235,13 @@ class Table:
         notes = [*found.notes, *self._notes(placed, history)]
         unknown = found.unknown + len(placed.missing) + len(placed.replaced)
         return Said(lines, lost, found.question, notes, unknown, placed, history, sheet)
+
+    def _bytes_of(self, file: Place) -> bytes:
+        """Return what shows whether a file must be parsed again before writing. Its time is too coarse."""
+        if self._scope.writing and isinstance(file, Path) and file.suffix.lower() not in OF_MAPS:
+            with suppress(OSError):
+                return file.read_bytes()
+        return b""
 
     def _written(self) -> int:
         """Return when the table was saved, in nanoseconds; now, if that is not known."""

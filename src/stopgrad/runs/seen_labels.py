@@ -235,7 +235,7 @@ class _Search:
             return named
         if (root := folder_of(self._settings)) is None or lesson.tile or not any(lesson.checksums.values()):
             return np.zeros_like(named)  # these ids are positions, or checksums are of the pixels themselves
-        pairs = [(self._part.name(at), unfound[_stem(self._names[at])]) for at in np.flatnonzero(named)]
+        pairs = [(self._part.name(int(at)), unfound[_stem(self._names[at])]) for at in np.flatnonzero(named)]
         return named & may_be_copies(root, place_of(lesson.data), pairs)
 
 

@@ -326,6 +326,7 @@ class _Search(Columns):
             return
         asked, is_new = self.settings.labels is not None, self.settings.options.more_columns
         left = (self.left() or self.free()) if is_new else self.free()
+        left = [at for at in left if self.keys[at] != "asked"]
         if is_new and "choice" in self.keys:  # Label Studio's name for it
             left = [self.keys.index("choice")]
         if self.positions and "classification" in self.keys:  # QuPath's
