@@ -22,20 +22,23 @@ class RandomSample(NamedTuple):
     labelled: Mask
     waiting: int = 0
     skipped: int = 0
+    left: int | None = None
+    """How many images can still be drawn, if that is known."""
 
     @classmethod
     def of(cls, labels: Labels, lots: NDArray[np.float64] | None, later: Mask | None) -> "RandomSample":
         """Find the sample. ``later`` (N,) marks the images that came after it was begun."""
         random, eligible = labels.labelled_as(RANDOM), ~labels.labelled_as(GIVEN)
+        left = None if lots is None else int((labels.open & (lots < RESERVED)).sum())
         if not random.any():
-            return cls(random)
+            return cls(random, left=left)
         if lots is None or lots[random].max() >= RESERVED:
             blank = ~labels.known & (labels.asked == RANDOM)
             return cls(random, max(int(blank.sum()), _still_due(random, eligible, later)))
         # However they got their labels: to leave out those that were easy to confirm would be a selection.
         drawn = eligible & (lots <= lots[random].max())
         skipped = drawn & ~labels.open & ~labels.known
-        return cls(drawn & labels.known, int((drawn & labels.open).sum()), int(skipped.sum()))
+        return cls(drawn & labels.known, int((drawn & labels.open).sum()), int(skipped.sum()), left)
 
     @property
     def size(self) -> int:

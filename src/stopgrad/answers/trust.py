@@ -36,6 +36,8 @@ class Estimate(TypedDict):
     high: float
     text: str
     images: NotRequired[int]
+    baseline: NotRequired[float]
+    """Of a cross-validation: what always answering the largest class would get."""
 
 
 class ClassFigures(TypedDict):
@@ -111,8 +113,8 @@ def assess(
         "headline": accuracy and _headline(accuracy),
         "verdict": _verdict(labels, sample, unseen, accuracy, needed, has_groups=groups is not None),
         "random_needed": needed,
-        "new_groups": None if groups is None else new_groups.accuracy(),
-        "cross_validated": given.accuracy(),
+        "new_groups": None if groups is None else new_groups.with_baseline(),
+        "cross_validated": given.with_baseline(),
         "classes": classes,
         "scored_on": scored_on if test.is_valid else None,
         "confusions": test.confusions(),
@@ -152,6 +154,12 @@ class _Test(NamedTuple):
 
     def accuracy(self) -> Estimate | None:
         return self._right_among(self.images)
+
+    def with_baseline(self) -> Estimate | None:
+        if (accuracy := self.accuracy()) is not None:
+            sizes = np.bincount(self.labels.index[self.images])
+            accuracy["baseline"] = float(sizes.max() / sizes.sum())
+        return accuracy
 
     def recall(self, number: int) -> Estimate | None:
         return self._right_among(self.images & (self.labels.index == number))
@@ -225,6 +233,10 @@ def _verdict(
 ) -> str:  # fmt: skip
     """Say what the accuracy rests on, or what to label to get one."""
     request = f"Label {counted(needed, 'more random image')}."
+    if sample.left is not None and sample.left < needed:
+        request = (
+            f"It takes {counted(needed, 'more random image')}, but the folder has {sample.left} to draw."
+        )
     if accuracy:
         count = accuracy["images"]
         right = round(accuracy["value"] * count)

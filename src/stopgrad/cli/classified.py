@@ -47,14 +47,20 @@ def _aligned(columns: Sequence[Sequence[str]]) -> list[str]:
     ]
 
 
+def _baseline(accuracy: dict[str, Any]) -> str:
+    return f"(the largest class has {100 * accuracy['baseline']:.0f} %)"
+
+
 def _facts(result: dict[str, Any]) -> dict[str, str]:
     facts = {"accuracy": ". ".join(filter(None, [result["headline"], result["verdict"]]))}
     if apart := result["new_groups"]:
-        facts["in new groups"] = f"{apart['text']}, with each random image's group held out"
+        facts["in new groups"] = (
+            f"{apart['text']} {_baseline(apart)}, with each random image's group held out"
+        )
     if crossed := result["cross_validated"]:
         facts["cross-validated"] = (
-            f"{crossed['text']} of {crossed['images']:,} labelled images; other images fare alike only if "
-            "these were picked at random"
+            f"{crossed['text']} of {crossed['images']:,} labelled images {_baseline(crossed)}; "
+            "other images fare alike only if these were picked at random"
         )
     if confusions := result["confusions"][:CONFUSIONS]:
         facts["confusions"] = ", ".join(

@@ -19,7 +19,7 @@ class Classified(TableResult):
     new_groups: Estimate | None
     """The accuracy on the random sample, with each image's whole group held out."""
     cross_validated: Estimate | None
-    """The accuracy on labels that were not asked for, with whole groups held out."""
+    """The accuracy on given labels, by groups; ``baseline`` is the largest class's share."""
     classes: list[ClassFigures] | None
     """Each class's ``name``, numbers of ``labels`` and ``images``, estimated ``share``, and ``recall``."""
     confusions: list[Confusion]

@@ -1,7 +1,6 @@
 """`stopgrad label --suggest`: ask for labels in a table instead of a page."""
 
 from pathlib import Path
-from typing import Any
 
 from torch import nn
 
@@ -22,9 +21,19 @@ from stopgrad.jobs.arguments import job
 from stopgrad.progress import display
 from stopgrad.record.in_memory import LabelsLike
 from stopgrad.record.sheet import Sheet
+from stopgrad.results import TableResult
 
 CANDIDATES, SECONDS = 3, 15.0
 """Least number of images with a vector for each that is chosen, and the time in which more get one."""
+
+
+class Suggested(TableResult):
+    """The ids of the images to label next. The ``table`` has the columns ``id`` and ``asked``."""
+
+    chosen: list[str]
+    random: list[str]
+    ready: int
+    out: str
 
 
 @job()
@@ -33,7 +42,7 @@ def suggest(
     labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
     model: nn.Module | None = None,
     time: str | float | None = None, weights: Names = None,
-) -> dict[str, Any]:  # fmt: skip
+) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
     Args:
@@ -84,7 +93,8 @@ def suggest(
     if len(chosen) + len(drawn) < count + random:
         notes.append(f"only {len(chosen)} chosen and {len(drawn)} random images are left")
     ids = {asked: [record.ids[row] for row in picked] for asked, picked in rows.items()}
-    return {**about, "out": str(path), **ids, "notes": notes}
+    table = {"id": ids[CHOSEN] + ids[RANDOM], "asked": [CHOSEN] * len(chosen) + [RANDOM] * len(drawn)}
+    return Suggested({**about, "out": str(path), **ids, "notes": notes}, table)
 
 
 def _check(out: Path, count: int, random: int, labels: LabelsLike) -> None:

@@ -27,11 +27,24 @@ from stopgrad.evaluation.probes import probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.arguments import Data, data_settings, job
 from stopgrad.progress import display
+from stopgrad.results import Result
 from stopgrad.run import Run
 from stopgrad.runs.images import what_was_read
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
 from stopgrad.runs.processes import connect, has_peers
 from stopgrad.runs.seen_labels import without_seen
+
+
+class Accuracies(Result):
+    """The result of `probe`: accuracies on the test images, from 0 to 1."""
+
+    run: str
+    data: str
+    knn: float | None
+    knn_balanced: float | None
+    linear_probe: float | None
+    linear_probe_balanced: float | None
+    linear_probe_20: float | None
 
 
 @job(labels=True)
@@ -43,7 +56,7 @@ def probe(
     *,
     labels: Any = None,
     model: nn.Module | None = None,
-) -> dict[str, Any]:
+) -> Accuracies:
     """Evaluate a run's encoder with kNN and linear probes, on the run's data or on another labelled set.
 
     ``data`` and ``labels`` are as for `adapt`. The run's own images keep their splits. Test images whose
@@ -70,12 +83,8 @@ def probe(
     if stored.labelled_ids:
         figures |= {"seen": len(dataset.test) - len(unseen.test), "test_images": len(unseen.test)}
     about = {"run": str(run), "data": settings.name, "step": loaded.step}
-    return {
-        **about,
-        **figures,
-        "read": what_was_read(dataset, loaded.embedder.resize.fit),
-        "skipped": skipped,
-    }
+    read = what_was_read(dataset, loaded.embedder.resize.fit)
+    return Accuracies(about | figures, read=read, skipped=skipped)
 
 
 @job(labels=True)
