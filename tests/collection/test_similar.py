@@ -68,3 +68,16 @@ def test_the_query_and_the_images_may_be_objects(run, photos):
     for query in (pictures[3], np.array(pictures[3]), "3"):
         assert sg.search(run, query, pictures).matches[0] == {"id": "3", "similarity": 1}
     assert [group["ids"] for group in sg.duplicates(run, pictures).groups] == [["1", "5"]]
+
+
+def test_the_named_channels_of_a_query_are_put_in_the_order_of_the_folder(run, photos, tmp_path):
+    def save(file, number, order):
+        pixels = np.array(Image.open(photos / f"00{number}.png")).transpose(2, 0, 1)[order]
+        about = {"axes": "CYX", "Channel": {"Name": [("DAPI", "GFP", "RFP")[at] for at in order]}}
+        tifffile.imwrite(file, pixels, photometric="minisblack", metadata=about)
+
+    (folder := tmp_path / "cells").mkdir()
+    for i in range(6):
+        save(folder / f"{i}.ome.tif", i, [0, 1, 2])
+    save("q.ome.tif", 4, [1, 2, 0])
+    assert sg.search(run, "q.ome.tif", folder).matches[0] == {"id": "4.ome.tif", "similarity": 1}

@@ -15,8 +15,8 @@ SIDES = (SIDE, 2 * SIDE, 4 * SIDE, 8 * SIDE)
 """Sizes in pixels at which pictures are compared: the one nearest to the smaller picture."""
 LEAST, TIMES_USUAL = 14.0, 2.0
 """A change exceeds so many grey levels, plus so many times the usual difference of the two pictures."""
-OVERSHOOT = 0.1
-"""Share of an edge's contrast by which resizing and compression may exceed it."""
+COMPRESSED, RESIZED = 0.1, 0.25
+"""Share of an edge's contrast by which a copy may overshoot it: one of the same size, and of another."""
 CLIPPED, BRIGHT = 250, 190
 """An overexposed value, above the first, may have been anything above the second."""
 
@@ -29,13 +29,15 @@ def differ_in_one_place(first: Tensor, second: Tensor) -> bool:
 
 def differences(first: Tensor, second: Tensor) -> tuple[float, float]:
     """Return the largest local difference of two pictures, and the usual one, in grey levels."""
+    overshoot = COMPRESSED if first.shape == second.shape else RESIZED
     first, second = _equally_sharp(first, second)
     if len(first) == len(LUMA) and (_is_grey(first) or _is_grey(second)):
         weights = torch.tensor(LUMA)[:, None, None] / sum(LUMA)
         first, second = ((picture * weights).sum(0, keepdim=True) for picture in (first, second))
     first, second = _overlap(first, second)
     # both ways, because a fit of the colours can hide an object, but cannot add one
-    largest, usual = zip(_unexplained(first, second), _unexplained(second, first), strict=True)
+    both = _unexplained(first, second, overshoot), _unexplained(second, first, overshoot)
+    largest, usual = zip(*both, strict=True)
     return max(largest), min(usual)
 
 
@@ -53,7 +55,7 @@ def _overlap(first: Tensor, second: Tensor) -> tuple[Tensor, Tensor]:
     return first[inside], warped(second[None], motion)[0][inside]
 
 
-def _unexplained(picture: Tensor, other: Tensor) -> tuple[float, float]:
+def _unexplained(picture: Tensor, other: Tensor, overshoot: float) -> tuple[float, float]:
     """Return the `differences` that remain if ``other`` gets the colours of ``picture``.
 
     A value may lie anywhere near the range of the values around it. So an edge that is blurred or
@@ -61,7 +63,7 @@ def _unexplained(picture: Tensor, other: Tensor) -> tuple[float, float]:
     """
     fitted = _in_colours_of(picture, other)
     highest, lowest = _highest_around(fitted), -_highest_around(-fitted)
-    slack = OVERSHOOT * (highest - lowest)
+    slack = overshoot * (highest - lowest)
     beyond = (picture - picture.clamp(lowest - slack, highest + slack)).abs()
     beyond[(other > CLIPPED) & (picture > BRIGHT)] = 0
     usual = (picture - fitted)[:, ::2, ::2].abs().amax(0).median()

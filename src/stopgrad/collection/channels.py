@@ -33,7 +33,7 @@ def stored_channels(part: Part, settings: DataSettings) -> Names | None:
             if in_use(names, settings) != in_use(usual, settings):
                 raise UsageError(
                     f"{file} has the channels {listed(names)}, but {example} has {listed(usual)}; "
-                    "classify the files of each order separately (see data.exclude)"
+                    "use the files of each order separately (see data.exclude)"
                 )
     return next(iter(orders.values()))[0] if len(orders) == 1 else None
 
@@ -53,6 +53,14 @@ def bands_for(wanted: Sequence[str], stored: Names) -> list[int] | None:
     band_of = {name.casefold(): band for band, name in enumerate(stored, 1)}
     bands = [band_of.get(name.casefold(), 0) for name in wanted]
     return bands if all(bands) else None
+
+
+def bands_like(file: str, part: Part, settings: DataSettings) -> list[int] | None:
+    """Return the ``data.bands`` that give a file the channels of some images, if its own would not."""
+    if not file.lower().endswith((".tif", ".tiff")) or not (names := _names_in(file)):
+        return None
+    stored = stored_channels(part, settings)
+    return None if stored is None or stored == names else bands_for(in_use(stored, settings), names)
 
 
 def listed(names: Sequence[str]) -> str:

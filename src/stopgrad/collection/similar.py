@@ -18,6 +18,7 @@ from stopgrad.answers.labels import Ints
 from stopgrad.answers.neighbours import Index
 from stopgrad.collection._contents import picture, summaries
 from stopgrad.collection.cascade import embedded_cheaply, is_large
+from stopgrad.collection.channels import bands_like
 from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.tables import check_table, write_result
 from stopgrad.data.pictures import pixels_of
@@ -177,7 +178,10 @@ def _pixels(source: Source, image: Picture) -> Tensor:
             raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
         return source.images.part[ids.index(name)]
     file = str(below) if not os.path.exists(image) and below.exists() else image
-    return pixels_of(file, query_reading(source))
+    reading = query_reading(source)
+    if bands := bands_like(str(file), source.images.part, source.settings):
+        reading = reading.but(bands=tuple(bands))
+    return pixels_of(file, reading)
 
 
 def query_reading(source: Source) -> Reading:

@@ -69,7 +69,7 @@ class Published(NamedTuple):
         encoder = {**({} if model is None else {"name": model}), **known.encoder}
         if "name" not in encoder:
             raise UsageError(f"--weights {weights}: its network is unknown; name it with --model timm/NAME")
-        statistics = {key: tuple(value) for key, value in known.data.items()}
+        statistics: dict[str, Any] = {key: tuple(value) for key, value in known.data.items()}
         return cls(weights, place, EncoderSettings(**encoder), known.size or USUAL_SIZE, **statistics)
 
     def frozen(self, bands: int = 3) -> "Prepared":
