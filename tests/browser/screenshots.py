@@ -11,21 +11,7 @@ from playwright.sync_api import sync_playwright
 from conftest import executable_path, served
 
 OUT = Path(__file__).parents[2] / "docs" / "img"
-DESKTOP, PHONE = (1280, 900), (390, 844)
-SHOTS = {  # name -> address, size, scheme
-    "mode": ("/dynamics/mode?eta=0.1", DESKTOP, "light"),
-    "mode-dark": ("/dynamics/mode?eta=0.1", DESKTOP, "dark"),
-    "mode-phone": ("/dynamics/mode?eta=0.1", PHONE, "light"),
-    "triplet": ("/dynamics/triplet", DESKTOP, "light"),
-    "eigenvalues": ("/dynamics/eigenvalues?loss=cosine", DESKTOP, "light"),
-    "matrices": ("/dynamics/matrices", DESKTOP, "light"),
-    "phase": ("/dynamics/phase", DESKTOP, "light"),
-    "runs": ("/runs", DESKTOP, "light"),
-    "run": ("/runs/{run}", DESKTOP, "light"),
-    "run-phone": ("/runs/{run}", PHONE, "dark"),
-    "ledger": ("/ledger", DESKTOP, "light"),
-    "claim": ("/ledger/tian2021-phase-encoder-beta", DESKTOP, "dark"),
-}
+SHOTS = {"mode": "/dynamics/mode?eta=0.1", "run": "/runs/{run}"}
 
 
 def main(folder: Path) -> None:
@@ -34,10 +20,10 @@ def main(folder: Path) -> None:
     run = min(path.parent.name for path in folder.glob("*/metrics.jsonl"))
     with served(folder) as address, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=executable_path(), args=["--no-sandbox"])
-        for name, (path, (width, height), scheme) in SHOTS.items():
-            page = browser.new_page(viewport={"width": width, "height": height}, color_scheme=scheme)
+        for name, path in SHOTS.items():
+            page = browser.new_page(viewport={"width": 1280, "height": 900}, color_scheme="light")
             page.goto(address + path.format(run=run))
-            page.wait_for_selector("tbody tr" if path == "/ledger" else ".plot .main-svg", timeout=120_000)
+            page.wait_for_selector(".plot .main-svg", timeout=120_000)
             page.wait_for_load_state("networkidle" if "{run}" not in path else "load")
             page.wait_for_function("() => !document.body.textContent.includes('Being computed')")
             page.wait_for_timeout(1000)
