@@ -51,8 +51,6 @@ FIRST = "computed or on digits"
 """Heading of the verdicts that every claim has, see `Row.where`."""
 NONE = "–"
 CONTROL = "untrained encoder (control)"
-COMMIT = 12
-"""Digits shown of a commit's hash."""
 PREDICTED = {"collapsed": "z.collapsed", "rank": "z.effective_rank", "epochs": "epoch of arrival"}
 """Numbers of the theory that are shown (`stopgrad.lab.ledger.prediction`) -> what each predicts."""
 MOST_COLUMNS = 5
@@ -102,21 +100,32 @@ def records(rows: Iterable[Row]) -> list[Record]:
 def facts(rows: Sequence[Row]) -> tuple[tuple[str, str], ...]:
     """Return facts about the origin of the numbers, as pairs of name and value."""
     found = records(rows)
-    seeds = sorted({seed for row in rows for arm in row.records.values() for seed in arm if seed is not None})
+    commits = {record.commit.removesuffix("+") for record in found if record.commit}
     days = sorted(record.finished for record in found)
     missing = len(frozenset().union(*(row.missing for row in rows)))
     corrected = sum(bool(row.experiment.corrected) for row in rows)
     return (
         ("rules corrected after their first results", f"{corrected} of {len(rows)}"),
         ("trials", f"{len(found)}" + (f", {missing} are missing" if missing else "")),
-        ("seeds of training", ", ".join(map(str, seeds)) or NONE),
+        ("seeds of training", _seeds(rows)),
         ("time", _hours(found)),
         ("finished", f"{days[0]} to {days[-1]}" if days else NONE),
-        ("commit", _counted(record.commit and _short(record.commit) for record in found)),
+        ("commit", f"{len(commits)} in all; the file of each trial names its own" if commits else NONE),
         ("environment", _counted(_environment(record) for record in found)),
         ("hardware", _counted(record.hardware or "not recorded" for record in found)),
         *(fact for scale in scales(rows) for fact in _at_scale(rows, scale)),
     )
+
+
+def _seeds(rows: Sequence[Row]) -> str:
+    def of(rows: Iterable[Row]) -> set[int]:
+        return {seed for row in rows for arm in row.records.values() for seed in arm if seed is not None}
+
+    parts = [", ".join(map(str, sorted(of(rows)))) or NONE]
+    for scale in scales(rows):
+        seeds = of(row.elsewhere[scale] for row in rows if scale in row.elsewhere)
+        parts.append(f"on {scale} up to {len(seeds)}")
+    return "; ".join(parts)
 
 
 def _hours(found: Iterable[Record]) -> str:
@@ -377,11 +386,6 @@ def _given(name: str, value: float) -> str:
     if measures.is_event(name) and value in (0, 1):
         return "yes" if value else "no"
     return measures.spread(name, MeanAndStd(1, value, 0.0)) if not measures.is_event(name) else f"{value:.3g}"
-
-
-def _short(commit: str) -> str:
-    """Shorten a commit's hash, and note if files had changed since."""
-    return commit[:COMMIT] + (" and changes" if commit.endswith("+") else "")
 
 
 def _environment(record: Record) -> str:

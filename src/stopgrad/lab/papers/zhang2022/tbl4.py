@@ -70,11 +70,9 @@ TBL4 = Trained(
     ),
     corrected="the paper does not say what the predictor learns from, and the rule asked for both readings; "
     f"{NARROWED}",
-    tried="Two runs with the same seeds. The second was on another machine, with newer code. In the first, "
-    "all checks passed. In the second, one is open: r_e alone is 2.0 points better than both parts, and the "
-    "interval (0.4 to 3.3) ends beyond the rule's 3 points. The rule limits the difference in both "
-    "directions, so this result does not contradict the paper. Not tried: more "
-    "seeds.",
+    tried="One check is open: r_e alone is 2.0 points better than both parts, and the interval (0.4 to 3.3) "
+    "ends beyond the rule's 3 points. The rule limits the difference in both directions, so this result does "
+    "not contradict the paper. The verdict has differed between repetitions. Not tried: more seeds.",
     compared="The four variants are in the same order on both. Only one check differs: r_e alone is 2.0 "
     "points better than both parts on digits, and 0.8 on CIFAR-10. There its interval (-1.2 to 2.8) is just "
     "within the rule's 3 points. Without both parts, p collapses and z does not, as on digits "
