@@ -6,7 +6,7 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-ci pytest test-slow test-lowest test-browser screenshots settings docs test-search check format ledger ledger-photographs ledger-time bench clean
+.PHONY: demo test test-ci pytest test-slow test-lowest test-browser screenshots settings tutorials docs test-search check format ledger ledger-photographs ledger-time bench clean
 
 # `make demo DATA=FOLDER` takes your images; a DATA in the environment, as on many clusters, does not count
 demo: export IMAGES := $(if $(findstring command,$(origin DATA)),$(value DATA))
@@ -54,6 +54,10 @@ screenshots: $(READY)
 # docs/reference/settings.md, from the classes of the settings
 settings: $(READY)
 	$(BIN)/python -m stopgrad.config.reference docs/reference/settings.md
+
+# runs the notebooks, and stores their outputs in them
+tutorials: $(READY)
+	OMP_NUM_THREADS=1 $(BIN)/jupyter execute --inplace docs/tutorials/*.ipynb
 
 # site/: the documentation, for reading without a net; warnings are errors
 docs: $(READY)

@@ -1,9 +1,47 @@
-"""Adjusts the generated Python reference for the site."""
+"""Adjusts the generated Python reference for the site, and shows notebooks as pages."""
 
+import json
 import re
 from typing import Any
 
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files
+
 ROLE = re.compile(r":(?:func|mod|class|attr|meth|data):(?=<code)")
+
+
+class Notebook(File):
+    """A notebook with its stored outputs. It becomes Markdown, so that its links are checked like others."""
+
+    def is_documentation_page(self) -> bool:
+        """Return True, which MkDocs does only for files that end in .md."""
+        return True
+
+
+def on_files(files: Files, config: MkDocsConfig) -> Files:
+    """Replace the notebooks by pages."""
+    for file in [file for file in files if file.src_uri.endswith(".ipynb")]:
+        cells = json.loads(file.content_string)["cells"]
+        source = f"*To run this notebook, open `docs/{file.src_uri}` of the repository.*"
+        content = "\n\n".join([*map(_cell, cells), source])
+        files.remove(file)
+        files.append(Notebook.generated(config, file.src_uri, content=content))
+    return files
+
+
+def _cell(cell: dict[str, Any]) -> str:
+    source = "".join(cell["source"])
+    if cell["cell_type"] != "code":
+        return source
+    return "\n\n".join([f"```python\n{source}\n```", *map(_output, cell["outputs"])])
+
+
+def _output(output: dict[str, Any]) -> str:
+    data = output.get("data", {})
+    if "image/png" in data:
+        return f'<img alt="The plot of the code above" src="data:image/png;base64,{data["image/png"]}">'
+    text = "".join(output.get("text") or data["text/plain"])
+    return f"```text\n{text.rstrip()}\n```"
 
 
 def on_page_content(html: str, **_: Any) -> str:

@@ -8,7 +8,7 @@ import tomllib
 from pathlib import Path
 
 PROJECT = Path(__file__).parents[1] / "pyproject.toml"
-TOOLS = ("all", "bench", "browser", "dev", "docs")
+TOOLS = ("all", "bench", "browser", "dev", "docs", "tutorials")
 """Extras that add nothing that a user's program runs."""
 READERS = ("transformers",)
 """Packages of these extras that users load exports with."""
