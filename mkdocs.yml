@@ -54,6 +54,10 @@ validation:
   nav: {omitted_files: warn}
 nav:
   - Start: index.md
+  - how_it_works.md
+  - Tutorials:
+      - tutorials/methods.ipynb
+      - tutorials/collapse.ipynb
   - Guides:
       - guides/data.md
       - guides/images_in_python.md
@@ -81,6 +85,7 @@ nav:
       - reference/settings.md
       - reference/scenes.md
       - reference/methods.md
+      - reference/recipes.md
       - reference/verdicts.md
       - reference/formats.md
       - reference/compatibility.md
