@@ -84,6 +84,7 @@ nav:
           - reference/theory.md
       - reference/settings.md
       - reference/scenes.md
+      - reference/images.md
       - reference/methods.md
       - reference/recipes.md
       - reference/verdicts.md
