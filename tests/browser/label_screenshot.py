@@ -43,6 +43,8 @@ def label(page):
     """Answer a hundred images: most through the API, and the last ones in the page."""
     api = page.url.replace("/label", "/api/label")
     headers = {"x-table": page.request.get(f"{api}/summary").json()["table"]}
+    while page.request.get(f"{api}/progress").json()["busy"]:
+        page.wait_for_timeout(500)
     for _ in range(20):
         answers = [
             {**one, "label": one["id"].split("-")[0]} for one in page.request.get(f"{api}/next").json()
@@ -61,9 +63,7 @@ def main(folder):
     random, stopgrad = np.random.default_rng(0), [sys.executable, "-m", "stopgrad"]
     for number, kind in enumerate(random.choice(list(KINDS), IMAGES, p=[0.35, 0.1, 0.2, 0.15, 0.2])):
         cell(kind, random).save(folder / "photos" / f"{kind}-{number}.jpg", quality=95)
-    adapt = "adapt --data photos --weights patches --out runs/first"
-    subprocess.run([*stopgrad, *adapt.split()], cwd=folder, check=True, capture_output=True)
-    serve = "label runs/first --labels labels.csv --port 0 --no-browser --json"
+    serve = "label photos --weights patches --labels labels.csv --port 0 --no-browser --json"
     with subprocess.Popen([*stopgrad, *serve.split()], cwd=folder, stdout=subprocess.PIPE) as server:
         try:
             with sync_playwright() as playwright:

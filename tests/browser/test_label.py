@@ -2,10 +2,10 @@
 
 import csv
 import json
-import shlex
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -15,6 +15,7 @@ from playwright.sync_api import expect
 
 KINDS = ("red", "=1+1", "<img src=x>")
 STOPGRAD = [sys.executable, "-m", "stopgrad"]
+LONG = 600_000  # ms for the work in the background
 expect.set_options(timeout=60_000)
 
 
@@ -28,9 +29,7 @@ def server(tmp_path, monkeypatch):
         grey = np.asarray(blots.resize((40, 40))) + 12 * np.sin((x, y, x + y)[i % 3] * 1.6 + i)
         Image.fromarray((grey[..., None] + 90 * np.eye(3)[i % 3]).astype(np.uint8)).save(f"photos/{i:03}.png")
     shutil.copy("photos/000.png", "photos/000 & #copy.png")
-    adapt = "adapt --data photos --weights patches --ignore none --out runs/first"
-    subprocess.run([*STOPGRAD, *adapt.split()], check=True, capture_output=True)
-    label = "label runs/first --labels labels.csv --port 0 --no-browser --json"
+    label = "label photos --weights patches --labels labels.csv --port 0 --no-browser --json"
     with subprocess.Popen([*STOPGRAD, *label.split()], stdout=subprocess.PIPE, text=True) as process:
         yield process
         process.kill()
@@ -83,6 +82,40 @@ def check_accessibility(page):
         assert not [(one["id"], one["nodes"][0]["html"]) for one in found]
 
 
+def submit(page, field, text):
+    idle(page)
+    page.get_by_label(field).fill(text)
+    press(page, "Enter")
+    return column("labels.csv", "label")
+
+
+def review(page):
+    """Correct a label, rename a class and merge it, and take all that back."""
+    before = column("labels.csv", "label")
+    page.get_by_role("link", name="red", exact=True).click()
+    expect(page.locator(".review img")).to_have_count(list(before.values()).count("red"))
+    (box := page.locator(".review input").first).check()
+    corrected = before | {box.get_attribute("value"): KINDS[1]}
+    check_accessibility(page)
+    assert submit(page, "Class of the ticked images", KINDS[1]) == corrected
+    for new in ("pink", KINDS[2]):
+        expected = {name: new if label == "red" else label for name, label in corrected.items()}
+        assert submit(page, "New name of the class", new) == expected
+    expect(page.locator("#classes option")).to_have_count(2)
+    for _ in range(3):
+        press(page, "u")
+    assert column("labels.csv", "label") == before
+
+
+def write_classes(page):
+    Path("classes.csv").mkdir()
+    page.get_by_role("button", name="Write classes.csv").click()
+    expect(page.get_by_label("Summary")).to_contain_text("Writing classes.csv failed", timeout=LONG)
+    Path("classes.csv").rmdir()
+    page.get_by_role("button", name="Try again").click()
+    expect(page.get_by_label("Summary")).to_contain_text("136 images are in", timeout=LONG)
+
+
 def test_from_a_folder_to_classes(open_page, server):
     page, names = open_page("/"), []
     for _ in range(12):
@@ -102,7 +135,8 @@ def test_from_a_folder_to_classes(open_page, server):
         idle(page)
         assert not page.locator(".classes .main").count()
         answer(page, names)
-    expect(page.get_by_label("Summary")).to_contain_text("Between 83 and 100 %")
+    expect(page.get_by_label("Summary")).to_contain_text("Accuracy: 83 to 100 %", timeout=LONG)
+    expect(page.get_by_role("progressbar")).to_be_hidden(timeout=LONG)
 
     press(page, "e")
     check_accessibility(page)
@@ -121,12 +155,12 @@ def test_from_a_folder_to_classes(open_page, server):
     check_accessibility(page)
     press(page, "Enter")
     expect(page.get_by_label("Summary")).to_contain_text("55 of 136 labelled")
-    command = shlex.split(page.locator(".summary pre").text_content())
+    review(page)
+    write_classes(page)
     server.kill()
 
     labels = column("labels.csv", "label")
     assert refused not in labels
-    subprocess.run([*STOPGRAD, *command[1:]], check=True, capture_output=True)
     for table, count in ((labels, 55), (column("classes.csv", "class"), 136)):
         assert list(table.values()) == [kind(name) for name in table]
         assert len(table) == count

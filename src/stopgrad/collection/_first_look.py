@@ -19,7 +19,7 @@ from stopgrad.resize import Resize
 
 MOST = 1000
 """Number of images that get such a vector. The time for more is better spent on adapting."""
-STEP = 64
+STEP = 32
 
 
 class FirstLook:
@@ -38,7 +38,7 @@ class FirstLook:
 
     def compute(self, rows: Ints, stops: Sized = ()) -> None:
         """Compute vectors in this order, until ``stops`` is no longer empty."""
-        for some in torch.from_numpy(rows).split(STEP):
+        for some in torch.from_numpy(rows).split(STEP) if len(rows) else ():
             read, features = self._layers.of(self._part.take(some), Resize(fit="squeeze"))
             self._features.update(zip(some[read].tolist(), features, strict=True))
             self.unreadable |= {

@@ -19,6 +19,7 @@ from stopgrad.collection._new_run import NewRun
 from stopgrad.collection._pool import Task
 from stopgrad.collection.classify import classify
 from stopgrad.collection.labelling import Labelling
+from stopgrad.collection.tables import check_result
 from stopgrad.data.sources.objects import PYTHON
 from stopgrad.errors import UsageError
 from stopgrad.explorer._process import Job, Step, reason_of
@@ -164,16 +165,18 @@ class Background:
 
     def _write_classes(self) -> None:
         work, title = self.work, f"Writing {self.out.name}"
-        given = work.arguments
+        given, self._task, self._step = work.arguments, title, None
         call = partial(_classified, given.run, self.out, given.data, labels=work.table, device=given.device)
         try:
+            check_result(self.out)
             if self._uses_objects:
-                self._task, self._step = title, None
                 self.classified = call()
             else:
                 self.classified = self._in_process(title, call)
         except Exception as error:
+            self._classify.clear()
             self._report(error)
+            return
         self._classify.clear()
         work.supply.refresh()
         self._pool_is_old = True
