@@ -67,6 +67,7 @@ nav:
       - guides/labels.md
       - guides/adapt.md
       - guides/pretrain.md
+      - guides/labelling.md
       - guides/classify.md
       - guides/keeping_labels.md
       - guides/vectors.md
