@@ -8,7 +8,7 @@ from stopgrad.adaptation.labels import USUAL
 from stopgrad.answers import choice, trust
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.held_out import Stretched
-from stopgrad.answers.labels import CHOSEN, CONFIRMED, GIVEN, RANDOM, SKIPPED, Labels
+from stopgrad.answers.labels import CHOSEN, CONFIRMED, GIVEN, RANDOM, SKIPPED, Entry, Labels
 from stopgrad.answers.model import lead
 from stopgrad.answers.regression import fit_values
 from stopgrad.answers.space import Space
@@ -64,6 +64,14 @@ def test_skipping_the_hard_images_does_not_raise_the_accuracy():
     rows = {RANDOM: np.flatnonzero(~hard[:100]), SKIPPED: np.flatnonzero(hard[:100])}
     accuracy = assessed(truth, truth ^ hard, np.arange(1000) / 1000, **rows)["accuracy"]
     assert accuracy["low"] == pytest.approx(0.8 * 0.025 ** (1 / 80))
+
+
+def test_a_folder_too_small_for_a_sample_gets_only_a_cross_validation():
+    truth = (np.arange(50) % 5 == 0).astype(int)
+    figures = assessed(truth, 0 * truth, np.arange(50) / 50, given=range(20, 50))
+    assert "takes 20 more random images, but the folder has 10" in figures["verdict"]
+    assert figures["cross_validated"]["value"] == figures["cross_validated"]["baseline"] == 0.8
+    assert [one["recall"]["value"] for one in figures["classes"]] == [1, 0]
 
 
 def test_shares_correct_the_predicted_counts():
@@ -128,6 +136,15 @@ def test_real_skill_and_wrong_labels_still_show_after_a_refit():
     fit, confidence = refitted(vectors, labels_of(truth, given=range(120)))
     assert confidence > 0.9
     assert np.flatnonzero(fit.doubtful).tolist() == fit.instead[:3].tolist() == [0, 1, 2]
+
+
+def test_the_confidence_allows_for_classes_that_have_no_label_yet():
+    truth = np.random.default_rng(0).integers(100, size=500)
+    vectors = noise(100, 16)[truth] + 0.3 * noise(600, 16)[100:]
+    labels = Labels.of({row: Entry(str(truth[row]), RANDOM) for row in range(70)}, 500)
+    said = fit_classes(Space(vectors), labels).model.predict(vectors[70:])
+    accuracy = np.mean(np.array(labels.classes, int)[said["class"]] == truth[70:])
+    assert said["confidence"].mean() == pytest.approx(accuracy, abs=0.07)
 
 
 PATIENT = torch.arange(240) // 6
