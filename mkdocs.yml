@@ -69,6 +69,7 @@ nav:
       - guides/pretrain.md
       - guides/labelling.md
       - guides/classify.md
+      - guides/accuracy.md
       - guides/keeping_labels.md
       - guides/vectors.md
       - guides/compare.md
