@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.data.sources import Part
-from stopgrad.embedding.cheap import LAYERS, SIZE, CheapHead, EarlyLayers, novelty, sources_of
+from stopgrad.embedding.cheap import LAYERS, SHALLOW, SIZE, CheapHead, EarlyLayers, novelty, sources_of
 from stopgrad.networks.encoders import Encoder
 from stopgrad.progress import phase
 
@@ -17,6 +17,8 @@ FEWEST, MOST = 16, 2000
 """Numbers of images that the head is fitted to."""
 PENALTIES = (0.01, 0.03, 0.1, 0.3, 1.0)
 """Those that are tried, for features with a total variance of 1."""
+NEARLY = 0.93
+"""Two stages are enough if they explain this share of the variance that three explain."""
 AXES, USUAL = 32, 0.98
 """A, and the share of the run's images whose novelty is within the limit."""
 
@@ -36,14 +38,27 @@ def fit_cheap_head(encoder: Encoder, images: Part, vectors: Tensor) -> CheapHead
         if len(rows) < FEWEST:
             return None
         ids, full = list(images.take(taken[rows]).ids), vectors[taken[rows]]
-        centre = features.mean(0)
-        scale = equal_layers(features - centre, layers.source.widths())
-        features = (features - centre) * scale
-        weight, held_out = ridge_regression(features, full)
-        axes, limit = usual_features(features)
-    return CheapHead(
-        number, size, LAYERS, centre, scale, weight, full.mean(0), axes, limit, ids, full, held_out
-    )
+        widths = layers.source.widths()
+
+        def head_of(names: tuple[str, ...]) -> CheapHead:
+            used = features[:, : sum(widths[: len(names)])]
+            centre, bias = used.mean(0), full.mean(0)
+            scale = equal_layers(used - centre, widths[: len(names)])
+            used = (used - centre) * scale
+            weight, held_out = ridge_regression(used, full)
+            axes, limit = usual_features(used)
+            fitted = used @ weight + bias
+            return CheapHead(
+                number, size, names, centre, scale, weight, bias, axes, limit, ids, fitted, held_out
+            )
+
+        shallow, deep = head_of(SHALLOW), head_of(LAYERS)
+    return shallow if explained(shallow.held_out, full) >= NEARLY * explained(deep.held_out, full) else deep
+
+
+def explained(predicted: Tensor, vectors: Tensor) -> float:
+    """Return the share of the variance of vectors (N, D) that is predicted."""
+    return 1 - float((predicted - vectors).square().sum() / (vectors - vectors.mean(0)).square().sum())
 
 
 def equal_layers(centred: Tensor, widths: Sequence[int]) -> Tensor:

@@ -9,6 +9,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from stopgrad.adaptation import cheap_head
 from stopgrad.adaptation.head import Head, Reduced, Sample
 from stopgrad.adaptation.rule import weight_of
 from stopgrad.networks.adapted import OUTPUT
@@ -71,4 +72,4 @@ def _explained(reduced: Reduced, vectors: Tensor) -> float:
     for fold in range(FOLDS):
         held = fold_of == fold
         predicted[held] = _regression(reduced.features[~held], vectors[~held])(reduced.features[held, 0])
-    return 1 - float((predicted - vectors).square().sum() / (vectors - vectors.mean(0)).square().sum())
+    return cheap_head.explained(predicted, vectors)

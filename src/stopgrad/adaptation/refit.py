@@ -25,6 +25,7 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.usual_names import counted
 from stopgrad.data.sources.splits.splits_file import following
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
+from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.embedding.run_lookup import RunLookup
 from stopgrad.errors import UsageError
@@ -261,6 +262,8 @@ def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:
     keep_inherited(folder, inherited(refit.old))
     refit.late.record.remember_in(Places(folder.path, suffix=""))
     save_checkpoint(folder.checkpoint, content)
+    if (cheap := CheapHead.read(old)) is not None:
+        cheap.then(refit.change.float()).save(folder)
     save_label_map(folder, refit.solved.matrix, refit.vectors.part.take(torch.nonzero(refit.seen)[:, 0]).ids)
     save_export(folder, Prepared(new.encoder, new.facts.mean, new.facts.std), settings, dataset.train)
     if old.sheet.is_file():

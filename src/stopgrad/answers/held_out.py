@@ -12,7 +12,15 @@ from torch import Tensor
 from torch.nn.functional import one_hot
 
 from stopgrad.answers.labels import Labels, Mask
-from stopgrad.answers.ridge import SUPPORT, Solution, from_other_folds, group_folds, in_turns, solve
+from stopgrad.answers.ridge import (
+    SUPPORT,
+    Solution,
+    from_other_folds,
+    group_folds,
+    in_turns,
+    kernel_at,
+    solve,
+)
 from stopgrad.answers.space import Space
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.cross_validation import folds
@@ -69,12 +77,12 @@ def in_unseen_groups(unseen: Mask, groups: Tensor | None) -> Mask:
 
 def hold_out(
     space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None,
-    stretched: Stretched | None = None,
+    stretched: Stretched | None = None, queries: Tensor | None = None,
 ) -> HeldOut:  # fmt: skip
     """Fit all labels, and score each without itself and without its group; `UsageError` for one class.
 
     ``unseen`` (N,) are the images whose labels have not shaped the encoder, by default all. ``groups`` (N,)
-    numbers the scenes or patients.
+    numbers the scenes or patients. With ``queries`` (N, D), each image is scored by that vector instead.
     """
     if len(labels.classes) < 2:
         raise UsageError(
@@ -82,21 +90,25 @@ def hold_out(
         )
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
     rows = in_turns(labels.index)
-    solution, truth = solve_classes(space, labels, rows), torch.from_numpy(labels.index)[rows]
+    solution = solve(space, rows, *_targets_and_ridge(labels, rows), queries)
+    truth = torch.from_numpy(labels.index)[rows]
     held = HeldOut(rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
     if groups is not None and (fold := group_folds(truth, groups[rows])) is not None:
         held = held._replace(
-            by_groups=from_other_folds(space, rows, *_targets_and_ridge(labels, rows), fold),
+            by_groups=from_other_folds(space, rows, *_targets_and_ridge(labels, rows), fold, queries),
             fair_by_groups=torch.from_numpy(in_unseen_groups(unseen, groups))[rows],
         )
     if stretched is None or held.fair.all():
         return held
-    return _unlearned(held, space, labels, stretched)
+    return _unlearned(held, space, labels, stretched, queries)
 
 
-def _unlearned(held: HeldOut, space: Space, labels: Labels, stretched: Stretched) -> HeldOut:
+def _unlearned(
+    held: HeldOut, space: Space, labels: Labels, stretched: Stretched, queries: Tensor | None
+) -> HeldOut:
     """Replace the scores of learned labels by those of folds that each solve the matrix again."""
-    plain = Space(space.vectors @ stretched.matrix.double().inverse().float())
+    undo = stretched.matrix.double().inverse().float()
+    plain = Space(space.vectors @ undo)
     targets, ridge = _targets_and_ridge(labels, held.rows)
     learned = ~held.fair
     # a random part of many labels is enough, and keeps the graphs of the folds small
@@ -114,10 +126,11 @@ def _unlearned(held: HeldOut, space: Space, labels: Labels, stretched: Stretched
         for number in fold[wanted].unique():
             outside, inside = (fold != number).nonzero()[:, 0], ((fold == number) & wanted).nonzero()[:, 0]
             taught = outside[learned[tested[outside]]]
-            matrix = stretched.solve(vectors[taught], truth[taught]) if len(taught) else None
-            again = Space(vectors if matrix is None else vectors @ matrix)
+            matrix = stretched.solve(vectors[taught], truth[taught]) if len(taught) else torch.eye(len(undo))
+            again = Space(vectors @ matrix)
+            asked = None if queries is None else queries[rows] @ undo @ matrix
             solution = solve(again, outside, targets[tested[outside]], ridge)
-            scores[tested[inside]] = again.kernel(inside, solution.support) @ solution.weights
+            scores[tested[inside]] = kernel_at(again, inside, solution.support, asked) @ solution.weights
             fair[tested[inside]] = True
         return scores, fair
 

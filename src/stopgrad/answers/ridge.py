@@ -25,14 +25,24 @@ class Solution(NamedTuple):
     left_out: Tensor
 
 
-def solve(space: Space, rows: Tensor, targets: Tensor, ridge: float) -> Solution:
-    """Fit ``targets`` (L, T) at the images ``rows`` (L,), of which the first `SUPPORT` are the support."""
+def solve(
+    space: Space, rows: Tensor, targets: Tensor, ridge: float, queries: Tensor | None = None
+) -> Solution:
+    """Fit ``targets`` (L, T) at the images ``rows`` (L,), of which the first `SUPPORT` are the support.
+
+    ``queries`` are other vectors of all images of the space, from which ``left_out`` is predicted instead.
+    """
     targets, support = targets.double(), rows[:SUPPORT]
     kernel, identity = space.kernel(support, support).double(), torch.eye(len(support))
     if len(rows) == len(support):
         inverse = torch.cholesky_inverse(torch.linalg.cholesky(kernel + ridge * identity))
         weights = inverse @ targets
-        return Solution(support, weights.float(), (targets - weights / inverse.diag()[:, None]).float())
+        errors = weights / inverse.diag()[:, None]
+        if queries is None:
+            return Solution(support, weights.float(), (targets - errors).float())
+        asked = space.kernel_of(queries[rows], support).double()
+        influence = (asked * inverse).sum(1, keepdim=True)  # of each target on its own prediction
+        return Solution(support, weights.float(), (asked @ weights - influence * errors).float())
 
     moments, products = _sums(space, rows, targets, support)
     factor = torch.linalg.cholesky(moments + _penalty(kernel, ridge))
@@ -40,7 +50,13 @@ def solve(space: Space, rows: Tensor, targets: Tensor, ridge: float) -> Solution
     for some, wanted in zip(rows.split(SUPPORT), targets.split(SUPPORT), strict=True):
         features = space.kernel(some, support).double()
         leverage = torch.linalg.solve_triangular(factor, features.T, upper=False).square().sum(0)
-        left_out.append(wanted - (wanted - features @ weights) / (1 - leverage[:, None]))
+        errors = (wanted - features @ weights) / (1 - leverage[:, None])
+        if queries is None:
+            left_out.append(wanted - errors)
+        else:
+            asked = space.kernel_of(queries[some], support).double()
+            influence = (asked * torch.cholesky_solve(features.T, factor).T).sum(1, keepdim=True)
+            left_out.append(asked @ weights - influence * errors)
     return Solution(support, weights.float(), torch.cat(left_out).float())
 
 
@@ -49,7 +65,9 @@ def group_folds(classes: Tensor, groups: Tensor) -> Tensor | None:
     return folds(classes, groups) if 1 < len(groups.unique()) < len(groups) else None
 
 
-def from_other_folds(space: Space, rows: Tensor, targets: Tensor, ridge: float, fold: Tensor) -> Tensor:
+def from_other_folds(
+    space: Space, rows: Tensor, targets: Tensor, ridge: float, fold: Tensor, queries: Tensor | None = None
+) -> Tensor:
     """Return the prediction (L, T) of each target from those outside its ``fold`` (L,), as by `solve`."""
     held = [fold == number for number in fold.unique()]
     if len(rows) <= SUPPORT:
@@ -64,8 +82,14 @@ def from_other_folds(space: Space, rows: Tensor, targets: Tensor, ridge: float, 
     predicted = torch.empty(targets.shape)
     for own, (support, weights) in zip(held, solutions, strict=True):
         batches = rows[own].split(SUPPORT)
-        predicted[own] = torch.cat([space.kernel(some, support) @ weights.float() for some in batches])
+        kernels = (kernel_at(space, some, support, queries) for some in batches)
+        predicted[own] = torch.cat([kernel @ weights.float() for kernel in kernels])
     return predicted
+
+
+def kernel_at(space: Space, rows: Tensor, support: Tensor, queries: Tensor | None) -> Tensor:
+    """Return the kernel of some images with the support, from their ``queries`` if there are any."""
+    return space.kernel(rows, support) if queries is None else space.kernel_of(queries[rows], support)
 
 
 def _penalty(kernel: Tensor, ridge: float) -> Tensor:

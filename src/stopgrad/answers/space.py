@@ -71,6 +71,14 @@ class Space:
         over_graph = self.at(rows, self.at(others, self.reach).T)
         return over_graph.add_(closeness(self.units[rows] @ self.units[others].T))
 
+    def kernel_of(self, vectors: Tensor, others: Tensor) -> Tensor:
+        """Do `kernel` for vectors that are not among the folder's."""
+        units = normalize(vectors - self.index.mean)
+        cosines, attached = nearest(units, self.units[self.anchors], ATTACHED)
+        reached = self.at(others, self.reach).T.contiguous()
+        over_graph = embedding_bag(attached, reached, mode="sum", per_sample_weights=attachment(cosines))
+        return over_graph.add_(closeness(units @ self.units[others].T))
+
 
 def _order(units: Tensor) -> Tensor:
     """Shuffle the rows. A tenth of the anchors come from the images least like the rest: rare kinds."""

@@ -97,6 +97,10 @@ def classify(
         Path | None,
         typer.Option(help="Also write the size of each class in each subfolder, scene and group."),
     ] = None,
+    exact: Annotated[
+        bool,
+        typer.Option("--exact", help="Pass all images through the full encoder, also in a large folder."),
+    ] = False,
 ) -> None:
     """Give every image a class, from a few labels or with the saved classifier."""
     with at_work(quiet):
@@ -104,8 +108,9 @@ def classify(
 
         images = with_sets(data, sets, tile)
         result = job(
-            run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device
-        )
+            run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
+            exact=exact,
+        )  # fmt: skip
     show(result, as_json, lines_of(result) + _remarks(result))
 
 

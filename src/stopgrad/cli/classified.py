@@ -66,5 +66,9 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
         facts["confusions"] = ", ".join(
             f"{one['label']} taken for {one['predicted']} ({one['images']:,})" for one in confusions
         )
+    if by := result.get("decided_by"):
+        facts["decided by"] = (
+            f"the cheap encoder: {by['cheap']:,}, the full one: {by['full']:,} (all with --exact)"
+        )
     facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
     return facts | {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}

@@ -32,6 +32,8 @@ class Classified(TableResult):
     """False if the encoder has learned too many of the labels to calibrate the confidence."""
     error: dict[str, float] | None
     """Of a regression: the cross-validated ``mean_absolute`` error and ``r2``."""
+    decided_by: dict[str, int] | None
+    """Of a cascade: how many classes come from the "cheap" encoder, the "full" one, and a "label"."""
     labels: int
     unfamiliar: int
     doubtful: int

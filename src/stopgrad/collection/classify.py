@@ -9,10 +9,23 @@ from typing import Any
 from torch import nn
 
 from stopgrad.collection._geo_files import check_layers, write_layers
+from stopgrad.collection.cascade import Cascading, may_cascade
 from stopgrad.collection.class_maps import draw_scenes
 from stopgrad.collection.classified import Classified
 from stopgrad.collection.counts import count_columns
-from stopgrad.collection.fitting import DOUBTFUL, FIGURES, UNFAMILIAR, Answers, applied, figure_notes, fitted
+from stopgrad.collection.fitting import (
+    CHEAP,
+    DECIDED_BY,
+    DOUBTFUL,
+    FIGURES,
+    FULL,
+    LABEL,
+    UNFAMILIAR,
+    Answers,
+    applied,
+    figure_notes,
+    fitted,
+)
 from stopgrad.collection.images import Collection, Source, data_changes
 from stopgrad.collection.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.collection.model_files import FILE, Saved, export_onnx, save_model
@@ -51,7 +64,7 @@ def classify(
     run: str | Path, out: str | Path | None = None, data: Data = None, *, labels: LabelsLike = None,
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
-    model: nn.Module | None = None,
+    model: nn.Module | None = None, exact: bool = False,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -72,6 +85,8 @@ def classify(
         tile: cut the images into tiles of this size, or not at all with 0; by default as for the saved
             classifier, or as the run did.
         counts: a .csv or .parquet file for the size of each class in each subfolder, scene and group.
+        exact: pass every image through the full encoder. By default, a cheap one decides the clear cases of
+            a large folder.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -88,9 +103,9 @@ def classify(
     changes = data_changes(data, tile=tile)
     with display(not quiet):
         if classifier is None:
-            outcome = _from_labels(run, changes, changes.pop("labels", labels), device, outputs)
+            outcome = _from_labels(run, changes, changes.pop("labels", labels), device, outputs, exact)
         else:
-            outcome = _from_saved(Path(classifier), run, changes, device, outputs)
+            outcome = _from_saved(Path(classifier), run, changes, device, outputs, exact)
         collection, answers = outcome.collection, outcome.answers
         if answers.is_new:
             _keep(outcome)
@@ -103,6 +118,10 @@ def classify(
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))
+            if DECIDED_BY in table:
+                outcome.notes.append(
+                    "the ONNX file always uses the full encoder, so a few classes may differ"
+                )
     about, flags = collection.described(), Counter(answers.columns["flag"])
     entries = {
         **about,
@@ -118,11 +137,18 @@ def classify(
         "confusions": [],
         "counts": {},
         **answers.figures,
+        DECIDED_BY: _deciders(table),
         "unfamiliar": flags[UNFAMILIAR],
         "doubtful": flags[DOUBTFUL],
         "notes": list(dict.fromkeys([*about["notes"], *outcome.notes])),
     }
     return Classified(entries, table)
+
+
+def _deciders(table: dict[str, list[Any]]) -> dict[str, int] | None:
+    if DECIDED_BY not in table:
+        return None
+    return {decider: table[DECIDED_BY].count(decider) for decider in (CHEAP, FULL, LABEL)}
 
 
 def _check(outputs: Outputs, labels: LabelsLike, classifier: object, onnx: str | Path | None) -> None:
@@ -150,7 +176,7 @@ def _spare(labels: Place, outputs: Outputs) -> None:
 
 
 def _from_labels(
-    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, outputs: Outputs
+    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, outputs: Outputs, exact: bool
 ) -> Outcome:
     """Fit a new model. Images without any label get the run's saved one."""
     source, record = Source.labelled(run, data, labels, device)
@@ -159,24 +185,33 @@ def _from_labels(
     if not known.labels.classes:
         if is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
             raise _no_labels(source, notes)
-        outcome = _from_saved(file, run, data, device, outputs, source)
+        outcome = _from_saved(file, run, data, device, outputs, exact, source)
         outcome.notes += notes
         return outcome
     for table in record.tables:
         _spare(table, outputs)
     purpose = Purpose.of(source, known)
-    collection = _embedded(source, outputs)
-    known = known.take(collection.rows)
+    _check_maps(source, outputs)
+    collection, answers = _fitted(source, known, exact, notes)
     if labels is None and not source.own and file.exists():  # its subfolders may be plates or days
         notes.append(
             f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
         )
         file = file.with_stem(file.stem + source.suffix)
-    return Outcome(collection, fitted(collection, known), purpose, file, notes, known)
+    return Outcome(collection, answers, purpose, file, notes, known.take(collection.rows))
+
+
+def _fitted(source: Source, known: Known, exact: bool, notes: list[str]) -> tuple[Collection, Answers]:
+    if not exact and may_cascade(source, known):
+        if (cascaded := Cascading(source).fitted(known)) is not None:
+            return cascaded
+        notes.append("the cheap encoder is unsure of nearly all these images, so all passed the full one")
+    collection = source.embedded()
+    return collection, fitted(collection, known.take(collection.rows))
 
 
 def _from_saved(
-    file: Path, run: str | Path, data: dict[str, Any], device: str, outputs: Outputs,
+    file: Path, run: str | Path, data: dict[str, Any], device: str, outputs: Outputs, exact: bool,
     source: Source | None = None,
 ) -> Outcome:  # fmt: skip
     """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these."""
@@ -192,16 +227,18 @@ def _from_saved(
         source = Source.unlabelled(run, {**data, "bands": bands}, device)
     if not saved.model.classes and purpose.question:
         notes.append(f"the column 'value' predicts '{purpose.question}'")
-    collection = _embedded(source, outputs)
+    _check_maps(source, outputs)
+    if saved.gate is not None and not exact:
+        return Outcome(*Cascading(source).applied(saved.model, saved.gate), purpose, file, notes)
+    collection = source.embedded()
     return Outcome(collection, applied(saved.model, collection), purpose, file, notes)
 
 
-def _embedded(source: Source, outputs: Outputs) -> Collection:
+def _check_maps(source: Source, outputs: Outputs) -> None:
     if OUT in outputs and outputs[OUT].suffix.lower() in LAYERS:
         check_layers(outputs[OUT], source.images.part)
     if source.settings.tile and OUT in outputs:
         MapFolder(outputs[OUT]).check()
-    return source.embedded()
 
 
 def _no_labels(source: Source, notes: list[str]) -> UsageError:
@@ -215,7 +252,8 @@ def _no_labels(source: Source, notes: list[str]) -> UsageError:
 def _keep(outcome: Outcome) -> None:
     """Save the new model. A note names the copy of the earlier one, unless that only had fewer labels."""
     model, purpose = outcome.answers.model, outcome.purpose
-    outcome.replaced = save_model(model, purpose, outcome.file, outcome.collection.source.loaded)
+    loaded = outcome.collection.source.loaded
+    outcome.replaced = save_model(model, purpose, outcome.file, loaded, outcome.answers.gate)
     if outcome.replaced is None:
         return
     about = ""

@@ -9,9 +9,11 @@ from numpy.typing import NDArray
 
 from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.answers import trust
-from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.cascade import Gate
+from stopgrad.answers.classifier import Fit, fit_classes
 from stopgrad.answers.held_out import Stretched
-from stopgrad.answers.model import Model, lead
+from stopgrad.answers.labels import Mask
+from stopgrad.answers.model import Model, chance_of, lead
 from stopgrad.answers.regression import fit_values
 from stopgrad.collection.counts import count_classes
 from stopgrad.collection.images import Collection
@@ -21,6 +23,8 @@ from stopgrad.run import Run
 
 UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
 """The values of the column ``flag``."""
+DECIDED_BY, CHEAP, FULL, LABEL = "decided_by", "cheap", "full", "label"
+"""The column that a cascade adds, and its values."""
 FIGURES = (
     "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
     "calibrated", "error",
@@ -35,6 +39,14 @@ class Answers(NamedTuple):
     columns: dict[str, list[Any]]
     figures: dict[str, Any]
     is_new: bool = True
+    gate: Gate | None = None
+
+
+class Routed(NamedTuple):
+    """The gate of a cascade, and the images for which it has let the cheap vector decide."""
+
+    gate: Gate
+    by_cheap: Mask
 
 
 def fitted(collection: Collection, known: Known) -> Answers:
@@ -43,10 +55,17 @@ def fitted(collection: Collection, known: Known) -> Answers:
 
 
 def _classes(collection: Collection, known: Known) -> Answers:
+    with phase("Classifying", kept=False):
+        stretched = stretched_of(collection, known)
+        fit = fit_classes(collection.space, known.labels, ~known.learned, known.groups, stretched)
+    return from_fit(fit, collection, known)
+
+
+def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | None = None) -> Answers:
+    """Return the table and the figures of a fitted classifier."""
     labels, unseen = known.labels, ~known.learned
     with phase("Classifying", kept=False):
-        fit = fit_classes(collection.space, labels, unseen, known.groups, _stretched(collection, known))
-        columns = _columns(fit.model, collection)
+        columns = _columns(fit.model, collection, routed)
         if fit.by_groups is not None:
             confidence = fit.confidence(lead(fit.model.scores(collection.vectors)))
             columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
@@ -57,6 +76,8 @@ def _classes(collection: Collection, known: Known) -> Answers:
         doubtful = fit.against[row] > 0
         columns["flag"][row] = DOUBTFUL if doubtful else None
         columns["instead"][row] = labels.classes[fit.instead[row]] if doubtful else None
+        if routed is not None:
+            columns[DECIDED_BY][row] = LABEL
     numbers = {name: number for number, name in enumerate(labels.classes)}
     predicted = np.array([numbers[name] for name in columns["class"]])
     figures = trust.assess(
@@ -66,10 +87,10 @@ def _classes(collection: Collection, known: Known) -> Answers:
     figures["counts"] = count_classes(collection, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
-    return Answers(fit.model, columns, figures)
+    return Answers(fit.model, columns, figures, gate=None if routed is None else routed.gate)
 
 
-def _stretched(collection: Collection, known: Known) -> Stretched | None:
+def stretched_of(collection: Collection, known: Known) -> Stretched | None:
     """Return how the run's labels have changed its vectors, if that can be undone."""
     run = Run(collection.source.loaded.folder.path)
     if run.label_matrix is None or not known.learned.any():
@@ -110,9 +131,9 @@ def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
     return notes
 
 
-def applied(model: Model, collection: Collection) -> Answers:
+def applied(model: Model, collection: Collection, routed: Routed | None = None) -> Answers:
     """Apply a saved model."""
-    columns = _columns(model, collection)
+    columns = _columns(model, collection, routed)
     sizes = Counter(columns.get("class", ()))
     classes = [
         {"name": name, "labels": 0, "share": None, "recall": None, "images": sizes[name]}
@@ -125,9 +146,17 @@ def applied(model: Model, collection: Collection) -> Answers:
     )
 
 
-def _columns(model: Model, collection: Collection) -> dict[str, list[Any]]:
+def _columns(model: Model, collection: Collection, routed: Routed | None = None) -> dict[str, list[Any]]:
     """Return the table as if no image had a label."""
-    columns = {name: own.tolist() for name, own in model.predict(collection.vectors).items()}
+    outputs, deciders = model.predict(collection.vectors), {}
+    if routed is not None:
+        leads = lead(model.scores(collection.vectors))
+        outputs["confidence"] = chance_of(leads, routed.gate.calibration, len(model.classes))
+        outputs["unfamiliar"][routed.by_cheap] = (
+            False  # the gate has judged these; the limits are for full vectors
+        )
+        deciders[DECIDED_BY] = np.where(routed.by_cheap, CHEAP, FULL).tolist()
+    columns = {name: output.tolist() for name, output in outputs.items()}
     flags = [UNFAMILIAR if strange else None for strange in columns.pop("unfamiliar")]
     if model.classes:
         columns["class"] = [model.classes[number] for number in columns["class"]]
@@ -138,4 +167,4 @@ def _columns(model: Model, collection: Collection) -> dict[str, list[Any]]:
             for name, own in columns.items()
         }
     empty = ("label", "doubt", "instead") if model.classes else ("label",)
-    return {**columns, "flag": flags, **{name: [None] * len(flags) for name in empty}}
+    return {**columns, "flag": flags, **{name: [None] * len(flags) for name in empty}, **deciders}

@@ -15,6 +15,7 @@ from safetensors import SafetensorError, safe_open
 from safetensors.torch import save
 
 from stopgrad import jobs
+from stopgrad.answers.cascade import Gate
 from stopgrad.answers.model import Model
 from stopgrad.collection.images import Collection
 from stopgrad.collection.purpose import Purpose
@@ -35,6 +36,7 @@ class Saved(NamedTuple):
     purpose: Purpose
     encoder: str
     run: str
+    gate: Gate | None = None
 
     @classmethod
     def read(cls, path: Path) -> "Saved":
@@ -48,7 +50,9 @@ class Saved(NamedTuple):
                 model = Model(
                     about["classes"], **{name: file.get_tensor(name).clone() for name in Model.TENSORS}
                 )
-            return cls(model, Purpose(**about.get("purpose", {})), about["encoder"], about["run"])
+            limits = {name: torch.tensor(values) for name, values in dict(about.get("gate", {})).items()}
+            gate = Gate(**limits) if limits else None
+            return cls(model, Purpose(**about.get("purpose", {})), about["encoder"], about["run"], gate)
         except UsageError:
             raise
         except (SafetensorError, KeyError, TypeError, ValueError) as error:
@@ -65,10 +69,14 @@ class Saved(NamedTuple):
             )
 
 
-def save_model(model: Model, purpose: Purpose, path: Path, loaded: LoadedRun) -> Path | None:
+def save_model(
+    model: Model, purpose: Purpose, path: Path, loaded: LoadedRun, gate: Gate | None = None
+) -> Path | None:
     """Write a model. Return the copy of another one that it has replaced."""
     about = {"classes": model.classes, "encoder": _digest(loaded), "run": str(loaded.folder.path)}
     about = CLASSIFIER.stamped({**about, "purpose": asdict(purpose)})
+    if gate is not None:
+        about["gate"] = {name: values.tolist() for name, values in gate._asdict().items()}
     tensors = {name: tensor.contiguous().clone() for name, tensor in model.state_dict().items()}
     content = save(tensors, {"stopgrad": json.dumps(about)})
     kept = _copy_of(path) if path.exists() and path.read_bytes() != content else None

@@ -27,13 +27,14 @@ from stopgrad.resize import Resize
 from stopgrad.run import RunFolder
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
-from stopgrad.stored.formats import Format
+from stopgrad.stored.formats import CHEAP_HEAD
 
-SIZE = 80
+SIZE = 96
 """Side in pixels of the network's images."""
-LAYERS = ("1a1", "2a1", "3a1", "1c1", "2c1", "3c1", "2c2", "3c2")
+SHALLOW = ("1a1", "1c1", "2a1", "2c1", "2c2", "2c4")
+LAYERS = (*SHALLOW, "3a1", "3c1", "3c2", "3a3")
+"""The layers of two stages of the network, and of three."""
 BATCH = 32
-CHEAP_HEAD = Format("cheap head", 1)
 
 
 class CheapHead(NamedTuple):
@@ -45,8 +46,8 @@ class CheapHead(NamedTuple):
         weight, bias: (F, D) and (D,), from these to the vectors.
         axes, limit: the arguments of `novelty`, and its largest usual result.
         ids: the images that the head was fitted to.
-        full: their full vectors (N, D).
-        held_out: their cheap vectors (N, D), each from a head that was fitted without that image.
+        fitted: their cheap vectors (N, D).
+        held_out: the same, each from a head that was fitted without that image.
     """
 
     source: int
@@ -59,7 +60,7 @@ class CheapHead(NamedTuple):
     axes: Tensor
     limit: Tensor
     ids: list[str]
-    full: Tensor
+    fitted: Tensor
     held_out: Tensor
 
     @classmethod
@@ -80,7 +81,7 @@ class CheapHead(NamedTuple):
         """Return the head for a full encoder whose vectors are multiplied by a matrix (D, D)."""
         weight, bias = self.weight @ matrix, self.bias @ matrix
         return self._replace(
-            weight=weight, bias=bias, full=self.full @ matrix, held_out=self.held_out @ matrix
+            weight=weight, bias=bias, fitted=self.fitted @ matrix, held_out=self.held_out @ matrix
         )
 
 

@@ -56,6 +56,7 @@ CLASSIFIER = Format("classifier", 2)
 CONFIRMED = Format("confirmed labels", 1)
 RECORD = Format("record of labels", 1)
 LEARNED = Format("learned labels", 1)
+CHEAP_HEAD = Format("cheap head", 1)
 SWEEP = Format("sweep", 1)
 CACHE = Format("cache", 3)
 
