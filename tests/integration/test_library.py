@@ -128,6 +128,7 @@ CALLS = {
     "duplicates": lambda at: sg.duplicates(at.trained, **OWN),
     "embed": lambda at: sg.embed(at.trained, **OWN),
     "export": lambda at: sg.export(at.trained, out=at.out, model=MODEL),
+    "label": lambda at: sg.label(at.trained, browser=False, block=False, **OWN).close(),
     "load_encoder": lambda at: sg.load_encoder(at.trained, model=MODEL),
     "probe": lambda at: sg.probe(at.trained, labels=LABELS, **OWN),
     "quality": lambda _: sg.quality(Z, Z + 1),
@@ -170,6 +171,12 @@ def test_objects_give_the_vectors_of_their_files(adapted, folder):
     np.testing.assert_allclose(vectors(adapted, PIXELS[7:8]), expected[7:8], atol=1e-4)
     with pytest.raises(UsageError, match="give them again"):
         vectors(adapted, None)
+
+
+def test_objects_are_refitted_and_classified(adapted, tmp_path):
+    sg.refit(adapted, dict(enumerate("01" * 12)), tmp_path, PIXELS)
+    assert sg.classify(tmp_path, data=PIXELS).table["class"].tolist() == list("01" * 24)
+    assert set(sg.probe(tmp_path, PIXELS, labels=list("xy" * 24))["read"]["classes"]) == {"x", "y"}
 
 
 def test_a_run_keeps_labels_that_were_given_as_a_mapping(of_folder, folder):

@@ -23,6 +23,7 @@ from stopgrad.answers.labels import RANDOM
 from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.data.sources.objects import names_objects
 from stopgrad.data.sources.splits.splits_file import following
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.cheap import CheapHead
@@ -103,8 +104,9 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
 
 
 def _record(loaded: LoadedRun, data: DataSettings, labels: LabelsLike) -> Record:
-    """Open the labels of all images of a folder, which are read whole."""
-    if (place := folder_of(data)) is None or not place.is_dir():
+    """Open the labels of all images of a folder or an object, which are read whole."""
+    is_folder = (place := folder_of(data)) is not None and place.is_dir()
+    if not is_folder and not names_objects(data):
         raise UsageError(f"refit: {data.name} is not a folder; name the images with --data FOLDER")
     whole = DataSettings(**data.model_dump(exclude={"fit", "image_size", "limit", "rules"}))
     with following(None):

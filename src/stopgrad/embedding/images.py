@@ -25,7 +25,7 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.range_losses import RangeLoss
 from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.objects import PYTHON
+from stopgrad.data.sources.objects import PYTHON, names_objects
 from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
@@ -58,7 +58,7 @@ class Images:
 
         If no part is ``asked`` for, it is the test part, with a warning for data that the user has named.
         """
-        usual: PartName = "all" if settings.name.startswith(f"{PYTHON}:") else "test"
+        usual: PartName = "all" if names_objects(settings) else "test"
         part = usual if asked is None else asked
         if part not in (*PARTS, "all"):
             raise unknown("part", part, [*PARTS, "all"])

@@ -26,7 +26,7 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.dataset import ENOUGH
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import data_name, folder_of, is_own
-from stopgrad.data.sources.objects import PYTHON, ImagesLike, as_data
+from stopgrad.data.sources.objects import ImagesLike, as_data, names_objects
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.views import preset
@@ -198,7 +198,7 @@ def _of_runs(
     @cache
     def images(reading: Reading, fit: Fit) -> tuple[ArrayPart, Partition | None]:
         """Return the images; if a run has learned from this source, those that it has held out."""
-        if not any(learned) and (folder_of(source) is not None or source.name.startswith(f"{PYTHON}:")):
+        if not any(learned) and (folder_of(source) is not None or names_objects(source)):
             cut = source if folder_of(source) is None else source.cut_as(settings[0].data)
             whole = load_all(cut.read_as(reading).fitted(fit))
             every = whole.images

@@ -12,6 +12,7 @@ from stopgrad.data.sources.assemble import grouped
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.finding.folder import without_label_rasters
+from stopgrad.data.sources.objects import names_objects
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.splits.scenes import with_scenes
 from stopgrad.data.sources.tiles.grid import file_of
@@ -22,7 +23,7 @@ from stopgrad.record.lines import Line
 
 @dataclass(frozen=True, eq=False)
 class Folder:
-    """All images. Those of a folder on a disk or in a bucket are also ``listed``."""
+    """All images. Those of a folder or of a Python object are also ``listed``."""
 
     settings: DataSettings
     images: Images
@@ -31,6 +32,8 @@ class Folder:
     @classmethod
     def find(cls, settings: DataSettings, has_table: bool) -> "Folder":
         """Find the images without the table of the settings. Columns that they name may be another's."""
+        if names_objects(settings):
+            return cls._of(settings, load_all(settings))
         if (root := folder_of(settings)) is None:
             return cls(settings, Images.find(settings, named=True, asked="all"))
         settings = without_label_rasters(settings, settings.labels, root)
@@ -41,6 +44,10 @@ class Folder:
             if isinstance(error, ReadFailure) or settings.labels is not None or not has_table:
                 raise
             listed = load_all(bare)
+        return cls._of(settings, listed)
+
+    @classmethod
+    def _of(cls, settings: DataSettings, listed: AllImages) -> "Folder":
         return cls(settings, replace(Images.of(listed), notes=listed.partition.reading_notes), listed)
 
     @cached_property

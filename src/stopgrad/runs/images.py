@@ -13,6 +13,7 @@ from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
+from stopgrad.data.sources.objects import has_given_labels
 from stopgrad.data.sources.objects.labels import tables_folder
 from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
@@ -98,6 +99,8 @@ def run_data(
     for table in (folder.given_labels, folder.label_table):  # they move with the run
         if same and table.is_file():
             settings = settings.but(labels=str(table))
+    if has_given_labels(settings):
+        settings = settings.but(labels=None)
     if same and asked is not own:  # images that the user names are read whole
         settings = settings.but(image_size=asked.image_size, limit=asked.limit)
     settings = (

@@ -63,6 +63,7 @@ class _Opened:
     store: Objects | Listed
     labels: list[Cell]
     groups: list[Cell]
+    labels_given: bool
 
 
 _named: ContextVar[Mapping[str, _Opened]] = ContextVar("named")
@@ -73,6 +74,17 @@ def is_object(images: ImagesLike) -> bool:
     if _is_settings(images):
         return is_object(images.get("name"))
     return not isinstance(images, str | os.PathLike | Url | None)
+
+
+def names_objects(settings: DataSettings) -> bool:
+    """Whether settings have a name of `as_data`."""
+    return settings.name.startswith(f"{PYTHON}:")
+
+
+def has_given_labels(settings: DataSettings) -> bool:
+    """Whether this call has given a label for each of these images. These replace a run's table."""
+    opened = _named.get({}).get(settings.name.removeprefix(f"{PYTHON}:"))
+    return opened is not None and opened.labels_given
 
 
 def _is_settings(images: ImagesLike) -> bool:
@@ -138,10 +150,10 @@ def _open(given: Images) -> _Opened:
         for what, values in (("labels", given.labels), ("groups", given.groups))
     )
     if items.paths:
-        return _Opened(Listed(items.paths), labels, groups)
+        return _Opened(Listed(items.paths), labels, groups, bool(labels))
     store = Objects(items, axes)
     are_ids = len(set(store.labels)) == len(store)  # some data sets give an index or a name with each image
-    return _Opened(store, labels or ([] if are_ids else store.labels), groups)
+    return _Opened(store, labels or ([] if are_ids else store.labels), groups, bool(labels))
 
 
 def find_objects(settings: DataSettings) -> Found:
