@@ -287,10 +287,10 @@ def test_a_turned_file_with_a_world_file_keeps_its_place(orientation):
 @pytest.mark.parametrize(("dtype", "nodata"), [("u1", 0), ("u1", 255), ("i2", -9), ("u2", None)])
 def test_tiles_of_mostly_nodata(dtype, nodata):
     values = noise(3, 10, 30, dtype=dtype)
-    values[:, :, 6:16] = nodata or 0
+    values[:, :, 9:12] = nodata or 0
     geotiff("scenes/a.tif", values, nodata=nodata)
     assert (found := tiles()).images.ids == ["a.tif/x0_y0_s10", "a.tif/x20_y0_s10"]
-    assert (found.skipped[0].path, found.skipped[0].count) == ("tiles of mostly no-data", 1)
+    assert (found.skipped[0].path, found.skipped[0].count) == ("tiles with no-data", 1)
 
 
 def test_only_slides_have_bare_glass():

@@ -83,7 +83,7 @@ class DataSettings(Reading):
     empty_spread: float | None = Field(default=0.0, ge=0)
     """A tile is skipped as empty if in each band its values differ by at most this much, no-data aside. null
     keeps all tiles."""
-    most_nodata: float = Field(default=0.5, ge=0, le=1)
+    most_nodata: float = Field(default=0.1, ge=0, le=1)
     """A tile is skipped if more than this share of a band is no-data. 1 keeps all."""
     most_glass: float = Field(default=0.9, ge=0, le=1)
     """A tile of a slide is skipped if more than this share of it is bare glass. 1 keeps all."""

@@ -136,7 +136,7 @@ def _kept(scan: Scan, settings: DataSettings, blank: Counter[tuple[str, str]]) -
     )
     kinds = {
         ("empty tiles", "empty_spread"): scan.spreads <= least,
-        ("tiles of mostly no-data", "most_nodata"): lacking_data(scan.missing, settings.bands, most_nodata),
+        ("tiles with no-data", "most_nodata"): lacking_data(scan.missing, settings.bands, most_nodata),
         ("tiles of bare glass", "most_glass"): scan.glass > most_glass,
     }
     kept = ~np.isnan(scan.spreads)
