@@ -203,7 +203,7 @@ def test_every_command_reads_a_bucket_and_stores_no_credentials(bucket, photos, 
         assert "dummy-private" not in ended.out + ended.err
     assert len(bucket.reads()) == 48
     assert len(bucket.get("classes.csv").splitlines()) == 49
-    assert sorted(os.listdir()) == ["next.csv", "refitted", "runs", "trained"]
+    assert sorted(os.listdir()) == [".next.csv.stopgrad", "next.csv", "refitted", "runs", "trained"]
     files = [*Path().rglob("*"), *Path(os.environ["XDG_CACHE_HOME"]).rglob("*")]
     assert not [file for file in files if file.is_file() and b"dummy-private" in file.read_bytes()]
 

@@ -63,8 +63,10 @@ class Known:
 def joined(groupings: Sequence[dict[int, str]], count: int) -> Ints:
     """Return groups (N,) that keep together whatever any of the groupings does.
 
-    >>> joined([{0: "a", 1: "a"}, {1: "x", 3: "x"}], 4).tolist()
-    [0, 0, 1, 0]
+    They are numbered in the order of their names, so that renaming files does not draw other folds.
+
+    >>> joined([{0: "b", 1: "b", 4: "a"}, {1: "x", 3: "x"}], 5).tolist()
+    [1, 1, 2, 1, 0]
     """
     rows, firsts = list[int](), list[int]()
     for grouping in groupings:
@@ -72,4 +74,8 @@ def joined(groupings: Sequence[dict[int, str]], count: int) -> Ints:
         rows += grouping
         firsts += [first.setdefault(name, row) for row, name in grouping.items()]
     links = coo_array((np.ones(len(rows)), (rows, firsts)), shape=(count, count))
-    return np.asarray(connected_components(links, directed=False)[1], np.int64)
+    groups = connected_components(links, directed=False)[1].tolist()
+    named = sorted({(name, groups[row]) for grouping in groupings for row, name in grouping.items()})
+    in_order = dict.fromkeys([*(group for _, group in named), *groups])
+    numbers = {group: number for number, group in enumerate(in_order)}
+    return np.array([numbers[group] for group in groups], np.int64)
