@@ -33,6 +33,8 @@ def large_folder(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("stopgrad.collection.cascade.LARGE", 100)
     monkeypatch.setattr("stopgrad.collection.labelling.FIRST", 20)
+    monkeypatch.setattr("stopgrad.collection.cascade.PAIRS", 30)
+    monkeypatch.setattr("stopgrad.collection.cascade.FRESH", 10)
 
 
 def kind(name):
@@ -90,6 +92,20 @@ def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(ch
     members = work.members("b", predicted=False) + work.members("b", predicted=True)
     assert sorted(member.row for member in members) == list(range(1, 150, 3))
     assert Labelling.open(cheap_run, None, None, "cpu").described()["reused"] == 150
+
+
+def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run):
+    work = Labelling.open(cheap_run, None, None, "cpu")
+    for only_random in [False] * 5 + [True] * 6:
+        for row, asked, _ in work.offers(only_random):
+            work.record.save({row: Entry(kind(work.record.ids[row]) if row % 5 else "a", asked)}, {})
+    background = Background(work, Path("classes.csv"))
+    background.start()
+    settled(background.state)
+    background.close()
+    shown, delivered = work.assess(), sg.classify(cheap_run, "classes.csv", quiet=True)
+    assert 0.5 < shown["accuracy"]["value"] < 1
+    assert (shown["accuracy"], shown["confusions"]) == (delivered["accuracy"], delivered["confusions"])
 
 
 def test_a_failure_is_reported_and_the_work_can_be_repeated(cheap_run, waves):
@@ -204,3 +220,16 @@ def test_a_killed_command_keeps_its_labels_and_continues_with_more_images(waves)
     assert state["classified"]["labels"] == 12
     assert column("classes.csv", "class") == {name: kind(name) for name in os.listdir("photos")}
     assert Run(run).adapted
+
+
+def test_the_command_may_be_started_within_the_folder(waves):
+    shutil.copytree(waves, ".", ignore=shutil.ignore_patterns("1*", "0[4-9]*"), dirs_exist_ok=True)
+    new = NewRun.of(".", None, "cpu", weights="patches")
+    work = Labelling.of_new_run(new, "labels.csv")
+    work.record.save({0: Entry("a", "chosen")}, {})
+    new.adapt()
+    work.reopened().record.save({1: Entry("b", "chosen"), 2: Entry("c", "chosen")}, {})
+    assert sg.classify(new.out, "classes.csv", labels="labels.csv", quiet=True)["images"] == 40
+    result = sg.suggest(".", 2, "labels.csv", weights="patches", quiet=True)
+    assert (result["run"], result["images"]) == (str(new.out), 40)
+    assert list(column("labels.csv", "label").values()) == ["a", "b", "c", "", ""]

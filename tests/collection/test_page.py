@@ -182,6 +182,8 @@ def test_a_review_shows_the_whole_class_with_a_wrong_label_first(page):
     assert sorted(shown) == [f"{number:03}.png" for number in range(0, 135, 3)]
     rest = members(page, "red", shown=["031.png"], first="012.png")
     assert (rest["total"], len(rest["images"]), rest["images"][0]["id"]) == (16, 15, "012.png")
+    page.post("refit").raise_for_status()
+    assert members(page, "red")["images"][0] == first
 
 
 def test_a_random_label_gets_no_hint_and_stays_random_when_corrected(page):

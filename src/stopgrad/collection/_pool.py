@@ -10,13 +10,14 @@ from threading import Event
 from typing import Any, NamedTuple, Protocol
 
 import numpy as np
+import torch
 from torch import Tensor
 
 from stopgrad.answers import choice
 from stopgrad.answers.labels import Ints, Mask
 from stopgrad.answers.ridge import in_turns
 from stopgrad.answers.space import Space
-from stopgrad.collection.cascade import is_large
+from stopgrad.collection.cascade import held_out_vectors, is_large, paired_rows
 from stopgrad.collection.images import Source
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
@@ -50,6 +51,28 @@ class Vectors(Protocol):
         """Return the vectors of rows that are `known`."""
 
 
+class Cheap(NamedTuple):
+    """The cheap ``vectors`` (P, D) of a pool, which are 0 where not ``known`` (P,).
+
+    ``held_out`` and ``of_head`` are those of `held_out_vectors`. ``novel`` (P,) vectors may mislead.
+    """
+
+    known: Mask
+    vectors: Tensor
+    held_out: Tensor
+    of_head: Mask
+    novel: Tensor
+
+    @classmethod
+    def of(cls, cache: CheapVectors, rows: Ints) -> "Cheap":
+        """Read the vectors that some rows have."""
+        known = cache.known[rows]
+        found = cache.of(rows[known])
+        vectors, novel = torch.zeros(len(rows), found.shape[1]), torch.zeros(len(rows), dtype=torch.bool)
+        vectors[known], novel[known] = found, cache.novel(rows[known])
+        return cls(known, vectors, *held_out_vectors(cache.head, vectors), novel)
+
+
 @dataclass(frozen=True, eq=False)
 class Pool:
     """The vectors at one moment. It never changes, so any thread may use it.
@@ -58,8 +81,7 @@ class Pool:
         rows: (P,), of the folder, sorted.
         space: the full vectors of the images that have one, and the cheap vectors of the others.
         exact: (P,), the former.
-        cheap: (P, D), with full vectors only where there is no cheap one; None without a cheap encoder.
-        novel: (P,), where the cheap vector may mislead.
+        cheap: None without a cheap encoder.
         unreadable: why some rows of the folder get no vector.
         is_complete: whether all other rows are here.
     """
@@ -67,8 +89,7 @@ class Pool:
     rows: Ints
     space: Space
     exact: Mask
-    cheap: Tensor | None
-    novel: Mask
+    cheap: Cheap | None
     unreadable: dict[int, str]
     is_complete: bool
 
@@ -115,7 +136,10 @@ class Supply:
         self.full, self.cheap = full, cheap
         # files are often sorted by class or by day, but any beginning of this order is a fair sample
         self._order = np.random.default_rng(0).permutation(len(full.known))[:most]
-        self._novel: Ints | None = None
+        if cheap is not None:  # the accuracy of the cascade needs images with both vectors
+            self._order = self._order[np.argsort(~full.known[self._order], kind="stable")]
+        # as of the last pool
+        self._novel, self._of_head = self._order[:0], np.zeros(len(full.known), bool)
 
     @classmethod
     def of(cls, source: Source) -> "Supply":
@@ -182,20 +206,17 @@ class Supply:
         rows, unreadable = np.flatnonzero(self.ready), self.unreadable
         if not len(rows):
             raise UsageError(f"no image can be read: {next(iter(unreadable.values()), 'there are none')}")
-        exact, novel, cheap = self.full.known[rows], np.zeros(len(rows), bool), None
+        exact, cheap = self.full.known[rows], None
         vectors = full = self.full.of(rows[exact])
         if self.cheap is not None:
-            has_cheap = self.cheap.known[rows]
-            cheap = full.new_empty(len(rows), full.shape[1])
-            cheap[exact] = full
-            cheap[has_cheap] = self.cheap.of(rows[has_cheap])
-            novel[has_cheap] = self.cheap.novel(rows[has_cheap]).numpy()
-            vectors = cheap.clone()
+            cheap = Cheap.of(self.cheap, rows)
+            self._novel, self._of_head[rows] = rows[cheap.novel.numpy()], cheap.of_head
+            vectors = cheap.vectors.clone()
             vectors[exact] = full
         with phase("Finding neighbours", kept=False):
             space = Space(vectors)
             choice.prepare(space)
-        return Pool(rows, space, exact, cheap, novel, unreadable, self.is_complete)
+        return Pool(rows, space, exact, cheap, unreadable, self.is_complete)
 
     def _complete(self, rows: Ints) -> None:
         with phase("Embedding the first images", len(rows), kept=False):
@@ -208,11 +229,9 @@ class Supply:
             yield self._task("Embedding the labelled images", vectors, asked, urgent=True)
         yield self._task("Embedding the images", self.cheap or self.full, self._order)
         if self.cheap is not None:
-            if self._novel is None:  # rare kinds show only in their full vectors
-                rows = self._order[self.cheap.known[self._order]]
-                self._novel = rows[self.cheap.novel(rows).numpy()]
+            # `classify` will need both. Rare kinds may show only in their full vectors.
+            yield self._task("Embedding images in full", self.full, paired_rows(known, self._of_head))
             yield self._task("Embedding unusual images", self.full, self._novel)
-            yield self._task("Embedding the labelled images", self.full, labelled)
 
     def _task(self, title: str, vectors: Vectors, rows: Ints, urgent: bool = False) -> Task:
         return Task(title, vectors, self._lacking(vectors.known, rows), len(rows), urgent)

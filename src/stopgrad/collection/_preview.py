@@ -1,6 +1,6 @@
-"""What `classify` would say with the vectors of a pool.
+"""What `classify` would say with the vectors of a pool. The labels in the pool must have two classes.
 
-Shapes: N images of the folder, P of them in the pool.
+Shapes: N images of the folder. Classes are numbered as in its labels, and are -1 outside the pool.
 """
 
 from typing import Any, NamedTuple
@@ -9,60 +9,96 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.answers.classifier import fit_from
-from stopgrad.answers.held_out import hold_out
-from stopgrad.answers.labels import Ints, Mask
+from stopgrad.answers.cascade import Pairs, fit_cascade
+from stopgrad.answers.classifier import Fit, fit_classes
+from stopgrad.answers.held_out import solve_classes
+from stopgrad.answers.labels import Ints
 from stopgrad.answers.model import lead
+from stopgrad.answers.ridge import in_turns
+from stopgrad.answers.space import Space
 from stopgrad.answers.trust import ByGroups
 from stopgrad.collection._pool import Pool
+from stopgrad.collection.cascade import paired_rows
 from stopgrad.record.known import Known
 
+WITNESSES = 500
+"""Number of images without a label that help to find doubtful ones after `refit`."""
 
-class Preview(NamedTuple):
-    """Columns (N,) as in `Fit`. Classes are numbered as in the folder's labels, and -1 outside the pool."""
 
-    predicted: Ints
-    leads: NDArray[np.float64]
-    left_out: Ints
-    doubt: NDArray[np.float64]
-    instead: Ints
-    """Only for doubtful labels."""
-    by_groups: ByGroups | None
-    strata: Ints | None
-    """``predicted``, if all images were judged as the labelled ones were. Else it would bias the shares."""
+class Scored(NamedTuple):
+    """Arguments of `trust.assess`."""
 
-    @classmethod
-    def of(cls, pool: Pool, known: Known) -> "Preview | None":
-        """Fit the labels of the pool; None unless they have two classes."""
-        inside, space = known.take(pool.rows), pool.space
-        if len(inside.labels.classes) < 2:
-            return None
-        held = hold_out(space, inside.labels, ~inside.learned, inside.groups)
-        fit = fit_from(space, inside.labels, held)
-        batches = torch.arange(len(pool.rows)).split(8192)
-        support, weights = held.solution.support, held.solution.weights
-        scores = torch.cat([space.kernel(rows, support) @ weights for rows in batches])
-        numbers = np.array([*map(known.labels.classes.index, inside.labels.classes), -1])
+    left_out: Ints | None = None
+    by_groups: ByGroups | None = None
+    predicted: Ints | None = None
 
-        def of_folder(values: NDArray[Any]) -> NDArray[Any]:
-            column = np.full(len(known.lots), -1, values.dtype)
-            column[pool.rows] = values
-            return column
 
-        predicted, by_groups = of_folder(numbers[scores.argmax(1).numpy()]), None
-        if fit.by_groups is not None and known.groups is not None:
-            by_groups = ByGroups(of_folder(numbers[fit.by_groups.predicted]), known.groups)
-        return cls(
-            predicted=predicted,
-            leads=of_folder(lead(scores).numpy()),
-            left_out=of_folder(numbers[fit.left_out]),
-            doubt=of_folder(fit.doubt),
-            instead=of_folder(numbers[np.where(fit.doubtful, fit.instead, -1)]),
-            by_groups=by_groups,
-            strata=predicted if pool.exact.sum() == len(predicted) else None,
-        )
+def can_fit(rows: Ints, known: Known) -> bool:
+    """Whether some rows have labels of two classes."""
+    return len(set(known.labels.index[rows]) - {-1}) > 1
 
-    def least_certain(self, number: int, among: Mask) -> Ints:
-        """Return the rows that are predicted as a class, in the order of their leads."""
-        rows = np.flatnonzero(among & (self.predicted == number))
-        return rows[np.argsort(self.leads[rows], kind="stable")]
+
+def scored_exactly(pool: Pool, known: Known) -> Scored:
+    """Score each label from the others."""
+    inside = known.take(pool.rows)
+    scored = _scored(fit_classes(pool.space, inside.labels, ~inside.learned, inside.groups), pool.rows, known)
+    if pool.exact.sum() < len(known.lots):  # predictions from other vectors would bias the shares
+        return scored
+    return scored._replace(predicted=predictions(pool, known)[0])
+
+
+def scored_as_cascade(pool: Pool, known: Known) -> Scored:
+    """Score each label as the cascade would deliver it, with the images that have both vectors so far."""
+    assert pool.cheap is not None
+    places = paired_rows(known.take(pool.rows), pool.cheap.of_head)
+    places = places[(pool.exact & pool.cheap.known)[places]]
+    if not can_fit(rows := pool.rows[places], known):
+        return Scored()
+    inside, full = known.take(rows), pool.space.vectors[places]
+    pairs = Pairs(np.arange(len(rows)), full, pool.cheap.held_out[places], pool.cheap.novel[places])
+    cascade = fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups)
+    return scored_exactly(pool, known) if cascade is None else _scored(cascade.fit, rows, known)
+
+
+def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:
+    """Return the classes (N,), and by how much each leads."""
+    labels = known.take(pool.rows).labels
+    solution = solve_classes(pool.space, labels, in_turns(labels.index))
+    batches = torch.arange(len(pool.rows)).split(8192)
+    scores = torch.cat([pool.space.kernel(rows, solution.support) @ solution.weights for rows in batches])
+    return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
+        lead(scores).numpy(), pool.rows, known
+    )
+
+
+def doubts(pool: Pool, known: Known, matrix: NDArray[np.float32] | None) -> tuple[NDArray[np.float64], Ints]:
+    """Return `Fit.doubt` (N,), and for doubtful labels the likelier class.
+
+    ``matrix`` is the run's label matrix. It is undone, since it hides the wrong labels that it has learned.
+    """
+    rows, space, learned = pool.rows, pool.space, known.learned
+    if matrix is not None and len(matrix) == space.vectors.shape[1]:
+        places = np.union1d(np.flatnonzero(known.labels.known[rows]), space.anchors[:WITNESSES].numpy())
+        space = Space(space.vectors[places] @ torch.from_numpy(matrix).double().inverse().float())
+        rows, learned = rows[places], known.inherited
+    fit = fit_classes(space, known.take(rows).labels, ~learned[rows])
+    return _column(fit.doubt, rows, known), _classes(np.where(fit.doubtful, fit.instead, -1), rows, known)
+
+
+def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
+    left_out = _classes(fit.left_out, rows, known)
+    if fit.by_groups is None or known.groups is None:
+        return Scored(left_out)
+    return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), known.groups))
+
+
+def _classes(numbers: Ints, rows: Ints, known: Known) -> Ints:
+    """Do `_column` for classes that are numbered as in ``known.take(rows)``."""
+    present = np.setdiff1d(known.labels.index[rows], [-1])
+    return _column(np.append(present, -1)[numbers], rows, known)
+
+
+def _column(values: NDArray[Any], rows: Ints, known: Known) -> NDArray[Any]:
+    column = np.full(len(known.lots), -1, values.dtype)
+    column[rows] = values
+    return column

@@ -5,7 +5,6 @@ import json
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from threading import Lock
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -14,10 +13,11 @@ from stopgrad import jobs
 from stopgrad.answers import choice, trust
 from stopgrad.answers.labels import CONFIRMED, RANDOM, RESERVED, Ints
 from stopgrad.answers.sample import RandomSample
+from stopgrad.collection import _preview as preview
 from stopgrad.collection._first_look import MOST, FirstLook
 from stopgrad.collection._new_run import NewRun
 from stopgrad.collection._pool import FIRST, Pool, Supply, drawable
-from stopgrad.collection._preview import Preview
+from stopgrad.collection.cascade import may_cascade
 from stopgrad.collection.images import Collection, Source, data_changes
 from stopgrad.data.sources import listed_once
 from stopgrad.data.sources.describe import crop_notes
@@ -27,6 +27,7 @@ from stopgrad.progress import phase
 from stopgrad.record.in_memory import LabelsLike
 from stopgrad.record.known import Known
 from stopgrad.record.record import Record
+from stopgrad.run import Run
 from stopgrad.shell import quote
 
 
@@ -64,8 +65,6 @@ class Labelling:
             self.supply = Supply(FirstLook(record.images.part, encoder.settings.sources), most=MOST)
         self.supply.fill(FIRST)
         self.pool = self.supply.pool()
-        self._previewing = Lock()
-        self._last: tuple[Known, Pool, Preview | None] | None = None
 
     @classmethod
     def open(cls, run: str | Path, data: jobs.Data, labels: LabelsLike, device: str) -> "Labelling":
@@ -123,9 +122,9 @@ class Labelling:
         return {"run": str(self.arguments.run), "data": self.record.settings.name, **counts}
 
     def collection(self, pool: Pool) -> Collection:
-        """Return the images of a pool with one kind of vectors, so that copies have equal ones."""
+        """Return the images of a complete pool with one kind of vectors, so that copies have equal ones."""
         ids = [self.record.ids[row] for row in pool.rows]
-        vectors = pool.space.vectors if pool.cheap is None else pool.cheap
+        vectors = pool.space.vectors if pool.cheap is None else pool.cheap.vectors
         return Collection(self.source, ids, vectors, pool.rows, {})
 
     def offers(self, only_random: bool = False) -> list[choice.Offer]:
@@ -146,22 +145,24 @@ class Labelling:
 
     def members(self, name: str, predicted: bool) -> list[Member]:
         """Return the images that are labelled or else ``predicted`` as a class, likely errors first."""
-        known = self.record.read()
-        labels, preview = known.labels, self._preview(known, self.pool)
-        if name not in labels.classes:
+        known, pool = self.record.read(), self.pool
+        labels, can_fit = known.labels, preview.can_fit(pool.rows, known)
+        if name not in labels.classes or (predicted and not can_fit):
             return []
         number = labels.classes.index(name)
         if predicted:
-            rows = [] if preview is None else preview.least_certain(number, ~labels.known).tolist()
-            return [Member(row, "", CONFIRMED) for row in rows]
-        members = [
-            Member(int(row), name, str(labels.asked[row])) for row in np.flatnonzero(labels.index == number)
-        ]
-        if preview is None:
+            classes, leads = preview.predictions(pool, known)
+            rows = np.flatnonzero(~labels.known & (classes == number))
+            return [Member(row, "", CONFIRMED) for row in rows[np.argsort(leads[rows])].tolist()]
+        rows = np.flatnonzero(labels.index == number)
+        members = [Member(row, name, str(labels.asked[row])) for row in rows.tolist()]
+        if not can_fit:
             return members
+        matrix = Run(self.folder).label_matrix if known.learned.any() else None
+        doubt, instead = preview.doubts(pool, known, matrix)
         # Hints would bring the labels that test the classifier closer to it, and so raise its accuracy.
         is_test = RandomSample.of(labels, known.lots, known.later).labelled
-        doubt, instead = np.where(is_test, -1, preview.doubt), np.where(is_test, -1, preview.instead)
+        doubt[is_test] = instead[is_test] = -1
         names = (*labels.classes, None)
         members.sort(key=lambda member: -doubt[member.row])
         return [member._replace(instead=names[instead[member.row]]) for member in members]
@@ -170,12 +171,9 @@ class Labelling:
         """Return `trust.assess`, and ``notes``. Only the run's own encoder gives an accuracy."""
         known, pool = self.record.read(), self.pool
         labels, lots, notes = known.labels, drawable(known, pool.unreadable), list(known.notes)
-        left_out = by_groups = predicted = None
-        has_sample = labels.labelled_as(RANDOM).any()
-        if has_sample and isinstance(self.encoder, NewRun):
+        if isinstance(self.encoder, NewRun) and labels.labelled_as(RANDOM).any():
             notes.append("the accuracy is measured once the encoder is adapted")
-        elif has_sample and (preview := self._preview(known, pool)) is not None:
-            left_out, by_groups, predicted = preview.left_out, preview.by_groups, preview.strata
+        left_out, by_groups, predicted = self._scored(known, pool)
         figures = trust.assess(
             labels, left_out, ~known.learned, by_groups, predicted=predicted, lots=lots, later=known.later
         )
@@ -213,11 +211,17 @@ class Labelling:
         source = source.with_run(out)
         return Labelling(replace(self.arguments, run=out), self.record.with_run(source.loaded), source)
 
-    def _preview(self, known: Known, pool: Pool) -> Preview | None:
-        with self._previewing:
-            if self._last is None or self._last[:2] != (known, pool):
-                self._last = known, pool, Preview.of(pool, known)
-            return self._last[2]
+    def _scored(self, known: Known, pool: Pool) -> preview.Scored:
+        sample = RandomSample.of(known.labels, known.lots, known.later)
+        if (
+            isinstance(self.encoder, NewRun)
+            or sample.size < trust.FEWEST
+            or not preview.can_fit(pool.rows, known)
+        ):
+            return preview.Scored()
+        if may_cascade(self.encoder, known):
+            return preview.scored_as_cascade(pool, known)
+        return preview.scored_exactly(pool, known)
 
 
 def _next_run(run: Path) -> Path:

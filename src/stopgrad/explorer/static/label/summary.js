@@ -7,13 +7,14 @@ const CONFUSIONS = 3; // that are listed
 const row = (tag, ...cells) => make("tr", {}, ...cells.map((cell, i) => make(tag, { className: i ? "number" : "" }, cell)));
 const note = (textContent) => make("p", { className: "note", textContent });
 
-function classTable(classes) {
+/** `count` is the entry of each class that is listed: "labels" or "images". */
+function classTable(classes, count) {
   const columns = ["share", "recall"].filter((column) => classes.some((one) => one[column]));
   const rows = classes.map((one) => row(
-    "td", make("a", { href: reviewAddress({ name: one.name }), textContent: one.name }), number(one.labels),
+    "td", make("a", { href: reviewAddress({ name: one.name }), textContent: one.name }), number(one[count]),
     ...columns.map((column) => one[column]?.text ?? "?"),
   ));
-  const table = make("table", {}, make("thead", {}, row("th", "class", "labels", ...columns)), make("tbody", {}, ...rows));
+  const table = make("table", {}, make("thead", {}, row("th", "class", count, ...columns)), make("tbody", {}, ...rows));
   return make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table);
 }
 
@@ -22,7 +23,7 @@ function figuresOf({ headline, verdict, new_groups: newGroups, classes, confusio
   return [
     make("h2", { textContent: headline ? `Accuracy: ${headline}` : "Accuracy" }),
     make("p", { textContent: newGroups ? `${verdict} On new groups: ${newGroups.text}.` : verdict }),
-    make("h2", { textContent: `${number(labelled)} of ${number(images)} labelled` }), classTable(classes),
+    make("h2", { textContent: `${number(labelled)} of ${number(images)} labelled` }), classTable(classes, "labels"),
     ...(mistakes.length ? [note(`Usual mistakes: ${mistakes.join(", ")}.`)] : []),
     note(`Each label is saved at once in ${file}.`), ...notes.map(note),
   ];
@@ -55,7 +56,7 @@ export class Summary {
       await labels.post("classify");
       this.drawWork({ classifying: true });
     }), { className: "main" });
-    this.written = make("p", { className: "note", role: "status" });
+    this.written = make("div", { role: "status" });
     const copy = copier("Copy the command", () => labels.state.command);
     this.element = make(
       "section", { className: "summary", ariaLabel: "Summary" }, this.lost, this.figures,
@@ -65,15 +66,15 @@ export class Summary {
   }
 
   drawWork({ classifying, classified }) {
-    let words = classifying ? "The table is written in the background. Keep stopgrad running." : "";
-    if (classified) {
-      const { images, out, labels, headline, notes } = classified;
-      words = [
-        `${number(images)} images are in ${out}, from ${number(labels)} labels.`,
-        ...(headline ? [`Accuracy: ${headline}.`] : []), ...notes.map((one) => `Note: ${one}.`),
-      ].join(" ");
-    }
-    if (this.written.textContent !== words) this.written.textContent = words;
+    const content = JSON.stringify([classifying, classified]);
+    if (content === this.drawnWork) return;
+    this.drawnWork = content;
+    this.written.replaceChildren();
+    if (classifying) this.written.append(note("The table is written in the background. Keep stopgrad running."));
+    if (!classified) return;
+    const { images, out, labels, classes, notes } = classified;
+    const textContent = `${number(images)} images are in ${out}, from ${number(labels)} labels.`;
+    this.written.append(make("p", { textContent }), classTable(classes ?? [], "images"), ...notes.map(note));
   }
 
   draw() {
