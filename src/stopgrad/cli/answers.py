@@ -54,7 +54,8 @@ def label(
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     names_table = out is not None and out.suffix.lower() == ".csv"
     if suggest is None and not names_table and not random:
-        from stopgrad.explorer.serve import label as serve
+        with at_work(quiet):  # it also spares the page long pauses for garbage collection
+            from stopgrad.explorer.serve import label as serve
 
         serve(run, images, out=out, port=port, browser=browser, as_json=as_json, quiet=quiet, **shared)
         return
