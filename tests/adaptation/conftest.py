@@ -6,6 +6,12 @@ import timm
 import torch
 from PIL import Image
 
+from stopgrad.adaptation.features import Cache
+from stopgrad.adaptation.inputs import Inputs
+from stopgrad.config.adapt import validate_adapt
+from stopgrad.config.parse import read_yaml
+from stopgrad.runs.processes import launch
+
 
 @pytest.fixture(scope="session")
 def stripes(tmp_path_factory):
@@ -28,3 +34,23 @@ def sources(tmp_path_factory):
         torch.save(timm.create_model(name).state_dict(), folder / f"{name}.pt")
         found.append({"weights": str(folder / f"{name}.pt"), "model": f"timm/{name}", "size": size})
     return [*found, {"weights": "patches", "size": 32}]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _quick_looks():
+    """Fewer patches to cluster and images to look at. `small_blocks.py` and `dying_node.py` have the same."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+        patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+        yield
+
+
+def opened(settings, folder):
+    """Return the arguments of `fit` for complete settings, without a plan or a run."""
+    inputs = Inputs.open(settings, launch(settings))
+    inputs.download()
+    return inputs.features(inputs.given, Cache(folder / "cached-features", inputs.fabric))
+
+
+def settings_of(run):
+    return validate_adapt(read_yaml(run / "config.yaml"))

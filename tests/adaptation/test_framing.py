@@ -17,6 +17,8 @@ from stopgrad.networks.adapted import Source, SourceName, parse_name
 from stopgrad.resize import Resize
 from stopgrad.run import Run
 
+from .conftest import opened
+
 pytestmark = pytest.mark.usefixtures("quick_probes")
 
 
@@ -69,24 +71,24 @@ def test_a_trim_is_planned_carried_and_warned_of(tmp_path, embedding, monkeypatc
     monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
     folder, run = written(tmp_path / "images", 30, (100, 100), np.s_[30:60, 40:80]), tmp_path / "run"
     assert "trimmed: 28 % at the top" in "".join(sg.adapt(folder, weights="patches", plan=True)["says"])
-    sg.adapt(folder, run, weights="patches", views=1, quiet=True)
+    sg.adapt(folder, run, weights="patches", views=1, fit="pad", quiet=True)
     marked(folder / "007.png", (2, 2))
     found = sg.embed(run, tmp_path / "v.npz", folder, quiet=True)
     assert (found["reused"], found["content_in_border"]) == (29, ["007.png"])
     encoder = sg.load_encoder(run / "exported")
+    assert encoder.transform.resize.fit == "pad"
     direct = encoder(torch.stack([encoder.transform(file) for file in sorted(folder.iterdir())]))
     np.testing.assert_allclose(embedding(tmp_path / "v.npz")["vectors"], direct.detach(), atol=1e-3)
 
 
 @pytest.mark.parametrize(("fit", "differ"), [({}, True), ({"fit": "pad"}, True), ({"fit": "crop"}, False)])
-def test_pages_that_differ_in_their_heads(fit, differ, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+def test_pages_that_differ_in_their_heads(fit, differ, tmp_path):
     folder = written(tmp_path / "pages", 24, (96, 32), np.s_[:])
-    sg.adapt(folder, tmp_path / "run", weights="patches", views=1, quiet=True, **fit)
-    encoder, page = sg.load_encoder(tmp_path / "run"), Image.open(folder / "000.png")
-    other = page.copy()
-    other.paste((255, 255, 255), (4, 4, 28, 16))
-    first, second = encoder(torch.stack([encoder.transform(page), encoder.transform(other)]))
+    settings = AdaptSettings(data={"name": str(folder)}, sources=[{"weights": "patches", "size": 32}], **fit)
+    features, _ = opened(settings, tmp_path)
+    pages = features.pool[0].repeat(2, 1, 1, 1)
+    pages[1, :, 4:16, 4:28] = 255
+    first, second = features.of(ArrayPart(pages, None, ()), torch.arange(2), views=[0])
     assert bool((first - second).norm() > 1e-3 * first.norm()) == differ
 
 

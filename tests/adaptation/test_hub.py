@@ -6,15 +6,21 @@ import pytest
 import timm
 import torch
 from PIL import Image
+from sklearn.datasets import load_digits
 
 import stopgrad as sg
+from stopgrad.adaptation.fit import fit
+from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.evaluation.knn import knn_accuracy
+from stopgrad.data.sources.objects import as_data
+from stopgrad.evaluation.cross_validation import cross_validated
 from stopgrad.evaluation.passes import Passes
 from stopgrad.evaluation.published import Published
 from stopgrad.networks.hub import Unreachable, about
 from stopgrad.report.answer import answer
 from stopgrad.run import Run
+
+from .conftest import opened
 
 MODEL = "timm/resnet18.a1_in1k"
 pytestmark = pytest.mark.usefixtures("quick_probes")
@@ -30,28 +36,36 @@ def connection():
         pytest.skip(error.reason)
 
 
-def test_a_model_of_the_hub_is_planned_adapted_and_compared_as_published(
-    connection, stripes, stopgrad, tmp_path
-):
+def test_a_model_of_the_hub_is_planned_and_run_as_published(connection, stripes, stopgrad):
     flags = ("adapt", "--data", stripes, "--weights", f"hf:{MODEL}", "--set", "data.limit=24", "--json")
     (source,) = stopgrad(*flags, "--plan").json["sources"]
     assert (source["licence"], round(source["bytes"] / 1e6)) == ("apache-2.0", 47)
-    summary = stopgrad(*flags, "--set", "views=1", "--out", tmp_path / "run").json
-    assert summary["knn"] == 1
     network = (
         timm.create_model(f"hf-hub:{MODEL}", pretrained=True, num_classes=0).eval().requires_grad_(False)
     )
     prepare = timm.data.create_transform(**timm.data.resolve_model_data_config(network))
     data = load_dataset(DataSettings(name=str(stripes), limit=24))
-    train, test = (
-        network(torch.stack([prepare(Image.open(stripes / name)) for name in part.ids]))
-        for part in (data.train, data.test)
-    )
+    test = network(torch.stack([prepare(Image.open(stripes / name)) for name in data.test.ids]))
     frozen, passes = Published.of(f"hf:{MODEL}", None).frozen(), Passes(torch.device("cpu"))
     ours = passes(frozen.on(passes.device), data.test, torch.arange(len(test)), frozen.size, frozen.unchanged)
     torch.testing.assert_close(ours[:, 0], test, atol=1e-4, rtol=1e-4)
-    expected = knn_accuracy(test, data.test.labels, train, data.train.labels, 3)
-    assert summary["published"]["frozen"]["score"] == pytest.approx(expected)
+
+
+def test_adapting_gains_over_the_frozen_network(connection, tmp_path):
+    """Real weights, and scikit-learn's handwritten digits. Their labels are used only for the scores."""
+    digits = load_digits()
+    images, labels = (15 * digits.images[::11]).astype("uint8"), torch.tensor(digits.target[::11])
+    with as_data(images) as name:
+        settings = AdaptSettings(
+            data={"name": name}, sources=[{"weights": f"hf:{MODEL}", "size": 128}],
+            published_size=224, images=len(images), views=1,
+        )  # fmt: skip
+        features, traits = opened(settings, tmp_path)
+        pool = fit(features, traits).pool
+    labels = labels[[int(position) for position in pool.images.ids]]
+    adapted, frozen = (float(cross_validated(one, labels).mean()) for one in (pool.adapted, pool.unchanged))
+    assert frozen > 0.7  # measured: 0.77, 0.83 with the frozen vector refined, and 0.93 adapted
+    assert adapted > frozen + 0.12
 
 
 def test_without_a_connection_it_says_so_and_uses_the_patch_features(stripes, tmp_path, forks):

@@ -4,6 +4,7 @@ import pytest
 import torch
 
 from stopgrad.adaptation import rule
+from stopgrad.adaptation._solving import Labelled, fit_head
 from stopgrad.adaptation.choice import choose_share
 from stopgrad.adaptation.fast import cheapest
 from stopgrad.adaptation.head import Head, Layout, Sample
@@ -109,3 +110,16 @@ def test_the_fast_head_takes_the_cheapest_layers_that_predict_the_vectors(start,
     assert head.weight.any(1).sum() == (16 if start == 0 else 8)
     new = torch.randn(50, 24)
     assert torch.cosine_similarity(head(new), full(new)).min() > 0.95
+
+
+@pytest.mark.parametrize("with_labels", [False, True])
+def test_the_head_finds_a_weak_feature_that_views_keep_and_draws_no_global_number(with_labels):
+    labels, features = torch.arange(200) % 2, 3 * torch.randn(200, 2, 12)
+    features[..., 0] = (2.0 * labels - 1)[:, None]
+    sample = Sample([Layout("opaque", 1, {"out": 12})], features, torch.arange(200), 0)
+    state, labelled = torch.get_rng_state(), Labelled(features[:, 0], labels) if with_labels else None
+    solved = fit_head(sample, AdaptSettings(published_share=0), labelled)
+    assert torch.equal(torch.get_rng_state(), state)
+    assert (solved.label_map is not None) == with_labels
+    first_mode = solved.head(features[:, 0])[:, 0]
+    assert torch.cosine_similarity(first_mode, features[:, 0, 0], dim=0).abs() > 0.98

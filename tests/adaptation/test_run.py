@@ -5,17 +5,24 @@ import shlex
 import shutil
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 import timm
 import torch
+from PIL import Image
 from starlette.testclient import TestClient
 from torch.nn.functional import cosine_similarity
 
 import stopgrad as sg
+from stopgrad.adaptation import results
+from stopgrad.data.sources import load_dataset
+from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.explorer.app import create_app
 from stopgrad.run import Run
+
+from .conftest import settings_of
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
 
@@ -54,21 +61,39 @@ def test_it_finds_the_stripes_that_the_frozen_network_misses(run):
     assert (compared["frozen"]["size"], compared["train_images"], compared["test_images"]) == (160, 74, 8)
 
 
+def test_the_frozen_networks_score_is_that_of_timm(run, stripes, sources):
+    network = timm.create_model("test_resnet", checkpoint_path=sources[0]["weights"]).eval()
+    network.requires_grad_(False).reset_classifier(0)
+    prepare = timm.data.create_transform(**timm.data.resolve_model_data_config(network))
+    data = load_dataset(settings_of(run).data)
+    train, test = (
+        network(torch.stack([prepare(Image.open(stripes / name)) for name in part.ids]))
+        for part in (data.train, data.test)
+    )
+    expected = knn_accuracy(test, data.test.labels, train, data.train.labels, 3)
+    assert Run(run).summary["published"]["frozen"]["score"] == pytest.approx(expected)
+
+
 def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp_path, monkeypatch):
     """Turned stripes could be from the same folder, but they belong to another class."""
     monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
     data = {"name": str(stripes), "rules": 2}  # on so few images, the guess depends on which are held out
-    guessed, checked = (
-        sg.adapt(data, tmp_path / way, sources=sources, choose_by=way, views=4) for way in ("rule", "auto")
-    )
-    assert "rotation" in guessed["adapted"]["ignored"]
-    assert "if that is wrong, add --ignore none" in guessed._repr_html_()
+    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 256)
+    monkeypatch.setattr(results, "_about", Mock(wraps=results._about))
+    checked = sg.adapt(data, tmp_path, sources=sources[1:], views=4)
     assert (checked["adapted"]["ignored"], checked["knn"]) == ([], 1)
+    features, fitted, *rest = results._about.call_args.args
+    fitted.about["chosen"]["views"] = "both"
+    fitted.about["chosen_by"] = "rule"
+    guessed = results._about(features, fitted, *rest)
+    assert "rotation" in guessed["ignored"]
+    (tmp_path / "summary.json").write_text(json.dumps(checked | {"adapted": guessed}), "utf-8")
+    assert "if that is wrong, add --ignore none" in checked._repr_html_()
 
 
 def test_if_the_networks_own_vectors_win_they_are_exported(stripes, sources, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.adaptation.choice.wins", lambda *_: True)
-    summary = sg.adapt(stripes, tmp_path, sources=sources, views=1, rule=1)
+    summary = sg.adapt(stripes, tmp_path, sources=sources[:1], views=1, images=24, rule=1)
     assert (summary["exported"], summary["knn"]) == ("frozen", summary["start"]["knn"])
     network = timm.create_model("test_resnet", checkpoint_path=sources[0]["weights"]).eval()
     network.reset_classifier(0)

@@ -7,14 +7,17 @@ import socket
 import subprocess
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import torch
 
 import stopgrad as sg
-from stopgrad.adaptation import features, plan, results, stream
+from stopgrad.adaptation import features, pipeline, plan, stream
+from stopgrad.adaptation.fit import fit
 from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import FilePart
@@ -22,12 +25,15 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.run import Run
 
+from .conftest import opened, settings_of
+
 
 @pytest.fixture(scope="module", autouse=True)
 def _small_blocks(quick_probes):
     with pytest.MonkeyPatch.context() as patch:  # as in small_blocks.py
         patch.setattr(plan, "SAMPLE", 52)
         patch.setattr(features, "BLOCK", 24)
+        patch.setattr("stopgrad.adaptation.choice.wins", lambda *_: False)  # the counts assume all views
         patch.setattr("stopgrad.jobs._write_report", lambda _: None)
         yield
 
@@ -52,8 +58,11 @@ def test_every_view_counts_once_with_its_image_and_once_with_neighbours(alone):
 
 def test_streamed_equals_whole(alone, stripes, tmp_path, monkeypatch):
     monkeypatch.setattr(features, "BLOCK", 1000)
-    sg.adapt({"workers": 2}, tmp_path, config=alone / "config.yaml")
-    torch.testing.assert_close(vectors(tmp_path, stripes), vectors(alone, stripes), atol=1e-3, rtol=0)
+    settings = settings_of(alone)
+    whole = fit(*opened(settings.but(data=settings.data.but(workers=2)), tmp_path))
+    encoder = sg.load_encoder(alone)
+    wanted = encoder(torch.stack([encoder.transform(stripes / name) for name in whole.pool.images.ids]))
+    torch.testing.assert_close(whole.pool.adapted, wanted, atol=1e-3, rtol=0)
 
 
 @pytest.mark.parametrize("launcher", ["torchrun", pytest.param("srun", marks=pytest.mark.ci)])
@@ -181,7 +190,7 @@ def before_the_stream(alone, tmp_path):
     return shutil.copytree(alone, tmp_path / "stopped", ignore=later)
 
 
-def test_a_failure_and_a_signal_lose_no_finished_block(before_the_stream, alone, stripes, monkeypatch):
+def test_a_failure_and_a_signal_lose_no_finished_block(before_the_stream, alone, monkeypatch):
     compute, begun = stream.Stream._compute, []
 
     def disturbed(self, number):
@@ -193,12 +202,13 @@ def test_a_failure_and_a_signal_lose_no_finished_block(before_the_stream, alone,
         return compute(self, number)
 
     monkeypatch.setattr(stream.Stream, "_compute", disturbed)
+    given = opened(settings_of(alone), before_the_stream)
     for error in (ReadFailure, KeyboardInterrupt):
         with pytest.raises(error):
-            sg.adapt(out=before_the_stream, resume=True)
-    sg.adapt(out=before_the_stream, resume=True)
+            fit(*given)
+    network = fit(*given).head.on(given[0].networks)
     assert begun == [0, 1, 2, 2, 3, 4, 4, 5]
-    assert torch.equal(vectors(before_the_stream, stripes), vectors(alone, stripes))
+    torch.testing.assert_close(network.state_dict(), sg.load_encoder(alone).body.state_dict(), atol=0, rtol=0)
 
 
 def test_the_stream_saves_by_time_and_stops_at_the_deadline(
@@ -222,24 +232,25 @@ def test_the_stream_saves_by_time_and_stops_at_the_deadline(
 
 
 @pytest.mark.parametrize(("given", "left_out"), [({"views": 2}, 22 * 2), ({"views": 2, "images": 74}, 0)])
-def test_the_deadline_spares_what_the_user_has_set(given, left_out, stripes, sources, tmp_path, monkeypatch):
+def test_the_deadline_spares_what_the_user_has_set(
+    given, left_out, before_the_stream, stripes, sources, tmp_path, monkeypatch
+):
     monkeypatch.setattr(stream, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 7200))
     monkeypatch.setattr(stream, "SECONDS", 0)
-    summary = sg.adapt(stripes, tmp_path, sources=sources[::2], width=12, ignore="none", time="1h", **given)
-    assert summary["adapted"]["views_left_out"] == left_out
-
-
-def stop_before_the_results(run, patch):
-    patch.setattr(results, "_embed_parts", lambda *_: signal.default_int_handler(signal.SIGINT, None))
+    monkeypatch.setattr(pipeline, "fit", Mock(side_effect=KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt):
-        sg.adapt(out=run, resume=True)
+        sg.adapt(stripes, tmp_path / "run", sources=sources[::2], width=12, ignore="none", time="1h", **given)
+    planned, traits = pipeline.fit.call_args.args
+    sampled = replace(planned, cache=replace(planned.cache, folder=before_the_stream / "cached-features"))
+    fit(sampled, traits)
+    assert stream.views_left_out(sampled) == left_out
 
 
 def test_an_image_that_only_another_process_has_replaced_keeps_no_vector(before_the_stream, stripes):
     run = before_the_stream
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(features, "to_first", lambda _, own: [own, {"pool": torch.tensor([5])}])
-        stop_before_the_results(run, patch)
+        fit(*opened(settings_of(run), run))
     assert len(sg.adapt(out=run, resume=True)["skipped"]) == 1
     assert sg.embed(run, run / "v.npz", stripes, quiet=True)["reused"] == 90 - 1
 
@@ -255,7 +266,7 @@ def test_a_stand_in_of_the_sample_is_remembered_after_a_stop(alone, stripes, tmp
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(FilePart, "decode", failing)
-        stop_before_the_results(run, patch)
+        fit(*opened(settings_of(run), run))
     skipped = sg.adapt(out=run, resume=True)["skipped"]
     assert sg.embed(run, run / "v.npz", stripes, quiet=True)["reused"] == 90 - 1
     assert [file["path"] for file in skipped] == [damaged["first"]]

@@ -4,6 +4,7 @@ import os
 import sys
 import tarfile
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -22,7 +23,9 @@ posix = pytest.mark.skipif(sys.platform == "win32", reason="needs fork and ctime
 def run(tmp_path_factory, quick_probes):
     folder = tmp_path_factory.mktemp("embedding") / "run"
     data = {"name": "digits", "limit": 64}
-    sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", epochs=1, batch_size=16, quiet=True)
+    small = {"epochs": 1, "batch_size": 16, "evaluation": {"images": 16, "control": False}}
+    with mock.patch("stopgrad.jobs._write_report"):
+        sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", quiet=True, **small)
     return folder
 
 

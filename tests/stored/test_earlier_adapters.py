@@ -1,0 +1,17 @@
+"""`sg.Adapter` opens the adapted runs of earlier releases."""
+
+import numpy as np
+import pytest
+
+import stopgrad as sg
+
+
+@pytest.mark.parametrize("commit", ["abccd364", "07ae715b"])
+def test_a_loaded_run_gives_its_vectors(commit, written_by):
+    written_by(commit, "adapted", "shrunk/")
+    now = sg.Adapter.load("adapted", quiet=True).embed("images")
+    with np.load("adapted-results/images.npz") as then:
+        assert now.ids == then["ids"].tolist()
+        np.testing.assert_allclose(now.vectors, then["vectors"], atol=2e-4 * np.abs(then["vectors"]).max())
+    with pytest.raises(ValueError, match="a run of pretrain"):
+        sg.Adapter.load("shrunk")
