@@ -60,6 +60,7 @@ nav:
       - tutorials/collapse.ipynb
   - Guides:
       - guides/data.md
+      - guides/python.md
       - guides/images_in_python.md
       - guides/bands.md
       - guides/scenes.md
