@@ -18,10 +18,10 @@ half, a quarter or an eighth of its size with a fraction of the work.
 import importlib
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import cache
-from typing import IO, TYPE_CHECKING, cast
+from typing import IO, TYPE_CHECKING, Protocol, cast
 
 import numpy as np
 import torch
@@ -62,8 +62,6 @@ from stopgrad.errors import FileForbidden, FileGone, MissingExtra
 if TYPE_CHECKING:
     from PIL.Image import Image
 
-    from stopgrad.data.sources.stores import Store
-
 #: suffixes that runs of releases before 0.4 do not have among their images
 ADDED_SUFFIXES = frozenset({".j2c", ".j2k", ".jp2", ".jpf", ".jpx", ".nii", ".nii.gz"})
 #: suffixes of the files that are read; HEIC needs an extra
@@ -87,8 +85,15 @@ class UnreadableImage(Exception):
     """Raised for a file that cannot be decoded. The message is the reason in a few words."""
 
 
+class _Placed(Protocol):
+    """What a `Store` says about where its images lie."""
+
+    place: str
+    archives: Sequence[str]
+
+
 @contextmanager
-def denied_as_unreadable(store: "Store") -> Iterator[None]:
+def denied_as_unreadable(store: _Placed) -> Iterator[None]:
     """Context in which a denied or archived object of a bucket is an `UnreadableImage`, and so is skipped.
 
     That can happen after its check, which stays cached because neither its time nor its ETag changes. A
