@@ -1,12 +1,13 @@
 """What few labels give, with the true labels answering for the user.
 
-    python -m benchmarks.vectors.few_labels FOLDER
+    python -m benchmarks.vectors.few_labels FOLDER [--trust]
 
 FOLDER has NAME.npz for each set, with the arrays download_train, ours_train and labels_train, and the same
 three with _test: the vectors of frozen DINOv2-small and of `stopgrad adapt`, and the classes as numbers.
 Labels are asked for among the training images, and the saved classifier is scored on the test images.
 All these labels are chosen; the random images that the page adds for the accuracy come on top.
-Needs: pip install cleanlab
+With --trust, the printed figures are compared with the truth instead, on the training images.
+Otherwise it needs: pip install cleanlab
 """
 
 from pathlib import Path
@@ -19,13 +20,19 @@ from sklearn.model_selection import KFold, cross_val_predict
 from sklearn.preprocessing import normalize
 
 from benchmarks.harness import machine, markdown, options, save
+from stopgrad.adaptation.labels import Stretch, fit_labels
 from stopgrad.answers import choice, trust
 from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.labels import CHOSEN, Entry, Labels
+from stopgrad.answers.held_out import Stretched
+from stopgrad.answers.labels import CHOSEN, RANDOM, Entry, Labels
 from stopgrad.answers.space import Space
 
 PER_CLASS, DRAWS, SWAPPED = 5, 3, 0.05
-LABELLINGS, ANSWERS = 10, 102
+LABELLINGS, ANSWERS, LARGE_SAMPLE = 10, 102, 100
+CHECKS = (
+    "accuracy", "accuracy in its interval", "shares in theirs", "width, of the sample's alone",
+    "confidence minus accuracy", "its absolute value",
+)  # fmt: skip
 
 
 class Folder:
@@ -67,17 +74,35 @@ class Folder:
         return right.mean(), np.mean([right[self.test_truth == one].mean() for one in set(self.test_truth)])
 
     def labelling(self, seed):
-        """Answer the page. Return how its intervals and confidences fit the rest of the folder."""
+        """Answer the page. Return `checked` for these labels, after a refit, and with a large sample."""
         lots, entries = np.random.default_rng(seed).random(self.size), {}
         while len(entries) < ANSWERS:
             for row, asked, _ in choice.next_round(self.space, Labels.of(entries, self.size), lots):
                 entries[row] = Entry(str(self.truth[row]), asked)
-        fit = fit_classes(self.space, labels := Labels.of(entries, self.size))
-        told = trust.assess(labels, fit.left_out, np.ones(self.size, bool))
-        said, confidence = self.predicted(fit.model, self.train[~labels.known])
-        accuracy = np.mean(said == self.truth[~labels.known])
-        shares = [holds(one["share"], np.mean(self.truth == int(one["name"]))) for one in told["classes"]]
-        return holds(told["accuracy"], accuracy), np.mean(shares), abs(confidence.mean() - accuracy)
+        labels = Labels.of(entries, self.size)
+        for row in choice.draw(labels, lots, LARGE_SAMPLE - labels.labelled_as(RANDOM).sum()):
+            entries[row] = Entry(str(self.truth[row]), RANDOM)
+        more = Labels.of(entries, self.size)
+        return self.checked(labels, lots), self.checked(labels, lots, refit=True), self.checked(more, lots)
+
+    def checked(self, labels, lots, refit=False):
+        """Return how intervals and confidences fit the folder, in the order of `CHECKS`."""
+        space, stretched, seen = self.space, None, np.zeros(self.size, bool)
+        if refit:
+            taught = labels.labelled_as(CHOSEN)
+            matrix, about = fit_labels(space.vectors[taught], torch.from_numpy(labels.index[taught]))
+            stretched = Stretched(matrix, Stretch(**about["stretch"]).solve, inherited=seen)
+            space, seen = Space(space.vectors @ matrix), taught & bool(about["labels_used"])
+        fit = fit_classes(space, labels, ~seen, stretched=stretched)
+        said, classes = fit.model.predict(space.vectors), np.array(labels.classes, int)
+        told = trust.assess(labels, fit.left_out, ~seen, predicted=said["class"].numpy(), lots=lots)
+        accuracy = np.mean((classes[said["class"]] == self.truth)[~labels.known])
+        excess = float(said["confidence"][~labels.known].mean()) - accuracy
+        shares, sample = [one["share"] for one in told["classes"]], self.truth[labels.labelled_as(RANDOM)]
+        held = [holds(share, np.mean(self.truth == one)) for share, one in zip(shares, classes, strict=True)]
+        alone = [trust.proportion((sample == one).sum(), len(sample)) for one in classes]
+        width = sum(one["high"] - one["low"] for one in shares) / sum(one.high - one.low for one in alone)
+        return accuracy, holds(told["accuracy"], accuracy), np.mean(held), width, excess, abs(excess)
 
     def swapped(self, seed):
         """Return the average precision in finding swapped labels: ours, and cleanlab's."""
@@ -112,34 +137,46 @@ def table(head, rows):
     return markdown([head, *cells])
 
 
-def main():
-    parser = options(__doc__)
-    parser.add_argument("folder", type=Path)
-    arguments, accuracy, believed = parser.parse_args(), {}, {}
-    for path in sorted(arguments.folder.glob("*.npz")):
+def trust_page(paths):
+    found = {}
+    for path in paths:
+        ours = Folder(np.load(path), "ours")
+        found[path.stem] = np.mean([ours.labelling(seed) for seed in range(LABELLINGS)], axis=0).T
+        print(path.stem, flush=True)
+    return (
+        f"# Trust\n\n{machine('scikit-learn')}\n\nMeans of {LABELLINGS} labellings in %: after {ANSWERS} "
+        f"answers / then after refit / or with {LARGE_SAMPLE} random images.\n\n"
+        f"{table(['set', *CHECKS], found)}"
+    )
+
+
+def accuracy_page(paths):
+    accuracy, swaps = {}, {}
+    for path in paths:
         download, ours = (Folder(np.load(path), kind) for kind in ("download", "ours"))
         ways = (download.at_random, download.in_rounds, ours.at_random, ours.at_once, ours.in_rounds)
         found = [[ours.scores(way(seed)) for way in ways] for seed in range(DRAWS)]
         accuracy[f"{path.stem} ({ours.budget})"] = np.mean(found, axis=0)
-        intervals = np.mean([ours.labelling(seed) for seed in range(LABELLINGS)], axis=0)
-        believed[path.stem] = [*intervals, *np.mean([ours.swapped(seed) for seed in range(3)], axis=0)]
+        swaps[path.stem] = np.mean([ours.swapped(seed) for seed in range(3)], axis=0)
         print(path.stem, flush=True)
     ways = ["download, random", "download, in rounds", "ours, random", "ours, at once", "ours, in rounds"]
-    checks = [
-        "accuracy in its interval",
-        "shares in theirs",
-        "mean confidence off by",
-        "swaps: ours",
-        "cleanlab",
-    ]
-    page = (
+    return (
         f"# Few labels\n\n{machine('scikit-learn', 'cleanlab')}\n\nAccuracy / balanced accuracy in %:\n\n"
         f"{table(['set (labels)', *ways], accuracy)}\n"
-        f"On our vectors, in %:\n\n{table(['set', *checks], believed)}"
+        f"On our vectors, in %:\n\n{table(['set', 'swaps: ours', 'cleanlab'], swaps)}"
     )
+
+
+def main():
+    parser = options(__doc__)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("--trust", action="store_true", help="check intervals and confidences")
+    arguments = parser.parse_args()
+    paths = sorted(arguments.folder.glob("*.npz"))
+    page = trust_page(paths) if arguments.trust else accuracy_page(paths)
     print(page)
     if arguments.write:
-        save("few_labels", page)
+        save("few_labels_trust" if arguments.trust else "few_labels", page)
 
 
 if __name__ == "__main__":
