@@ -29,6 +29,8 @@ from stopgrad.record.known import Known
 
 FIRST = 150
 """Number of images that labelling waits for."""
+ENOUGH = 1000
+"""Number of cheap vectors that come before any full one, or quick answers would keep the pool small."""
 AHEAD = 20
 """Number of random images that are embedded before they are asked for."""
 AT_ONCE = 4096
@@ -225,6 +227,8 @@ class Supply:
     def _tasks(self, known: Known) -> Iterator[Task]:
         labelled = in_turns(known.labels.index).numpy()
         asked = np.concatenate([labelled[: choice.TEACHERS], choice.draw(known.labels, known.lots, AHEAD)])
+        if self.cheap is not None:
+            yield self._task("Embedding the first images", self.cheap, self._order[:ENOUGH], urgent=True)
         for vectors in filter(None, (self.cheap, self.full)):
             yield self._task("Embedding the labelled images", vectors, asked, urgent=True)
         yield self._task("Embedding the images", self.cheap or self.full, self._order)
