@@ -72,6 +72,7 @@ nav:
       - guides/classify.md
       - guides/accuracy.md
       - guides/keeping_labels.md
+      - guides/search.md
       - guides/vectors.md
       - guides/compare.md
       - guides/diagnosis.md
