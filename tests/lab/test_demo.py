@@ -10,10 +10,12 @@ from functools import partial
 from types import SimpleNamespace
 
 import numpy as np
+import pandas as pd
 import pytest
 from PIL import Image
 
 from stopgrad import jobs
+from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.errors import UsageError
 from stopgrad.lab import demo
 from stopgrad.run import Run
@@ -27,8 +29,8 @@ def start(tmp_path, monkeypatch):
     def short(*given, time, **more):
         return pretrain(*given, epochs=1, view_size=16, batch_size=16, model="resnet-s", **more)
 
-    def small(*given, time, **more):
-        return adapt(*given, images=20, views=1, width=16, **more)
+    def small(*given, images, **more):
+        return adapt(*given, images=20, width=16, **more)
 
     def run(*words):
         monkeypatch.setattr(sys, "argv", ["demo", *words])
@@ -63,6 +65,19 @@ def test_a_folder_with_or_without_labels(start, classes, tmp_path, capsys):
     assert ("supervised" in said) == ("kNN" in said) == bool(classes[0])
 
 
+@pytest.mark.ci
+@pytest.mark.usefixtures("start", "quick_probes")
+def test_digits_are_labelled_and_classified_also_offline(tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.lab._demo_classes.IMAGES", 150)
+    monkeypatch.setattr("stopgrad.lab._demo_classes.ROUNDS", ((10, 0), (10, 20)))
+    lines = demo._run("digits:", tmp_path, "adapt", None)["to_classes"]
+    assert lines[0].endswith("150 digits, of which 40 were labelled")
+    table, truth = pd.read_csv(tmp_path / "adapt/classes.csv"), load_dataset(DataSettings()).train.labels
+    right = table["class"] == [f"digit {truth[int(name[:4])]}" for name in table["id"]]
+    assert right[table["label"].notna()].all()
+    assert f"{100 * right[table['label'].isna()].mean():.1f} % of the other 110" in lines[2]
+
+
 def test_only_its_own_runs_on_digits_are_deleted(start, tmp_path, capsys):
     (run := tmp_path / "directpred").mkdir()
     (tmp_path / "photo.png").touch()
@@ -85,8 +100,8 @@ def test_a_slow_machine_gets_more_time(tmp_path, monkeypatch):
             raise UsageError("--time 2:00: too short on this machine")
         return {"time": time}
 
-    monkeypatch.setattr(jobs, "adapt", slow)
-    assert demo._run("digits", tmp_path, "adapt", 120) == {"time": 480}
+    monkeypatch.setattr(jobs, "pretrain", slow)
+    assert demo._run("digits", tmp_path, "directpred", 120) == {"time": 480}
 
 
 @pytest.mark.slow

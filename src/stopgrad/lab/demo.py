@@ -4,6 +4,7 @@
 
 The rows of the table are raw pixels, the untrained encoder, DirectPred, SimSiam without a predictor (which
 collapses), supervised training if there are labels, and `adapt`. Only supervised training sees labels.
+The adapted run then classifies a folder of digits from a few labels.
 Each core works on one run at a time.
 """
 
@@ -23,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.errors import UsageError
-from stopgrad.shell import escape_unprintable
+from stopgrad.shell import escape_unprintable, quote
 
 DIGITS, ADAPT = "digits", "adapt"
 ARMS = {
@@ -34,7 +35,11 @@ ARMS = {
 }
 ACCURACIES = {"knn": "kNN", "linear_probe": "linear probe", "linear_probe_20": "20 labels"}
 SECONDS = 120
-"""Time limit of `adapt`, and of each training on a folder. It is doubled if no run fits into it."""
+"""Time limit of each training on a folder. It is doubled if no run fits into it."""
+OF_FOLDER, OF_DIGITS = 400, 1000
+"""Numbers of images for `adapt`. With a time limit, its result would depend on how busy the machine is."""
+FOR_DIGITS = ({"weights": "hf:timm/resnet18.a1_in1k", "size": 96}, {"weights": "patches", "size": 32})
+"""The quicker two of the default sources, at small sizes."""
 Row = dict[str, Any]
 
 
@@ -60,7 +65,7 @@ def _demo(images: Path | None, out: Path | None) -> None:
     with _processes(min(len(ARMS), os.cpu_count() or 1)) as pool:
         train, test, labelled = pool.submit(_counts, images).result()
         arms = [arm for arm in ARMS if labelled or arm != "supervised"]
-        limits = [None if images is None and arm != ADAPT else SECONDS for arm in arms]
+        limits = [None if images is None or arm == ADAPT else SECONDS for arm in arms]
         results = dict(zip(arms, pool.map(partial(_run, data, out), arms, limits), strict=True))
     rows = {
         "raw pixels": raw_pixels() if images is None else results["directpred"]["raw_pixels"],
@@ -70,6 +75,7 @@ def _demo(images: Path | None, out: Path | None) -> None:
     _print_table(rows, test, labelled)
     for note in (*results[ADAPT]["adapted"]["notes"], *(results[ADAPT]["read"] or {}).get("notes", ())):
         print(note)
+    print("", *results[ADAPT]["to_classes"], "", sep="\n")
     if not labelled:
         print("Accuracy needs a subfolder for each class. Compare the nearest neighbours in the reports.")
     for arm in ("directpred", ADAPT):
@@ -149,15 +155,32 @@ def _counts(images: Path | None) -> tuple[int, int, bool]:
 def _run(data: str, out: Path, arm: str, seconds: float | None) -> Row:
     from stopgrad import jobs
 
+    if arm == ADAPT:
+        return _adapt(data, out / arm)
     try:
-        if arm == ADAPT:
-            return jobs.adapt(data, out / arm, time=seconds, choose_by="rule", quiet=True)
         return jobs.pretrain(data, arm, out / arm, time=seconds, quiet=arm != "directpred")
     except UsageError as error:
         if seconds is None or not str(error).startswith("--time "):
             raise
         print(f"{arm} needs more than {seconds:g} seconds here; trying twice as many", file=sys.stderr)
         return _run(data, out, arm, 2 * seconds)
+
+
+def _adapt(data: str, run: Path) -> Row:
+    """Return the summary of `adapt`, with the lines ``to_classes`` about the steps after it."""
+    from stopgrad import jobs
+    from stopgrad.lab._demo_classes import classify_digits
+    from stopgrad.networks.hub import Unreachable
+
+    adapt = partial(jobs.adapt, data, run, views=1, choose_by="rule")
+    if data != f"{DIGITS}:":
+        summary = adapt(images=OF_FOLDER)
+        return {**summary, "to_classes": [f"From images to classes: stopgrad label {quote(str(run))}"]}
+    try:
+        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS, quiet=True)
+    except Unreachable:
+        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS[1:], quiet=True)
+    return {**summary, "to_classes": classify_digits(run)}
 
 
 def _name(folder: Path, train: int, test: int) -> str:
