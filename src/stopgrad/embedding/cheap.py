@@ -29,8 +29,8 @@ from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import CHEAP_HEAD
 
-SIZE = 96
-"""Side in pixels of the network's images."""
+SIZE = 128
+"""Side in pixels of the network's images. Smaller ones save less than the full passes that they cause."""
 SHALLOW = ("1a1", "1c1", "2a1", "2c1", "2c2", "2c4")
 LAYERS = (*SHALLOW, "3a1", "3c1", "3c2", "3a3")
 """The layers of two stages of the network, and of three."""
