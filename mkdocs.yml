@@ -70,6 +70,7 @@ nav:
       - guides/pretrain.md
       - guides/labelling.md
       - guides/classify.md
+      - guides/large_folders.md
       - guides/accuracy.md
       - guides/keeping_labels.md
       - guides/search.md
@@ -103,6 +104,7 @@ nav:
       - measurements/diagnosis.md
       - measurements/forecasts.md
       - measurements/few_labels.md
+      - measurements/cascade.md
       - measurements/folders.md
       - measurements/speed.md
   - Research:
