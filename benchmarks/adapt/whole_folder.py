@@ -85,7 +85,7 @@ def embedded(encode: Encode, files: list[Path]) -> np.ndarray:
 def frozen(name: str, encode: Encode, files: list[Path], labels: int) -> Iterator[tuple[str, Row]]:
     """Yield the mean of `DRAWS` for each way to choose labels."""
     began, truth = time.monotonic(), np.array([class_of(file.name) for file in files])
-    vectors = scale(embedded(encode, files))
+    vectors = scale(embedded(encode, files).astype(float))
     embedding = time.monotonic() - began
     ways = {
         "random": lambda seed: np.random.default_rng(seed).permutation(len(files))[:labels],
