@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-ARCHIVES = ("tarfile", "archive")
+ARCHIVES = ("tarfile", "archive", "rasterio")
 """What they open is bytes in any mode."""
 POSITION = {"read_text": 0, "write_text": 1, "FileHandler": 2, "TextIOWrapper": 1}
 """Functions that always handle text, and which of their arguments is the encoding."""

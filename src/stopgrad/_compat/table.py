@@ -13,6 +13,7 @@ RESTORED = "_compat.restored."
 # "()=new" is for a function whose name now belongs to this module.
 NAMES: dict[str, dict[str, str]] = {
     # Changed in 0.4.0
+    "collection.labelling": {"collection.suggest": "suggest"},
     "training.build": {"runs.build": "*", "runs.loading": "LoadedRun load_run"},
     "training.fabric": {"runs.fabric": "*"},
     "training.folder": {"training.metrics_log": "*", "runs.folder": "run_logger"},
