@@ -277,3 +277,31 @@ def test_memory_gives_groups_and_measurements_and_needs_the_right_length():
     assert (group_sizes(record), record.read().values[record.row_of["14.png"]]) == ([4] * 6, 2)
     with pytest.raises(UsageError, match="each of the 24 images"):
         opened([0, 1])
+
+
+def later_ones(record):
+    return sorted(record.ids[row] for row in np.flatnonzero(record.read().later))
+
+
+def test_a_folder_that_is_copied_into_a_larger_one_keeps_its_lots():
+    record = opened("l.csv", writing=True)
+    lots = dict(zip(record.ids, record.read().lots, strict=True))
+    answer(record, min(lots, key=lots.get), "cat", asked=RANDOM)
+    shutil.copytree("data", "all/day1")
+    paint("all/day2", range(50, 53), first=0)
+    known = (record := opened("l.csv", data="all")).read()
+    assert {name: known.lots[record.row_of[f"day1/{name}"]] for name in lots} == lots
+    assert later_ones(record) == ["day2/0.png", "day2/1.png", "day2/2.png"]
+
+
+def test_a_sample_of_the_users_own_knows_which_images_came_later():
+    table = table_of(range(20), coin, asked=lambda _: RANDOM)
+    assert later_ones(opened(table)) == []
+    paint("data", [50, 51])
+    assert later_ones(opened(table)) == ["50.png", "51.png"]
+
+
+def test_a_new_file_keeps_the_test_part():
+    ask([9], labels=table_of(range(6), coin, split=lambda i: "test" if i < 2 else "train"))
+    record = opened("todo.csv")
+    assert [record.ids[row] for row in np.flatnonzero(record.test_part())] == ["0.png", "1.png"]

@@ -68,6 +68,7 @@ class Record:
         self._layers = self._finder.without_tables() if no_table else self._find(labels)
         self._add_groups_of_run()
         self._draw, self._draw_is_saved = self._read_draw(), False
+        self._keep_draw()
         self._learned = self._learned_by(loaded)
         self._threads = RLock()
         self._last: tuple[list[Said], Known] | None = None
@@ -100,7 +101,8 @@ class Record:
     def test_part(self) -> Mask:
         """Return the images that a table puts into the test part, or else their subfolder."""
         is_test = self.folder.test_part()
-        for said in self._said():
+        copied = [table.read() for table in self._layers.for_groups if not table.is_of_run]
+        for said in (*copied, *self._said()):
             for row, line in said.lines.items():
                 if line.split:
                     is_test[row] = line.split == "test"
@@ -251,8 +253,22 @@ class Record:
 
     def _read_draw(self) -> Draw:
         tables = [table for table in self._layers.tables if (table.folder / LOTS).is_file()]
-        renamed = any(said.placed.moved for said in self._said())
+        renamed = {
+            line.name: self.ids[row]
+            for said in self._said()
+            for row, lines in said.placed.lines.items()
+            for line in lines
+            if line in said.placed.moved
+        }
         return Draw.read(tables[-1].folder if tables else None, self._contents, renamed)
+
+    def _keep_draw(self) -> None:
+        """Note the images that a sample from elsewhere stands for, so that later ones can be told apart."""
+        for table in self._layers.tables:
+            is_unknown = self.own and table.tracked and not (table.folder / LOTS).exists()
+            if is_unknown and any(line.asked == RANDOM for line in table.read().lines.values()):
+                with suppress(OSError):  # labels can be used where nothing can be written
+                    self._draw.save(table.folder, self._contents)
 
     def _learned_by(self, loaded: LoadedRun | None) -> Learned | None:
         return None if loaded is None else Learned(loaded, self.settings, self.images.part)
