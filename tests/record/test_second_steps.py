@@ -140,3 +140,18 @@ def test_learned_labels_and_patients_are_remembered(run, study):
     summary = sg.refit("heir", {f"{i}.png": coin(i) for i in range(9)}, "again")
     assert summary["adapted"]["refit"]["with_labels"] is None
     assert learned("again", None, "none") == taught
+
+
+@pytest.mark.parametrize("taught", [COUNT // 2, COUNT])
+def test_a_later_run_is_not_scored_on_inherited_labels(taught, run, study):
+    sg.refit(run, table_of(range(taught), lambda i: coin(i // EACH), "first.csv"), "taught")
+    table = table_of(range(COUNT), lambda i: coin(i // EACH), split=lambda i: "train" if i % 4 else "test")
+    summary = Run(adapt(study / "data", "heir", weights="taught", labels=table)).summary
+    assert summary["adapted"]["test_images"] == (COUNT - taught) // 4
+    if taught == COUNT:
+        assert summary["knn"] is summary["linear_probe"] is summary["published"] is None
+        assert "has learned them or their group: 40." in "\n".join(summary["adapted"]["notes"])
+        return
+    for figures in (summary, sg.probe("heir"), sg.refit("heir", table, "again")):
+        assert figures["linear_probe"] > 0.5
+        assert figures["linear_probe_20"] is figures["linear_probe_20_raw"] is None

@@ -31,7 +31,7 @@ from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.embedding.run_lookup import RunLookup
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, measure
-from stopgrad.evaluation.probes import ACCURACIES, Probed, figures_of
+from stopgrad.evaluation.probes import ACCURACIES, NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
 from stopgrad.files import scratch_folder, to_json, write_text
 from stopgrad.networks.adapted import Adapted
@@ -293,6 +293,8 @@ def _score(refit: Refit, new: LoadedRun, tested: Dataset | None) -> tuple[Figure
     probed = Probed.of(vectors, tested, settings)
     probed = probed and replace(probed, label_matrix=refit.solved.matrix)
     (figures,) = figures_of([probed], tested, settings, new.embedder.device)
+    if refit.is_flattered:
+        figures |= NOT_FEW
     return figures, None if probed is None else probed.copies(tested)
 
 

@@ -25,7 +25,7 @@ from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.evaluation.measures import measure
 from stopgrad.evaluation.passes import drawn
-from stopgrad.evaluation.probes import Probed, figures_of
+from stopgrad.evaluation.probes import NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published
 from stopgrad.files import to_json, write_text
 from stopgrad.networks.adapted import Source
@@ -34,8 +34,10 @@ from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
+from stopgrad.runs.loading import load_run
 from stopgrad.runs.processes import on_first
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
+from stopgrad.runs.seen_labels import inherited, inherited_images, with_their_groups
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.checkpoint import save_checkpoint
 from stopgrad.stored.formats import METRICS
@@ -89,22 +91,29 @@ def _write(
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
         spread, views = _measure(features, result, h, labelled="probe" in parts)
+    parts, knows_probe = _without_inherited(features, parts, folder)
     scores = _score(features, parts, fitted.label_matrix)
     figures = scores.figures | {"quality": quality(*views) if len(views[0]) > 1 else math.nan}
+    if knows_probe:
+        figures |= NOT_FEW
     compared = None
-    if published is not None:
+    if published is not None and len(parts["test"].adapted):
         train, unlabelled = parts.get("probe", fitted.pool), None if "probe" in parts else views
         left = _time_to_compare(started, limit, len(h))
         compared = compare(features, result, published, train, parts["test"], unlabelled, left, folder)
     nodes = dict.fromkeys(LAYERS, spread)
     diagnosis = _diagnose(folder, facts, figures, nodes)
+    about = _about(features, fitted, result, parts)
+    if left_out := len(h) - len(parts["test"].adapted):
+        note = f"Test images left out, since an earlier run has learned them or their group: {left_out:,}."
+        about["notes"] = [*about.get("notes", ()), note]
     outcome = Outcome(
         images_per_second=_speed(features, result, compared),
         learned=_learned(compared, (time.monotonic() - started) / 60),
         published=compared,
         start=scores.start,
         exported="adapted" if fitted.about["chosen"] else "frozen",
-        adapted=_about(features, fitted, result, parts),
+        adapted=about,
         copies=scores.copies,
     )
     return write_summary(
@@ -149,11 +158,23 @@ def _measure(
     return measure(h, *views), views
 
 
+def _without_inherited(
+    features: Features, parts: dict[str, Embedded], folder: RunFolder
+) -> tuple[dict[str, Embedded], bool]:
+    """Leave out the test images that an earlier run has learned. Also say if it knows training labels."""
+    if "probe" not in parts or not inherited(Run(folder.path)):
+        return parts, False
+    loaded, test = load_run(folder.path, "cpu"), parts["test"]
+    among = partial(inherited_images, loaded, features.settings.data, features.dataset.partition)
+    seen = with_their_groups(among(test.images), test.images.groups)
+    return parts | {"test": test.take(torch.nonzero(~seen)[:, 0])}, bool(among(parts["probe"].images).any())
+
+
 def _score(features: Features, parts: dict[str, Embedded], label_matrix: Tensor | None) -> Scores:
     """Run kNN and the linear probes. Without labels, all accuracies are None."""
     dataset, settings = features.dataset, features.settings.evaluation
     after = before = None
-    if "probe" in parts:
+    if "probe" in parts and len(parts["test"].adapted):
         dataset = replace(
             dataset, probe=parts["probe"].images, val=parts["val"].images, test=parts["test"].images
         )

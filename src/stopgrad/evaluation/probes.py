@@ -36,6 +36,8 @@ LINEAR = {
     "linear_probe_20_raw": (True, False),
 }
 """Linear probe -> whether it gets few labels (`LABELS_A_CLASS`), and whether standardised features."""
+NOT_FEW: dict[str, float | None] = {name: None for name, (few, _) in LINEAR.items() if few}
+"""Replaces the probes with few labels, if the encoder has inherited more of them from an earlier run."""
 TOP5 = "linear_probe_top5"
 ACCURACIES = ("knn", *LINEAR, TOP5)
 BALANCED = ("knn_balanced", "linear_probe_balanced")

@@ -23,7 +23,7 @@ from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.images import Images, PartName
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.probes import probe_with_copies
+from stopgrad.evaluation.probes import NOT_FEW, probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.arguments import Data, data_settings, job
 from stopgrad.progress import display
@@ -32,7 +32,7 @@ from stopgrad.run import Run
 from stopgrad.runs.images import what_was_read
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
 from stopgrad.runs.processes import connect, has_peers
-from stopgrad.runs.seen_labels import without_seen
+from stopgrad.runs.seen_labels import inherited_images, without_seen
 
 
 class Accuracies(Result):
@@ -80,7 +80,9 @@ def probe(
     stored = Run(loaded.folder.path)
     matrix = None if stored.label_matrix is None else torch.from_numpy(stored.label_matrix)
     figures = probe_with_copies(loaded.encoder, loaded.embedder, unseen, loaded.settings.evaluation, matrix)
-    if stored.labelled_ids:
+    if inherited_images(loaded, settings, dataset.partition, dataset.probe).any():
+        figures |= NOT_FEW
+    if stored.labelled_ids or len(unseen.test) < len(dataset.test):
         figures |= {"seen": len(dataset.test) - len(unseen.test), "test_images": len(unseen.test)}
     about = {"run": str(run), "data": settings.name, "step": loaded.step}
     read = what_was_read(dataset, loaded.embedder.resize.fit)

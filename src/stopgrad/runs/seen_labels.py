@@ -72,6 +72,14 @@ def seen_images(loaded: LoadedRun, settings: DataSettings, partition: Partition 
     )
 
 
+def inherited_images(
+    loaded: LoadedRun, settings: DataSettings, partition: Partition | None, part: Part
+) -> Tensor:
+    """Return those of the `seen_images` that an earlier run has learned."""
+    search = _Search(loaded, settings, part, partition)
+    return torch.from_numpy(search.find(inherited(Run(loaded.folder.path)), np.ones(len(part), bool)))
+
+
 def recognised(ids: Collection[str], loaded: LoadedRun, settings: DataSettings, part: Part) -> Tensor:
     """Return which images of a part, bool (N,), are among the images ``ids`` of a run."""
     lessons = [_lesson(Run(loaded.folder.path), ids)] if ids else []
