@@ -30,9 +30,8 @@ def fit_curve(leads: Tensor, right: Tensor, prior: tuple[float, float]) -> Tenso
 
     def loss_and_gradient(curve: NDArray[np.float64]) -> tuple[float, NDArray[np.float64]]:
         odds = inputs @ curve
-        return weights @ (np.logaddexp(0, odds) - outcomes * odds), weights * (
-            expit(odds) - outcomes
-        ) @ inputs
+        loss = float(weights @ (np.logaddexp(0, odds) - outcomes * odds))
+        return loss, weights * (expit(odds) - outcomes) @ inputs
 
     found = minimize(loss_and_gradient, [1, 0], jac=True, bounds=[(LEAST_SLOPE, None), (None, None)])
     return torch.from_numpy(found.x).float()

@@ -73,7 +73,11 @@ def save_model(
     model: Model, purpose: Purpose, path: Path, loaded: LoadedRun, gate: Gate | None = None
 ) -> Path | None:
     """Write a model. Return the copy of another one that it has replaced."""
-    about = {"classes": model.classes, "encoder": _digest(loaded), "run": str(loaded.folder.path)}
+    about: dict[str, object] = {
+        "classes": model.classes,
+        "encoder": _digest(loaded),
+        "run": str(loaded.folder.path),
+    }
     about = CLASSIFIER.stamped({**about, "purpose": asdict(purpose)})
     if gate is not None:
         about["gate"] = {name: values.tolist() for name, values in gate._asdict().items()}

@@ -38,7 +38,7 @@ _OF_THE_IMAGES = ("data", "trim", "focus", "images")
 """Settings of a run that a loaded adapter finds again when it is fitted to other images."""
 
 
-class Adapter(TransformerMixin, BaseEstimator):  # type: ignore[misc]
+class Adapter(TransformerMixin, BaseEstimator):
     """Fit frozen networks to images without labels, and turn images into vectors.
 
         adapter = sg.Adapter(time="2m").fit(images)

@@ -323,7 +323,7 @@ class Record:
 
     def _polygons(self, tables: list[Said]) -> dict[int, str]:
         """Return the shape in which each labelled tile lies."""
-        polygons = {}
+        polygons: dict[int, str] = {}
         for number, said in enumerate([*(table.read() for table in self._layers.for_groups), *tables]):
             polygons |= {row: f"{number}/{line.polygon}" for row, line in said.lines.items() if line.polygon}
         return polygons
