@@ -82,7 +82,7 @@ def test_the_saved_run_is_that_of_the_command(adapter, saved, vectors, tmp_path)
     def names(run):
         return {file.relative_to(run) for file in run.rglob("*") if file.suffix != ".piece"}
 
-    sg.adapt(IMAGES[:40], tmp_path, **SMALL, quiet=True)
+    sg.adapt(IMAGES[:40], tmp_path, **SMALL, choose_by="rule", quiet=True)
     assert names(saved) == names(tmp_path)
     for name in ("config.yaml", "exported/model.safetensors"):
         assert (saved / name).read_bytes() == (tmp_path / name).read_bytes()
@@ -119,6 +119,18 @@ def test_a_pipeline_is_cross_validated():
     pipeline = make_pipeline(sg.Adapter(**SMALL, quiet=True), sg.Classifier())
     some = np.where(np.arange(len(LABELS)) % 3, LABELS, -1)
     assert cross_val_score(pipeline, IMAGES, some, cv=2, error_score="raise").min() > 0.9
+
+
+def test_the_labels_of_a_data_set_do_not_shape_the_vectors():
+    fitted = sg.Adapter(**SMALL, quiet=True).fit(list(zip(IMAGES, LABELS, strict=True)))
+    assert fitted.summary_["adapted"]["chosen_by"] == "rule"
+
+
+def test_a_finished_run_is_no_fit_to_other_images(saved, vectors):
+    again = sg.Adapter(**SMALL, out=saved, resume=True, quiet=True)
+    np.testing.assert_allclose(again.fit(IMAGES[:40]).transform(IMAGES), vectors, atol=1e-4)
+    with pytest.raises(UsageError, match="had other images"):
+        again.fit(IMAGES[8:])
 
 
 def test_supervised_uses_y():

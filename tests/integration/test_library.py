@@ -4,6 +4,7 @@ import copy
 import logging
 import os
 import random
+import shutil
 import signal
 from contextlib import chdir, contextmanager
 from functools import partial
@@ -177,6 +178,47 @@ def test_objects_are_refitted_and_classified(adapted, tmp_path):
     sg.refit(adapted, dict(enumerate("01" * 12)), tmp_path, PIXELS)
     assert sg.classify(tmp_path, data=PIXELS).table["class"].tolist() == list("01" * 24)
     assert set(sg.probe(tmp_path, PIXELS, labels=list("xy" * 24))["read"]["classes"]) == {"x", "y"}
+
+
+def test_classify_reads_labels_as_adapt_does(adapted, folder, tmp_path):
+    paths, names = sorted(folder.iterdir())[::-1], list("yx" * 24)
+    table = pytest.importorskip("pandas").DataFrame({"path": paths, "kind": names}).rename(index="s{}".format)
+    classify = partial(sg.classify, shutil.copytree(adapted, tmp_path / "run"), data=table)
+    for labels in ("kind", table["kind"], np.array(names, "S")):
+        assert classify(labels=labels).table["label"].tolist() == names
+    with pytest.raises(UsageError, match=r"a position or 01\.png"):
+        classify(labels={0: "y", 1: "x"})
+
+
+def test_a_finished_run_resumes_only_with_its_folder(of_folder, folder, tmp_path):
+    moved = shutil.copytree(folder, tmp_path / "moved")
+    assert sg.adapt(moved, of_folder, resume=True, quiet=True)["knn"] == 1
+    (other := tmp_path / "other").mkdir()
+    for i, pixels in enumerate(~PIXELS):
+        Image.fromarray(pixels).save(other / f"{i:02}.png")
+    with pytest.raises(UsageError, match="had other images"):
+        sg.adapt(other, of_folder, resume=True, quiet=True)
+
+
+def test_the_callers_number_types_change_no_result():
+    def probabilities():
+        return sg.Classifier().fit(VECTORS, np.where(np.arange(48) < 24, LABELS, -1)).predict_proba(VECTORS)
+
+    expected = probabilities()
+    torch.set_default_dtype(torch.float64)
+    try:
+        with torch.autocast("cpu"):
+            np.testing.assert_allclose(probabilities(), expected, atol=1e-6)
+            assert (torch.is_autocast_enabled("cpu"), torch.get_default_dtype()) == (True, torch.float64)
+    finally:
+        torch.set_default_dtype(torch.float32)
+
+
+def test_a_wide_backbone_may_flatten_with_view(tmp_path):
+    model = nn.Sequential(nn.Conv2d(3, 64, 4, 4), nn.Conv2d(64, 4, 1), nn.AdaptiveAvgPool2d(2))
+    model.register_forward_hook(lambda module, inputs, output: output.view(len(output), -1))
+    sg.pretrain(PIXELS, "directpred", tmp_path, model=model, **TRAIN)
+    assert vectors(tmp_path, PIXELS, model=model).shape == (48, 16)
 
 
 def test_a_run_keeps_labels_that_were_given_as_a_mapping(of_folder, folder):

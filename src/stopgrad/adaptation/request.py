@@ -10,6 +10,10 @@ from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.data.invariances import read_ignored
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.finding.data_names import folder_of, is_own
+from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
@@ -72,7 +76,18 @@ def settings_for(
     if before.fast or not before.published_size:
         now = now.but(focus=before.focus)
     check_resumed(folder, before.but(device=now.device, keep_features=now.keep_features), now)
+    if folder.summary.exists() and _are_other_images(folder, before.data, now.data):
+        raise UsageError(f"--resume: the run in {out} has ended, and had other images; choose another --out")
     return now
+
+
+def _are_other_images(folder: RunFolder, before: DataSettings, now: DataSettings) -> bool:
+    """Whether the images are not just in a new place. A run that has ended does not read them again."""
+    if before.name == now.name:
+        return False
+    if folder_of(now) is not None and (kept := Kept.read(folder.splits)) is not None:
+        return not is_own(before, kept, now)
+    return names_objects(now)
 
 
 def _still_valid(config: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from sklearn.utils.multiclass import check_classification_targets
 from sklearn.utils.validation import check_array, check_is_fitted, column_or_1d, validate_data
 from torch import Tensor
 
+from stopgrad._caller import state_kept
 from stopgrad.answers import choice, trust
 from stopgrad.answers.calibration import probabilities
 from stopgrad.answers.classifier import fit_classes
@@ -36,6 +37,7 @@ class _FewLabels:
     _model: Model
     """In double precision, so that a prediction does not depend on the other vectors of its batch."""
 
+    @state_kept()
     def suggest(
         self, X: ArrayLike, y: ArrayLike | None = None, *, count: int = 10, random: bool = False
     ) -> Ints:
@@ -128,6 +130,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
     def __init__(self, *, no_label: Hashable = -1) -> None:
         self.no_label = no_label
 
+    @state_kept()
     def fit(
         self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, random: ArrayLike | None = None
     ) -> Self:
@@ -195,6 +198,7 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
     def __init__(self, *, no_label: Hashable = None) -> None:
         self.no_label = no_label
 
+    @state_kept()
     def fit(self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None) -> Self:
         """Learn from vectors (N, D) and values (N,). With ``groups`` (N,), errors are those of new groups.
 

@@ -34,7 +34,7 @@ from stopgrad.runs._packed import PackedRun
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.processes import has_peers
 
-_OF_THE_IMAGES = ("data", "trim", "focus", "images")
+_OF_THE_IMAGES = ("data", "trim", "focus", "images", "choose_by")
 """Settings of a run that a loaded adapter finds again when it is fitted to other images."""
 
 
@@ -48,8 +48,8 @@ class Adapter(TransformerMixin, BaseEstimator):
     Images are a folder, or anything that `Images` takes. The arguments are those of `adapt`, and:
 
     Args:
-        supervised: whether ``y`` of `fit` chooses and improves the head. By default it is ignored, because a
-            classifier's own estimate of its accuracy is too high on vectors that its labels have shaped.
+        supervised: whether ``y`` of `fit` chooses and improves the head, as ``labels`` do. By default it is
+            ignored, because a classifier's accuracy seems too high on vectors that its labels have shaped.
         axes: the order of the axes of arrays, as for `Images`.
         column: the column that holds the images, as for `Images`.
         out: a folder for the run, in which a stopped `fit` can ``resume``. By default it is kept in memory.
@@ -89,7 +89,7 @@ class Adapter(TransformerMixin, BaseEstimator):
         self._network: tuple[str, LoadedRun] | None = None
 
     def fit(self, X: ImagesLike, y: Any = None, groups: Any = None) -> Self:
-        """Adapt to the images ``X``. As in `adapt`, class folders and a data set's own labels are used.
+        """Adapt to the images ``X``. Class folders and a data set's own labels serve only the report.
 
         Args:
             X: the images.
@@ -114,6 +114,7 @@ class Adapter(TransformerMixin, BaseEstimator):
                 "Adapter: needs out, a folder for the run, to resume or to use several processes"
             )
         labels = y if self.supervised and y is not None else self.labels
+        arguments.setdefault("choose_by", "rule" if labels is None else "auto")
         with self._opened(X, labels, groups) as data, TemporaryDirectory(prefix="stopgrad-") as scratch:
             out = Temporary(scratch) if self.out is None else self.out
             jobs.adapt({**reading, **data}, out, **arguments)

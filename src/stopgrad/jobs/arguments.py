@@ -16,7 +16,7 @@ from stopgrad.data.sources import (
     DataSettings,
 )
 from stopgrad.data.sources.finding.data_names import data_name
-from stopgrad.data.sources.objects import ImagesLike, as_data, is_object
+from stopgrad.data.sources.objects import ImagesLike, as_data, is_object, labels_in_order
 from stopgrad.errors import names_checked
 from stopgrad.networks._given import as_model
 from stopgrad.progress import display
@@ -50,11 +50,13 @@ def job(labels: bool = False) -> Callable[[Callable[P, R]], Callable[P, R]]:
                 if isinstance(given.get("model"), nn.Module):
                     given["model"] = names.enter_context(as_model(given["model"]))
                 table = given.get("labels") if labels else None
-                if is_object(given.get("data")) or not isinstance(table, str | Path | None):
+                if is_object(images := given.get("data")) or not isinstance(table, str | Path | None):
                     with display(not given.get("quiet")):
-                        given["data"] = names.enter_context(as_data(given.get("data"), labels=table))
+                        given["data"] = names.enter_context(as_data(images, labels=table))
                     if labels:
                         given["labels"] = None
+                    elif "labels" in given:
+                        given["labels"] = labels_in_order(given["labels"], images, given["data"])
                 return function(*call.args, **call.kwargs)
 
         return with_names

@@ -52,5 +52,7 @@ def _question(labels: Any) -> str:
 
 def _cell(value: Any) -> str:
     value = value.item() if hasattr(value, "item") else value
+    if isinstance(value, bytes):  # text in HDF5
+        value = value.decode("utf-8", "backslashreplace")
     is_missing = value is None or (not isinstance(value, str) and str(value) in ("nan", "<NA>", "NaT"))
     return "" if is_missing else as_text(str(value))

@@ -12,6 +12,7 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import Shares
 from stopgrad.method import Learner, SiameseLearner, Supervised
+from stopgrad.networks._given import MODULE
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.teacher import TeacherEncoder
@@ -101,6 +102,8 @@ def build_embedder(
 
 def uses_channels_last(learner: nn.Module, device: torch.device) -> bool:
     """Whether convolutions run faster with channels last: wide ones do, on CPUs and on tensor cores."""
+    if any(isinstance(m, Encoder) and m.settings.name.startswith(MODULE) for m in learner.modules()):
+        return False  # a user's code may call Tensor.view, which fails on such memory
     convolutions = [m for m in learner.modules() if isinstance(m, nn.Conv2d)]
     return device.type in ("cpu", "cuda") and any(m.in_channels >= 64 for m in convolutions)
 

@@ -126,18 +126,33 @@ def as_data(images: ImagesLike, **about: Any) -> Iterator[Any]:
         _named.reset(token)
 
 
+def labels_in_order(labels: Any, images: ImagesLike, data: Any) -> Any:
+    """Return a label for each of some objects, for which `as_data` yielded ``data``. Tables stay as given."""
+    images, name = (one["name"] if _is_settings(one) else one for one in (images, data))
+    images = images.images if isinstance(images, Images) else images
+    if labels is None or not is_object(images) or _is_table(labels, images):
+        return labels
+    if not isinstance(labels, str | Mapping) and not names_images(labels):
+        return labels  # an array, which is in order already
+    store = _named.get()[name.removeprefix(f"{PYTHON}:")].store
+    files = map(store.name, range(len(store)))
+    return by_position("labels", labels, images, len(store), files)
+
+
+def _is_table(labels: Any, images: Any) -> bool:
+    """Whether labels name their images, and are not in their order."""
+    if isinstance(labels, str | os.PathLike | Url):
+        return labels not in columns_of(images)
+    if hasattr(labels, "iloc") and labels.ndim == 1 and labels.index.equals(getattr(images, "index", 0)):
+        return False  # a column of the images' own table
+    return names_images(labels)
+
+
 def _table_of(given: Images) -> str | None:
     """Return ``data.labels``, unless the labels are in the order of the images."""
-    labels = given.labels
-    if isinstance(labels, str | os.PathLike | Url):
-        return None if labels in columns_of(given.images) else str(labels)
-    if (
-        hasattr(labels, "iloc")
-        and labels.ndim == 1
-        and labels.index.equals(getattr(given.images, "index", 0))
-    ):
-        return None  # a column of the images' own table
-    return str(as_table(labels)) if names_images(labels) else None
+    if not _is_table(labels := given.labels, given.images):
+        return None
+    return str(labels if isinstance(labels, str | os.PathLike | Url) else as_table(labels))
 
 
 def _open(given: Images) -> _Opened:
@@ -146,7 +161,7 @@ def _open(given: Images) -> _Opened:
     if not items.count:
         raise UsageError("images: there are none")
     labels, groups = (
-        [] if values is None else by_position(what, values, given.images, items.count)
+        [] if values is None else by_position(what, values, given.images, items.count, items.paths)
         for what, values in (("labels", given.labels), ("groups", given.groups))
     )
     if items.paths:

@@ -39,7 +39,7 @@ def label_of_item(value: Any, classes: Sequence[str]) -> Cell:
     return classes[label] if isinstance(label, int) and 0 <= label < len(classes) else label
 
 
-def by_position(what: str, given: Any, images: Any, count: int) -> list[Cell]:
+def by_position(what: str, given: Any, images: Any, count: int, files: Iterable[str]) -> list[Cell]:
     """Return a value for each image, from a sequence, a mapping of positions, or the name of a column."""
     if isinstance(given, str):
         if given not in columns_of(images):
@@ -47,6 +47,12 @@ def by_position(what: str, given: Any, images: Any, count: int) -> list[Cell]:
         classes = getattr(getattr(images, "features", {}).get(given), "names", ())
         return [label_of_item(cell_of(value), classes) for value in images[given]]
     if isinstance(given, Mapping):
+        for row, file in enumerate(map(Path, files)):
+            if file.stem.isdecimal() and (number := int(file.stem)) != row and number in given:
+                raise UsageError(
+                    f"{what}: the key {number} may mean a position or {file.name}; give a list, with one "
+                    "value or None for each image"
+                )
         if outside := [key for key in given if not isinstance(key, Integral) or not 0 <= int(key) < count]:
             raise UsageError(f"{what}: {outside[0]!r} is not the position of one of the {count:,} images")
         return [cell_of(given.get(row)) for row in range(count)]
