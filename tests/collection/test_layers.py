@@ -32,7 +32,7 @@ def in_a_new_folder(tmp_path, monkeypatch):
 def scene():
     """Return six tiles of 300 pixels, of which the second is empty and four are at an edge."""
     values = noise(3, 570, 800)
-    values[:, :300, 300:600] = 0
+    values[:, :300, 300:600] = 7
     return values
 
 
@@ -65,6 +65,15 @@ def test_gdal_reads_each_pixel_back(transform):
         assert letters(tiles(300, labels=name)) == "".join(CLASSES)
 
 
+@pytest.mark.parametrize("datum", ["", "+towgs84=-50,-60,-200"])
+def test_a_system_without_a_code_keeps_its_datum(datum):
+    geotiff("scenes/a.tif", scene(), crs=f"+proj=utm +zone=33 +ellps=intl {datum}")
+    with rasterio.open("scenes/a.tif") as given, rasterio.open(write("c.tif")) as file:
+        wanted, found = (warp.transform(one.crs, "EPSG:4326", [5e5], [4e6]) for one in (given, file))
+    corner = json.loads(write("c.geojson").read_bytes())["features"][0]["geometry"]["coordinates"][0][0]
+    np.testing.assert_allclose([np.ravel(found), corner], [np.ravel(wanted)] * 2, rtol=0, atol=1e-7)
+
+
 def test_measurements_become_floats():
     geotiff("scenes/a.tif", scene())
     with rasterio.open(write("v.tif", {"value": [0, -1.5, 2, 3, 4], "low": [None] * 5})) as file:
@@ -80,6 +89,7 @@ def test_slides_get_the_form_of_qupath_and_a_file_each():
     assert shapely.geometry.shape(last["geometry"]).equals(shapely.box(600, 300, 800, 570))
     assert last["properties"] == {
         "objectType": "tile",
+        "name": "predicted: q",
         "classification": {"name": "q", "color": [255, 127, 14]},
         "measurements": {"confidence": 0.001},
         "metadata": {"flag": "unfamiliar"},
@@ -87,7 +97,14 @@ def test_slides_get_the_form_of_qupath_and_a_file_each():
     tifffile.imwrite("scenes/b.svs", scene().transpose(1, 2, 0), **APERIO)
     folder = write("c.geojson", {name: column + column[::-1] for name, column in COLUMNS.items()})
     assert not Path("c.geojson").exists()
-    assert letters(tiles(300, labels=folder)) == "".join(CLASSES + CLASSES[::-1])
+    # back from QuPath: an annotation around two predicted tiles, and one corrected tile
+    objects = json.loads((folder / "b.svs.geojson").read_bytes())["features"]
+    assert objects[3]["properties"]["classification"]["name"] == CLASSES[1]
+    objects[3]["properties"]["classification"] = {"name": "c"}
+    drawn = {"objectType": "annotation", "classification": {"name": "d"}}
+    objects.append({"geometry": shapely.box(0, 0, 300, 570).__geo_interface__, "properties": drawn})
+    (folder / "b.svs.geojson").write_text(json.dumps(objects), encoding="utf-8")
+    assert letters(tiles(300, labels=folder)) == "-----d-dc-"
 
 
 def test_no_scene_and_no_edited_map_is_lost():

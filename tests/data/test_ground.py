@@ -118,6 +118,19 @@ def test_tiles_of_one_polygon_stay_in_one_split():
         assert len(set(values)) >= 3
 
 
+@pytest.mark.parametrize("labels", ["points.gpkg", "polygons.gpkg", "cover.tif"])
+def test_a_place_stays_in_one_split_on_all_dates(labels):
+    for date in range(6):
+        geotiff(f"scenes/{date}.tif", noise(3, 60, 60) + date)
+    points = [("pq"[x % 2], shapely.Point(10 * x + 5, 10 * y + 5)) for x, y in np.ndindex(6, 6)]
+    layer("points.gpkg", points)
+    layer("polygons.gpkg", [(name, point.buffer(4.9)) for name, point in points])
+    geotiff("cover.tif", np.uint8([[[1, 2] * 3] * 6]), NORTH_UP @ Affine.scale(10))
+    split = tiles(labels=labels).split.reshape(6, 36)
+    assert (split == split[0]).all()
+    assert len(set(split[0])) == 3
+
+
 def test_labels_that_fit_no_scene_get_one_line(monkeypatch):
     geotiff("scenes/a.tif", noise(3, 10, 30))
     with pytest.raises(UsageError, match="no point or polygon lies on a tile"):

@@ -17,6 +17,7 @@ from stopgrad.collection.map_folder import MapFolder
 from stopgrad.collection.tables import remove_result, replace_result
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.labels._class_rasters import CLASS_TAG
+from stopgrad.data.sources.labels._vector_files import PREDICTED
 from stopgrad.data.sources.storage import Place, resolved, whole_output
 from stopgrad.data.sources.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, with_gdal
 from stopgrad.data.sources.tiles.scan import paths_of
@@ -181,4 +182,5 @@ def _for_qupath(row: Mapping[str, Any], colours: Mapping[str, tuple[int, ...]]) 
         names = [part.strip() for part in row["class"].split(":") if part.strip()]
         named = {"name": names[0]} if len(names) == 1 else {"names": names}
         properties["classification"] = {**named, "color": colours[row["class"]]}
+        properties["name"] = PREDICTED.format(": ".join(names))
     return properties

@@ -82,7 +82,8 @@ class Folder:
         """Return the groups that are not just a tile's scene or block."""
         if not self.settings.tile:
             return groups
-        return {row: name for row, name in groups.items() if file_of(name) != file_of(self.images.name(row))}
+        scenes = {file_of(self.images.name(row)) for row in groups}  # a polygon may join those of several
+        return {row: name for row, name in groups.items() if file_of(name) not in scenes}
 
     def test_part(self) -> Mask:
         """Return the images that the folder itself puts into the test part."""

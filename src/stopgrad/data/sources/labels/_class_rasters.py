@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 import numpy as np
@@ -9,7 +10,15 @@ import numpy as np
 from stopgrad.data.sources.labels._positions import OF_SCENE, near_scene
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import Place, local_copy
-from stopgrad.data.sources.tiles._ground import DRIVERS, SOFTWARE, Ground, gdal_errors, outline, with_gdal
+from stopgrad.data.sources.tiles._ground import (
+    DRIVERS,
+    LONGITUDE_LATITUDE,
+    SOFTWARE,
+    Ground,
+    gdal_errors,
+    outline,
+    with_gdal,
+)
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError, require
 
@@ -46,6 +55,29 @@ def class_shares(file: Place, tiles: Tiles, scene_by_name: Callable[[], int]) ->
         except gdal_errors() as error:
             raise UsageError(f"cannot be read: {some([str(error)])}") from error
     return found
+
+
+def same_places(tiles: Tiles) -> dict[int, int]:
+    """Return for the tiles of places that several scenes show the first tile of that place."""
+    rows = {
+        scene: np.array(tiles.rows_of(scene), np.int64) for scene, one in tiles.grounds.items() if one.crs
+    }
+    if len(rows) < 2:
+        return {}
+    centres, first = np.full((len(tiles), 2), np.nan), dict[int, int]()
+    with with_gdal(), suppress(*gdal_errors()):
+        for scene, own in rows.items():
+            pixels = tiles.boxes(own).reshape(-1, 2, 2).mean(1)
+            centres[own] = tiles.grounds[scene].on_map(pixels, LONGITUDE_LATITUDE)
+        bounds = np.tile(centres, 2)
+        for scene in rows:
+            is_near = near_scene(bounds, tiles, scene, LONGITUDE_LATITUDE)
+            later = np.flatnonzero(is_near & (tiles.scene > scene))
+            below = tiles.rows_at(scene, tiles.grounds[scene].in_pixels(centres[later], LONGITUDE_LATITUDE))
+            for row, earlier in zip(later.tolist(), below.tolist(), strict=True):
+                if earlier >= 0 and row not in first:
+                    first[row] = first.setdefault(earlier, earlier)
+    return first
 
 
 def _placings(

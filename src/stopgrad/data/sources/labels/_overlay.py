@@ -22,12 +22,12 @@ class Cover:
     """What lies on a tile. Shapes are given by their numbers.
 
     Attributes:
-        points: the shapes that have a point in it.
+        points: each shape that has a point in it, and which of its parts that is.
         shares: the share of its area by class.
         polygons: by class, each shape that covers some of it, and which of its parts; the largest first.
     """
 
-    points: list[int] = field(default_factory=list)
+    points: list[tuple[int, int]] = field(default_factory=list)
     shares: dict[Hashable, float] = field(default_factory=dict)
     polygons: dict[Hashable, list[tuple[int, int]]] = field(default_factory=dict)
 
@@ -63,7 +63,7 @@ def covers_of(shapes: Sequence[Shape], classes: Sequence[Hashable], tiles: Tiles
                 rows = tiles.rows_at(scene, in_pixels(bounds[points, :2]))
                 for part, row in zip(points, rows.tolist(), strict=True):
                     if row >= 0:
-                        covers[row].points.append(parts[part][0])
+                        covers[row].points.append((parts[part][0], part))
             if areas := sorted(set(near) - set(points)):
                 moved = require("shapely", "geo").transform([parts[part][1] for part in areas], in_pixels)
                 polygons |= {(parts[part][0], part): one for part, one in zip(areas, moved, strict=True)}

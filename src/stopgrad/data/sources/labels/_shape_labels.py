@@ -1,5 +1,6 @@
 """Give tiles the labels of the points and polygons that lie on them."""
 
+from collections import Counter
 from collections.abc import Collection, Hashable, Mapping
 from statistics import fmean
 
@@ -15,7 +16,7 @@ from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 POLYGON = "polygon"
-"""The column of a `LabelTable` in which the tiles that one polygon has labelled have the same value."""
+"""The column of a `LabelTable` in which the tiles of one polygon or one place have the same value."""
 
 
 def label_by_shapes(table: LabelTable, tiles: Tiles, least: float) -> set[int]:
@@ -53,9 +54,12 @@ def label_by_shapes(table: LabelTable, tiles: Tiles, least: float) -> set[int]:
     unused = set() if table.measurements else set(classes) - {classes[at] for at in chosen.values()}
     if labelled:
         table.notes += cover_notes(len(chosen), left_out, unused, required=not has_other_labels)
-    if polygons := _by_polygon(
-        {row: covers[row].polygons.get(classes[at], []) for row, at in chosen.items()}
-    ):
+    shown = Counter(point for row in chosen for point in covers[row].points)  # as by scenes of several dates
+    parts = {
+        row: covers[row].polygons.get(classes[at], []) + [one for one in covers[row].points if shown[one] > 1]
+        for row, at in chosen.items()
+    }
+    if polygons := _by_polygon(parts):
         table.columns[POLYGON] = {row: tiles.name(first) for row, first in polygons.items()}
     return {row for row, found in seen.items() if row not in chosen and len(found) > 1}
 
@@ -87,7 +91,7 @@ def _transfer(
     numbers, classes, chosen = list(values), list(values.values()), {}
     covers = covers_of([table.shapes[number] for number in numbers], classes, tiles)
     for row, cover in covers.items():
-        voters = list(cover.points)
+        voters = [shape for shape, _ in cover.points]
         if (leading := leading_class(cover.shares, least)) is not None:
             voters.append(cover.polygons[leading][0][0])
         if voters and numbers[voters[0]] in table.measurements:
@@ -102,7 +106,7 @@ def _transfer(
 
 
 def _shapes_on(cover: Cover) -> list[int]:
-    return [*cover.points, *(shape for parts in cover.polygons.values() for shape, _ in parts)]
+    return [shape for parts in (cover.points, *cover.polygons.values()) for shape, _ in parts]
 
 
 def _described(shape: Shape, tiles: Tiles) -> str:

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from stopgrad.data.sources.labels._positions import PIXELS
 from stopgrad.data.sources.labels.spreadsheet import Row, clean, read_bytes, read_text
-from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.storage import Place, exists
 from stopgrad.data.sources.tiles._ground import LONGITUDE_LATITUDE
 from stopgrad.errors import UsageError, require
@@ -19,6 +19,8 @@ SUFFIXES = (".geojson", ".gpkg", ".shp")
 _STARTS = {".gpkg": b"SQLite format 3", ".shp": b"\0\0\x27\x0a"}
 _OF_SHAPEFILE = (".shx", ".dbf", ".prj", ".cpg")
 _OF_QUPATH = {"objectType", "object_type", "isLocked"}
+PREDICTED = "predicted: {}"
+"""The name of a tile that `stopgrad classify` wrote for QuPath, which exports it again with annotations."""
 
 
 class Layer(NamedTuple):
@@ -27,6 +29,7 @@ class Layer(NamedTuple):
     header: list[str]
     rows: list[Row]
     system: str | None
+    notes: tuple[str, ...] = ()
 
 
 def is_vector_file(file: Place) -> bool:
@@ -78,7 +81,7 @@ def _of_geojson(file: Place, scenes_are_mapped: bool) -> Layer:
         ]
         attributes = [one.get("properties") or {} for one in features]
         if any(_OF_QUPATH & one.keys() or isinstance(one.get("classification"), dict) for one in attributes):
-            return _layer(geometries, _of_qupath(attributes), PIXELS)
+            return _of_qupath(geometries, attributes)
         stated = content.get("crs") if isinstance(content, dict) else None
         system = _code_of(stated["properties"]["name"]) if stated else None
     except (ValueError, TypeError, LookupError, AttributeError, shapely.errors.ShapelyError) as error:
@@ -107,8 +110,8 @@ def _features(content: Any) -> Iterator[dict[str, Any]]:
         yield from _features((feature.get("properties") or {}).get("childObjects", []))
 
 
-def _of_qupath(attributes: list[dict[str, Any]]) -> dict[str, list[Any]]:
-    """Return the columns of QuPath's objects. It shows a class within another as "Tumor: Positive"."""
+def _of_qupath(geometries: Any, attributes: list[dict[str, Any]]) -> Layer:
+    """Return QuPath's objects. It shows a class within another as "Tumor: Positive"."""
 
     def name_of(given: Any) -> Any:
         if not isinstance(given, dict):
@@ -118,7 +121,12 @@ def _of_qupath(attributes: list[dict[str, Any]]) -> dict[str, list[Any]]:
 
     classes = [name_of(one.get("classification")) for one in attributes]
     names = [one.get("name") for one in attributes]
-    return {"class": classes, "name": names} if any(names) else {"class": classes}
+    predicted = [at for at, name in enumerate(names) if name == PREDICTED.format(classes[at])]
+    for at in predicted:
+        classes[at] = names[at] = None
+    columns = {"class": classes, "name": names} if any(names) else {"class": classes}
+    note = f"not used: {counted(len(predicted), 'tile')} whose class is still the predicted one"
+    return _layer(geometries, columns, PIXELS)._replace(notes=(note,) if predicted else ())
 
 
 def _layer(geometries: Any, columns: dict[str, Any], system: str | None) -> Layer:

@@ -156,7 +156,7 @@ class _Reader:
     def _add_layer(self, table: LabelTable, file: Place, tiles: Tiles) -> list[str]:
         """Add the features of a file of geometries."""
         are_mapped = any(ground.is_mapped for ground in tiles.grounds.values())
-        header, rows, stated = read_layer(file, self.settings.label_layer, are_mapped)
+        header, rows, stated, notes = read_layer(file, self.settings.label_layer, are_mapped)
         if not rows:
             raise _NoFeatures("has no features")
         system = self.settings.label_crs or stated or (None if are_mapped else PIXELS)
@@ -167,7 +167,7 @@ class _Reader:
         if system in (PIXELS, MICRONS) and columns.places["image"] == len(header):
             scene = tiles.files.paths[scene_of(file, self.names)]
             header, rows = [*header, "file"], [(number, [*cells, scene]) for number, cells in rows]
-        return _add(table, header, iter(rows), columns, self.names, self.settings)
+        return [*notes, *_add(table, header, iter(rows), columns, self.names, self.settings)]
 
     def _add_workbook(self, table: LabelTable, sheets: dict[str, list[Row]]) -> list[str]:
         """Add the first sheet that is about these images."""

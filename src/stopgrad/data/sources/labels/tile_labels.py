@@ -10,7 +10,7 @@ from stopgrad.data.sources.labels import _class_rasters
 from stopgrad.data.sources.labels._overlay import leading_class
 from stopgrad.data.sources.labels._positions import MICRONS, PIXELS
 from stopgrad.data.sources.labels._scene_files import NoSuchScene, label_files, scene_of
-from stopgrad.data.sources.labels._shape_labels import cover_notes, label_by_shapes
+from stopgrad.data.sources.labels._shape_labels import POLYGON, cover_notes, label_by_shapes
 from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, LabelTable, read_tables
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.usual_names import some
@@ -100,7 +100,10 @@ def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings
             "the value 0 is read as a class; if it means no label, declare it as the raster's no-data"
         )
     keys = _ids(tiles, (row for row in labels if not tiles.grounds[tiles.scene[row]].is_mapped))
-    return LabelTable({"label": labels}, notes=notes, title="class", keys=keys)
+    columns = {"label": labels}
+    if places := _class_rasters.same_places(tiles):
+        columns[POLYGON] = {row: tiles.name(first) for row, first in places.items() if row in labels}
+    return LabelTable(columns, notes=notes, title="class", keys=keys)
 
 
 def _edges(tiles: Tiles) -> Iterator[tuple[int, str]]:

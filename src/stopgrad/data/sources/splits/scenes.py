@@ -33,7 +33,7 @@ def with_scenes(found: Found, settings: DataSettings) -> Found:
     if settings.group == NONE or not len(free := np.flatnonzero(group < 0)):
         return replace(found, notes=tuple(notes))
     train = found.rows["train"]
-    labelled = train[found.label[train] >= 0]
+    labelled = _labelled(found, tiles, train)
     if not len(train) or _scenes_suffice(found, tiles, labelled if len(labelled) else train):
         distinct, numbers = np.unique(tiles.scene[free], return_inverse=True)
         names = [tiles.files.name(scene) for scene in distinct]
@@ -51,6 +51,14 @@ def with_scenes(found: Found, settings: DataSettings) -> Found:
     for row in sorted(found.polygons.keys() & set(free.tolist())):
         group[row] = of_polygon.setdefault(found.polygons[row], group[row])
     return replace(found, group=group, group_names=[*found.group_names, *names], notes=tuple(notes))
+
+
+def _labelled(found: Found, tiles: Tiles, rows: Ints) -> Ints:
+    """Return the tiles that have a label, except those that their polygon takes to another scene."""
+    counts, scene_of = found.label >= 0, dict[str, int]()
+    for row in np.intersect1d(rows, np.fromiter(found.polygons, np.int64)).tolist():
+        counts[row] = scene_of.setdefault(found.polygons[row], tiles.scene[row]) == tiles.scene[row]
+    return rows[counts[rows]]
 
 
 def _scenes_suffice(found: Found, tiles: Tiles, rows: Ints) -> bool:

@@ -217,9 +217,14 @@ def _with_map(ground: Ground, path: str, driver: str, orientation: object) -> Gr
         ground = replace(ground, transform=transform, is_mapped=True, is_slide=False)
         if not crs or not (crs.is_projected or crs.is_geographic):
             return ground
-        ground = replace(ground, crs=_name_of(crs.to_wkt()))
+        ground = replace(ground, crs=crs.to_wkt())
         with suppress(*gdal_errors()):  # the scene may show another planet
             ground = replace(ground, pixel_size=_size_on_earth(ground, height, width))
+            # the nearest code may have another datum, which would move the scene by 100 m
+            named, centre = replace(ground, crs=_name_of(crs.to_wkt())), np.array([[width, height]]) / 2
+            moved = named.in_pixels(ground.on_map(centre, LONGITUDE_LATITUDE), LONGITUDE_LATITUDE)
+            if np.abs(moved - centre).max() < 0.1:
+                return named
     return ground
 
 
