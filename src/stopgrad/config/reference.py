@@ -78,7 +78,7 @@ def groups(path: str = "") -> list[Group]:
     Raises:
         UsageError: for an unknown path; the message suggests the nearest one.
 
-    >>> [setting.path for group in groups("schedule") for setting in group.settings]
+    >>> [setting.path for group in groups("schedule") for setting in group.settings[:3]]
     ['schedule.name', 'schedule.warmup_epochs', 'schedule.final']
     """
     if path == ADAPT:

@@ -21,7 +21,11 @@ def is_in_memory(labels: LabelsLike) -> bool:
 
 
 def table_text(labels: Any, ids: Sequence[str]) -> str:
-    """Return labels as CSV; `UsageError` if an array has not one for each of the images ``ids``."""
+    """Return labels as CSV; `UsageError` if an array has not one for each of the images ``ids``.
+
+    >>> table_text([1, -1], "ab").split()
+    ['id,label', 'a,1', 'b,']
+    """
     if hasattr(labels, "columns"):
         columns = {str(name): list(labels[name]) for name in labels.columns}
         if _has_names(labels):
@@ -35,6 +39,8 @@ def table_text(labels: Any, ids: Sequence[str]) -> str:
                 f"labels: needs one label for each of the {len(ids):,} images, but has the shape "
                 f"{values.shape}; mark images without a label by None, or give a mapping from ids to labels"
             )
+        if set(map(_cell, values)) <= {"", *map(_cell, (1, 1.0, -1, -1.0))}:  # in a table, two classes
+            values = np.array([value if _cell(value).startswith("1") else None for value in values], object)
         columns = {"id": list(ids), _question(labels): values.tolist()}
     cells = ([_cell(value) for value in column] for column in columns.values())
     return csv_text([list(columns), *zip(*cells, strict=True)])
