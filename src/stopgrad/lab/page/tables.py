@@ -124,7 +124,8 @@ def _seeds(rows: Sequence[Row]) -> str:
     parts = [", ".join(map(str, sorted(of(rows)))) or NONE]
     for scale in scales(rows):
         seeds = of(row.elsewhere[scale] for row in rows if scale in row.elsewhere)
-        parts.append(f"on {scale} up to {len(seeds)}")
+        if seeds:
+            parts.append(f"on {scale} up to {len(seeds)}")
     return "; ".join(parts)
 
 
