@@ -63,6 +63,8 @@ class Session:
             # the supervised reference learns from the labelled images alone
             dataset = replace(dataset, train=dataset.probe, probe_rows=torch.arange(len(dataset.probe)))
         facts, dataset = DataFacts.of(dataset), dataset.with_labelled(settings.evaluation.labelled)
+        if fabric.device.type != "cpu":  # dropout draws from the generator of its device
+            torch.manual_seed(settings.seed)
         learner = build_learner(settings, facts, start)
         embedder = build_embedder(settings, facts, fabric, learner)
         if settings.encoder.first_layer in FIRST_LAYERS and start is None:
