@@ -384,7 +384,7 @@ def test_a_failure_of_the_machine_is_not_blamed_on_the_weights(error, encoder, t
         raise error
 
     export_encoder(encoder, tmp_path, "safetensors", INFO)
-    monkeypatch.setattr("stopgrad.exports.encoder.load_file", fail)
+    monkeypatch.setattr("stopgrad.exports.encoder.load_weights", fail)
     with pytest.raises(type(error)) as raised:
         read_encoder(tmp_path)
     assert raised.value is error

@@ -80,7 +80,8 @@ class Finder:
         place = self._place(name)
         if is_new(place):
             if not self.scope.writing or not isinstance(place, Path):
-                raise UsageError(f"--labels {name}: {'is empty' if exists(place) else 'no such file'}")
+                missing = "no such file" if isinstance(place, Path) else "no such object"
+                raise UsageError(f"--labels {name}: {'is empty' if exists(place) else missing}")
             if place.suffix.lower() != ".csv":
                 raise UsageError(f"--labels {name}: no such file; the name of a new one must end in .csv")
         table = self.table(place, strict=not is_new(place))
