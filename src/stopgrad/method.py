@@ -335,7 +335,9 @@ class SiameseLearner(Learner):
     ) -> Nodes:
         """Compute the method's loss; ``labels`` are not used."""
         h, z, p, t, taught = zip(*branches, strict=True)
-        p, t = self.predictor.join(z, p), self.target.join(t, indices)
+        if isinstance(self.predictor, Predictor):  # a user may have put any module in its place
+            p = self.predictor.join(z, p)
+        t = self.target.join(t, indices)
         loss = self.method.loss(z, p, t, self.predictor, self.inverse)
         if self.teacher is not None:
             loss = loss + self.teacher(h, taught, indices)
