@@ -61,8 +61,20 @@ def test_gdal_reads_each_pixel_back(transform):
     ]
     drawn = features.rasterize(moved, (570, 800), transform=transform, merge_alg=rasterio.enums.MergeAlg.add)
     np.testing.assert_array_equal(drawn, painted([1, 2, 3, 4, 5]))
-    for name in ("scenes/c.tif", "c.geojson"):
-        assert letters(tiles(300, labels=name)) == "".join(CLASSES)
+    with pytest.raises(UsageError, match="holds predictions"):
+        tiles(300, labels="scenes/c.tif")
+
+
+@pytest.mark.parametrize("suffix", ["geojson", "gpkg", "shp"])
+def test_only_given_and_corrected_classes_of_a_map_are_labels(suffix):
+    geotiff("scenes/a.tif", scene())
+    written = write("c.geojson", {**COLUMNS, "label": ["q", None, None, None, "q"]})
+    about, _, shapes, columns = pyogrio.raw.read(written)
+    columns[0][[2, 4]] = "c", "d"
+    pyogrio.raw.write(
+        f"e.{suffix}", shapes, columns, about["fields"], crs=about["crs"], geometry_type="Polygon"
+    )
+    assert letters(tiles(300, labels=f"e.{suffix}")) == "q-c-d"
 
 
 @pytest.mark.parametrize("datum", ["", "+towgs84=-50,-60,-200"])
@@ -103,6 +115,8 @@ def test_slides_get_the_form_of_qupath_and_a_file_each():
     objects[3]["properties"]["classification"] = {"name": "c"}
     drawn = {"objectType": "annotation", "classification": {"name": "d"}}
     objects.append({"geometry": shapely.box(0, 0, 300, 570).__geo_interface__, "properties": drawn})
+    cell = {"objectType": "cell", "classification": {"name": "Positive"}}
+    objects.append({"geometry": shapely.box(9, 9, 290, 290).__geo_interface__, "properties": cell})
     (folder / "b.svs.geojson").write_text(json.dumps(objects), encoding="utf-8")
     assert letters(tiles(300, labels=folder)) == "-----d-dc-"
 

@@ -17,7 +17,7 @@ from stopgrad.collection.map_folder import MapFolder
 from stopgrad.collection.tables import remove_result, replace_result
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.labels._class_rasters import CLASS_TAG
-from stopgrad.data.sources.labels._vector_files import PREDICTED
+from stopgrad.data.sources.labels._vector_files import AS_WRITTEN, PREDICTED
 from stopgrad.data.sources.storage import Place, resolved, whole_output
 from stopgrad.data.sources.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, with_gdal
 from stopgrad.data.sources.tiles.scan import paths_of
@@ -104,7 +104,7 @@ def _write_geotiff(scene: _Scene, colours: Mapping[str, tuple[int, ...]], path: 
     with with_gdal() as rasterio, rasterio.open(
         path.absolute(), "w", "GTiff", scene.width, scene.height, len(titles), scene.ground.crs,
         scene.ground.transform, values.dtype, nodata, tiled=True, blockxsize=_BLOCK, blockysize=_BLOCK,
-        compress="deflate", interleave="band", bigtiff="if_safer",
+        compress="deflate", zlevel=1, interleave="band", bigtiff="if_safer",
     ) as file:  # fmt: skip
         file.descriptions = titles
         file.update_tags(TIFFTAG_SOFTWARE=SOFTWARE)
@@ -163,6 +163,8 @@ def _features(scene: _Scene, colours: Mapping[str, tuple[int, ...]]) -> Iterator
             rings[..., 0] = np.unwrap(rings[..., 0], period=360)
     for ring, *cells in zip(rings, *scene.columns.values(), strict=True):
         row = dict(zip(scene.columns, cells, strict=True))
+        if is_mapped and colours:
+            row[AS_WRITTEN] = row["class"]
         yield {
             "type": "Feature",
             "geometry": {"type": "Polygon", "coordinates": [ring.tolist()]},

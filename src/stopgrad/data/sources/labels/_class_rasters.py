@@ -46,7 +46,11 @@ def class_shares(file: Place, tiles: Tiles, scene_by_name: Callable[[], int]) ->
     with with_gdal() as rasterio:
         try:
             with rasterio.open(local_copy(file).absolute(), driver=DRIVERS[file.suffix.lower()]) as raster:
-                if raster.count > 1 and raster.tags().get("TIFFTAG_SOFTWARE") != SOFTWARE:
+                if raster.tags().get("TIFFTAG_SOFTWARE") == SOFTWARE:
+                    raise UsageError(
+                        "holds predictions, not labels; to correct tiles, classify into a .geojson"
+                    )
+                if raster.count > 1:
                     raise UsageError(
                         f"has {raster.count} bands; a raster of classes has one, of whole numbers"
                     )

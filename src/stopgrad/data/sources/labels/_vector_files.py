@@ -21,6 +21,9 @@ _OF_SHAPEFILE = (".shx", ".dbf", ".prj", ".cpg")
 _OF_QUPATH = {"objectType", "object_type", "isLocked"}
 PREDICTED = "predicted: {}"
 """The name of a tile that `stopgrad classify` wrote for QuPath, which exports it again with annotations."""
+AS_WRITTEN = "predicted"
+"""The attribute that repeats the class of a tile on a map, so that a correction can be recognised."""
+_UNCHANGED = "not used: {} whose class is still the predicted one"
 
 
 class Layer(NamedTuple):
@@ -67,7 +70,7 @@ def _by_gdal(path: Path, name: str | None) -> Layer:
     except (RuntimeError, UnicodeError, shapely.errors.ShapelyError) as error:
         raise UsageError(f"cannot be read: {some([str(error)])}") from error
     system = None if "Undefined" in (about["crs"] or "") else about["crs"]
-    return _layer(geometries, dict(zip(about["fields"], columns, strict=True)), system)
+    return _of_gis(geometries, dict(zip(about["fields"], columns, strict=True)), system)
 
 
 def _of_geojson(file: Place, scenes_are_mapped: bool) -> Layer:
@@ -91,7 +94,7 @@ def _of_geojson(file: Place, scenes_are_mapped: bool) -> Layer:
     elif system is None and (abs(shapely.get_coordinates(geometries)) <= (180, 90)).all():
         system = LONGITUDE_LATITUDE
     names = dict.fromkeys(name for one in attributes for name in one)
-    return _layer(geometries, {name: [one.get(name) for one in attributes] for name in names}, system)
+    return _of_gis(geometries, {name: [one.get(name) for one in attributes] for name in names}, system)
 
 
 def _code_of(name: str) -> str:
@@ -110,6 +113,21 @@ def _features(content: Any) -> Iterator[dict[str, Any]]:
         yield from _features((feature.get("properties") or {}).get("childObjects", []))
 
 
+def _of_gis(geometries: Any, columns: dict[str, Any], system: str | None) -> Layer:
+    """Return features. In a map that `stopgrad classify` wrote, only given and corrected classes count."""
+    if not {"class", "confidence", AS_WRITTEN} <= columns.keys():
+        return _layer(geometries, columns, system)
+    given = columns.get("label", [None] * len(geometries))
+    labels = [
+        label if now == written else now
+        for label, now, written in zip(given, columns["class"], columns[AS_WRITTEN], strict=True)
+    ]
+    unchanged = sum(label in (None, "") for label in labels)
+    notes = (_UNCHANGED.format(counted(unchanged, "tile")),) if unchanged else ()
+    others = {name: column for name, column in columns.items() if name not in ("class", AS_WRITTEN)}
+    return _layer(geometries, others | {"label": labels}, system)._replace(notes=notes)
+
+
 def _of_qupath(geometries: Any, attributes: list[dict[str, Any]]) -> Layer:
     """Return QuPath's objects. It shows a class within another as "Tumor: Positive"."""
 
@@ -124,9 +142,15 @@ def _of_qupath(geometries: Any, attributes: list[dict[str, Any]]) -> Layer:
     predicted = [at for at, name in enumerate(names) if name == PREDICTED.format(classes[at])]
     for at in predicted:
         classes[at] = names[at] = None
+    notes = [_UNCHANGED.format(counted(len(predicted), "tile"))] if predicted else []
+    kinds = [one.get("objectType") or one.get("object_type") for one in attributes]
+    cells = [at for at, kind in enumerate(kinds) if kind in ("cell", "detection") and classes[at]]
+    if cells and any(name for name, kind in zip(classes, kinds, strict=True) if kind == "annotation"):
+        for at in cells:  # they would cut holes into the annotation around them
+            classes[at] = names[at] = None
+        notes.append(f"not used: {counted(len(cells), 'detection')}, since annotations have classes")
     columns = {"class": classes, "name": names} if any(names) else {"class": classes}
-    note = f"not used: {counted(len(predicted), 'tile')} whose class is still the predicted one"
-    return _layer(geometries, columns, PIXELS)._replace(notes=(note,) if predicted else ())
+    return _layer(geometries, columns, PIXELS)._replace(notes=tuple(notes))
 
 
 def _layer(geometries: Any, columns: dict[str, Any], system: str | None) -> Layer:
