@@ -140,8 +140,9 @@ def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sour
     assert torch.equal(vectors(out, stripes), vectors(alone, stripes))
 
 
-def test_a_block_that_dies_halfway_repeats_only_its_last_step(tmp_path, monkeypatch):
-    begun = []
+@pytest.mark.parametrize(("rank", "is_shared"), [(0, False), (1, True), (1, False)])
+def test_a_block_that_dies_halfway_repeats_only_its_last_step(rank, is_shared, tmp_path, monkeypatch):
+    begun, damaged = [], {}
 
     def dying_once(self, part, rows, *_):
         begun.append(int(rows[0]))
@@ -151,15 +152,20 @@ def test_a_block_that_dies_halfway_repeats_only_its_last_step(tmp_path, monkeypa
 
     monkeypatch.setattr(features, "UNSAVED", 0)
     monkeypatch.setattr(features.Features, "of", dying_once)
-    monkeypatch.setattr(features.Features, "save_damaged", lambda _: None)
-    cache = features.Cache(tmp_path, SimpleNamespace(world_size=1, is_global_zero=True))
+    monkeypatch.setattr(features.Features, "_replaced", lambda _: {"pool": [5]} if 4 in begun else {})
+    monkeypatch.setattr(features.Features, "_mark", lambda _, replaced: damaged.update(replaced))
+    cache = features.Cache(tmp_path, SimpleNamespace(global_rank=rank, is_global_zero=not rank), is_shared)
     settings = AdaptSettings(sources=[{"weights": "patches", "size": 32}])
     passes = SimpleNamespace(batch_at=lambda _: 2, threads=2)
     in_steps = features.Features([], None, None, settings, {}, passes, cache).in_steps
     with pytest.raises(MemoryError):
         in_steps("first", None, torch.arange(18), [0], "both", [0])
     assert in_steps("first", None, torch.arange(18), [0], "both", [0]).tolist() == list(range(0, 180, 10))
-    assert begun == [0, 4, 8, 8, 12]
+    if rank and not is_shared:
+        assert not list(tmp_path.iterdir())
+    else:
+        assert (begun, damaged) == ([0, 4, 8, 8, 12], {"pool": [5]})
+    assert in_steps("first", None, torch.tensor([3]), [0], "both", [0]).tolist() == [30]
     assert in_steps("second", None, torch.tensor([7]), [0], "both", [0]).tolist() == [70]
 
 

@@ -48,24 +48,32 @@ def is_mild(rows: Tensor, view: int) -> Tensor:
 
 @dataclass(frozen=True)
 class Cache:
-    """Intermediate results. Only the first process touches the files; all must call `read` together."""
+    """Intermediate results. The first process keeps them for all, and all must call `read` together.
+
+    ``is_shared`` says that this process sees the same ``folder`` as the first.
+    """
 
     folder: Path
     fabric: Fabric
+    is_shared: bool = False
 
     def read(self, name: str) -> Any:
         """Return what was written under a name, or None."""
         return on_first(self.fabric, partial(self.read_alone, name))
 
     def read_alone(self, name: str) -> Any:
-        """Do `read` in the first process, without the others."""
+        """Do `read` in this process, without the others."""
         file = self.folder / f"{name}.pt"
         return load_tensors(file, CACHE)[1]["value"] if file.is_file() else None
 
     def write(self, name: str, value: Any) -> None:
         """Save tensors and plain values, whole or not at all."""
         if self.fabric.is_global_zero:
-            save_tensors(self.folder / f"{name}.pt", CACHE, {"value": value})
+            self.write_alone(name, value)
+
+    def write_alone(self, name: str, value: Any) -> None:
+        """Do `write` in this process."""
+        save_tensors(self.folder / f"{name}.pt", CACHE, {"value": value})
 
     def once(self, name: str, compute: Callable[[], Any]) -> Any:
         """Return the saved value, or let the first process compute and save it."""
@@ -75,22 +83,23 @@ class Cache:
 
 
 class Unfinished:
-    """The results so far of a long step of the first process, which a kill would otherwise lose.
+    """The results so far of a long step of one process, which a kill would otherwise lose.
 
     ``work`` tells apart the steps that use one ``name`` in the cache.
     """
 
     def __init__(self, cache: Cache, name: str, work: object = None) -> None:
-        self._cache, self._name, self._work = cache, f"unfinished-{name}", work
-        saved = cache.read_alone(self._name)
+        self._cache, self._name, self._work = cache, f"unfinished-{name}-{cache.fabric.global_rank}", work
+        self._is_saved = cache.fabric.is_global_zero or cache.is_shared
+        saved = cache.read_alone(self._name) if self._is_saved else None
         self.results: list[Any] = saved["results"] if saved and saved["work"] == work else []
         self._saved_at = time.monotonic()
 
     def add(self, result: Any) -> None:
         """Append a result, and save all of them if that is due."""
         self.results.append(result)
-        if time.monotonic() - self._saved_at >= UNSAVED:
-            self._cache.write(self._name, {"work": self._work, "results": self.results})
+        if self._is_saved and time.monotonic() - self._saved_at >= UNSAVED:
+            self._cache.write_alone(self._name, {"work": self._work, "results": self.results})
             self._saved_at = time.monotonic()
 
 
@@ -176,23 +185,22 @@ class Features:
         self, name: str, part: Part, rows: Tensor, views: Sequence[int], strength: Strength,
         published_views: Sequence[int],
     ) -> Tensor:  # fmt: skip
-        """Do `of` for the block ``name``, which may take minutes. A single process saves parts of it."""
-        if self.cache.fabric.world_size > 1:
-            return self.of(part, rows, views, strength, published_views)
-        steps = Unfinished(self.cache, "features", name)
-        done = sum(map(len, steps.results))
+        """Do `of` for the block ``name``, which may take minutes. Each process saves parts of it."""
+        steps, done = Unfinished(self.cache, "features", [name, rows.tolist()]), 0
+        for made, replaced in steps.results:
+            done += len(made)
+            self._mark(replaced)
         progress.advance(done * len(views))
         # whole batches for all threads, so that the steps do not change how numbers are rounded
         count = unit = self.passes.batch_at(Framing.of(self.settings).side) * self.passes.threads
         while done < len(rows):
             began, end = time.monotonic(), done + count if done + count + unit <= len(rows) else len(rows)
             made = self.of(part, rows[done:end], views, strength, published_views)
-            self.save_damaged()
-            steps.add(made)
+            steps.add((made, self._replaced()))
             done = end
             if time.monotonic() - began < UNSAVED / 4:
                 count *= 4
-        return torch.cat(steps.results)
+        return torch.cat([made for made, _ in steps.results])
 
     def blocks(self, title: str, part: Part, wanted: Tensor, views: int = 0) -> Iterator[Tensor]:
         """Yield the features (N, 1 + views, D) of the rows ``wanted``, cached, by all processes together."""

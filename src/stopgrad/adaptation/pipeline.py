@@ -82,6 +82,8 @@ def run(
         finishing = cache.once("finishing", lambda: REST if resumed else planned.finishing)
         required = cache.once("required", lambda: (settings.images or 0) if resumed else planned.required)
         shortfall = cache.once("shortfall", lambda: [] if resumed else planned.shortfall)
+        # another node may lack the folder, or have an older one of that name
+        features = replace(features, cache=replace(cache, is_shared=cache.read_alone("began") == began))
         if seconds is not None:
             left = on_first(fabric, lambda: started + seconds - finishing - time.monotonic())
             features = replace(features, deadline=time.monotonic() + left, required=required)
@@ -92,7 +94,7 @@ def run(
             notes += _deadline_notes(settings, left_out)
             fitted.about.update(traits=traits._asdict(), notes=notes, views_left_out=left_out)
             first = inputs.found[0]
-            published = None if first.is_patches else first.published
+            published = None if first.is_patches or settings.brief else first.published
             summary = finish(features, fitted, published, folder, started, seconds, began)
         except KeyboardInterrupt:
             if not temporary:

@@ -128,7 +128,7 @@ class Plan:
     @property
     def comparison(self) -> float:
         """Time for the comparison with the first source as published."""
-        if self.sources[0].is_patches:
+        if self.sources[0].is_patches or self.given.brief:
             return 0.0
         count = min(self.images, SAMPLE) + held_out(self.images, self.val, self.test, self.labelled)[1]
         each = self.reading + self._pace(0, self.sources[0].published.size)
@@ -157,7 +157,7 @@ class Plan:
     @property
     def finishing(self) -> float:
         """Time after the last view: to evaluate the encoder, and to write the run."""
-        val, test, viewed = held_out(self.images, self.val, self.test, self.labelled)
+        val, test, viewed = held_out(self.images, self.val, self.test, self.labelled, self.given.brief)
         writing = self._kept * self.overhead.kept + REST + test * REPORT
         return (val + test + 2 * viewed) * self.each + self.comparison + self._cheap_head + writing
 
@@ -295,8 +295,10 @@ def risks(settings: AdaptSettings, first: Found) -> list[str]:
     return []
 
 
-def held_out(images: int, val: int, test: int, labelled: bool) -> tuple[int, int, int]:
+def held_out(images: int, val: int, test: int, labelled: bool, brief: bool = False) -> tuple[int, int, int]:
     """Return how many validation and test images are embedded, and of how many test images two views too."""
+    if brief and not labelled:
+        images = min(images, FEW)
     viewed = min(test, VIEWED, max(16, images // 16))
     if not labelled:
         return 0, min(test, SAMPLE // 2, max(FEWEST, images // 4)), viewed

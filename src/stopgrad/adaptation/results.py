@@ -2,6 +2,7 @@
 
 import math
 import time
+import zlib
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -39,7 +40,7 @@ from stopgrad.runs.processes import on_first
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import inherited, inherited_images, with_their_groups
 from stopgrad.runs.time_limit import comparison_time
-from stopgrad.stored.checkpoint import save_checkpoint
+from stopgrad.stored.checkpoint import save_checkpoint, weights_file
 from stopgrad.stored.formats import METRICS
 from stopgrad.stored.summary import Figures, Learned, Measures, Outcome, learned
 
@@ -84,10 +85,7 @@ def _write(
         result = _save(fitted, features.networks, settings, dataset, folder)
         _save_pictures(features, parts["test"], folder)
         if rule_options(settings).reuses_features and not dataset.train.is_stream:
-            batches = [(one.images, one.adapted) for one in (fitted.pool, *parts.values())]
-            keep_vectors(folder, batches, began, settings.device)
-            if (cheap := fit_cheap_head(result.encoder, fitted.pool.images, fitted.pool.adapted)) is not None:
-                cheap.save(folder)
+            _keep_for_later(features, result.encoder, fitted.pool, parts, folder, began)
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
         spread, views = _measure(features, result, h, labelled="probe" in parts)
@@ -121,12 +119,29 @@ def _write(
     )
 
 
+def _keep_for_later(
+    features: Features, encoder: Encoder, pool: Embedded, parts: dict[str, Embedded], folder: RunFolder,
+    began: float,
+) -> None:  # fmt: skip
+    """Store the vectors and the cheap head, unless a stopped run has done so for the very same weights."""
+    weights = zlib.crc32(weights_file(folder.checkpoint).read_bytes())
+    if features.cache.read_alone("kept-for") == weights:
+        return
+    features.cache.write("kept-for", None)
+    batches = [(one.images, one.adapted) for one in (pool, *parts.values())]
+    keep_vectors(folder, batches, began, features.settings.device)
+    if (cheap := fit_cheap_head(encoder, pool.images, pool.adapted)) is not None:
+        cheap.save(folder)
+    features.cache.write("kept-for", weights)
+
+
 def _embed_parts(features: Features, fitted: Fitted) -> dict[str, Embedded]:
     """Return the vectors of the part "test", and with labels also of "probe" and "val"."""
     dataset, parts = features.dataset, {}
     if dataset.test.labels is not None and fitted.labelled is not None:
         parts["probe"] = fitted.labelled
-    val, test, _ = held_out(features.settings.images or 0, len(dataset.val), len(dataset.test), bool(parts))
+    images, brief = features.settings.images or 0, features.settings.brief
+    val, test, _ = held_out(images, len(dataset.val), len(dataset.test), bool(parts), brief)
     in_val = drawn(features.pool, len(fitted.pool.images)) >= len(dataset.train)
     if val and in_val.any():
         parts["val"], val = fitted.pool.take(in_val.nonzero()[:, 0]), 0
@@ -145,7 +160,7 @@ def _measure(
     dataset, passes, images = features.dataset, features.passes, features.settings.images or 0
     judged = dataset.without_labels(dataset.test)
     if judged is dataset.test:
-        count = held_out(images, len(dataset.val), len(judged), labelled)[2]
+        count = held_out(images, len(dataset.val), len(judged), labelled, features.settings.brief)[2]
     else:
         count = held_out(images, 0, len(judged), labelled=True)[2]
         h = passes(result.on(passes.device), judged, drawn(judged, count), result.size, result.unchanged)[

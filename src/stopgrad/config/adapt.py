@@ -84,6 +84,8 @@ class AdaptSettings(StoredSettings):
     """Seed of all random numbers."""
     device: Device = "auto"
     """Device to compute on. auto uses a GPU if there is one."""
+    brief: bool = False
+    """Do not compare the encoder with the frozen network, and without labels measure it on few images."""
     keep_features: bool = False
     """Keep the folder of cached features after the run has ended."""
     drop_registers: bool = False
