@@ -57,7 +57,7 @@ SOURCES = [
     {"weights": "shrunk", "size": 8},
     {"weights": "patches", "size": 8},
 ]
-TWICE = {"sources": SOURCES[:2], "published_size": 16, "width": 8}  # the first network is in it twice
+TWICE = {"sources": SOURCES[:2], "published_size": 16, "width": 8}  # the frozen network is in it twice
 COMMITS = {
     "405c27a0": {**RUNS, "folder": {**RUNS["folder"], "recipe": "folder"}},
     # Checkpoint format 2, never released. At smaller sizes it decoded JPEGs below 8 kB in a way of its own.

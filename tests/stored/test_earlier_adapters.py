@@ -15,3 +15,11 @@ def test_a_loaded_run_gives_its_vectors(commit, written_by):
         np.testing.assert_allclose(now.vectors, then["vectors"], atol=2e-4 * np.abs(then["vectors"]).max())
     with pytest.raises(ValueError, match="a run of pretrain"):
         sg.Adapter.load("shrunk")
+
+
+@pytest.mark.parametrize("name", ["adapted", "shrunk"])
+def test_an_upgrade_discards_no_saved_vector(name, written_by):
+    """Keys hash the repr of some settings, so a new field of these needs ``repr=False``."""
+    written_by("07ae715b", name)
+    again = sg.embed(name, f"{name}-results/images.npz", "images", quiet=True)
+    assert again["reused"] == len(again.ids) > 0

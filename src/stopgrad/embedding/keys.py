@@ -25,8 +25,10 @@ from stopgrad.data.sources.decoding.formats.raster import Raster
 from stopgrad.data.sources.storage import absolute, open_file, stamp_of
 from stopgrad.networks._given import MODULE
 from stopgrad.runs.loading import Layer, LoadedRun
-from stopgrad.version import VERSION
 
+COMPUTATION = "0.3.0"
+"""The last release that changed the vector of an image, for the same weights and settings. Any other value
+discards all vectors that users have saved."""
 NO_CONTENT = 0
 """The content key of an image without a stamp: its key comes from its content already."""
 
@@ -45,8 +47,8 @@ def fingerprint(
     if loaded.learner is None:  # as release 0.3 named them, whose saved vectors stay valid
         modules = ["SolvedLearner", *modules, "Identity", "Identity"]
     network, options = (loaded.encoder.settings, modules), (layer, precision, fast)
-    described = (VERSION, decoding, embedder.size, embedder.resize, facts.mean, facts.std, network, options)
-    digest = hashlib.sha256(repr(described).encode())
+    preparing = (decoding, embedder.size, embedder.resize, facts.mean, facts.std)
+    digest = hashlib.sha256(repr((COMPUTATION, *preparing, network, options)).encode())
     if loaded.encoder.settings.name.startswith(MODULE):  # its code may have changed, so its output counts
         shape = (1, facts.channels, embedder.size, embedder.size)
         noise = torch.randn(shape, generator=torch.Generator().manual_seed(0))
