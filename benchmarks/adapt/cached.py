@@ -1,6 +1,6 @@
 """The features of a set, computed once, and the heads of `stopgrad adapt` on them.
 
-Shapes: N training images, M test images, D features of all layers, P width of the published vector.
+Shapes: N training images, M test images, D features of all layers, P width of the frozen vector.
 """
 
 from pathlib import Path
@@ -25,7 +25,7 @@ SIZE = 112
 
 
 class Images(NamedTuple):
-    """Features (N, V, D) of images and any view, the download's vectors (N, P), labels and groups."""
+    """Features (N, V, D) of images and any view, the frozen network's vectors (N, P), labels and groups."""
 
     features: Tensor
     download: Tensor
@@ -67,7 +67,7 @@ def cached(folder: Path, work: Path) -> Cached:
 
 
 def solved(sample: Sample, layers: Mixture = "mixed", source: int | None = None) -> Head:
-    """Return the solver's head, without the published vector."""
+    """Return the solver's head, without the frozen vector."""
     candidate = usual(layers, SETTINGS)._replace(source=source)
     reduced = sample.reduced(candidate)
     moments = Pairing(reduced, candidate.views).moments

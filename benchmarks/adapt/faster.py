@@ -1,4 +1,4 @@
-"""Ways to a faster encoder, timed beside the download. It needs the side `run-fast`."""
+"""Ways to a faster encoder, timed beside the frozen network. It needs the side `run-fast`."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -24,7 +24,7 @@ Network = Callable[[Tensor], Tensor]
 
 @torch.no_grad()
 def compared(folder: Path, fast: Path, student: Path) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield each way's speed as a multiple of the download's, and its accuracy if that is above 2."""
+    """Yield each way's speed as a multiple of the frozen network's, and its accuracy if that is above 2."""
     if not student.exists():
         taught = ("--method", "distil", "--model", "resnet-s", "--set", f"target.weights={fast}")
         command("pretrain", "--data", folder, *taught, "--time", "2m", "--out", student)

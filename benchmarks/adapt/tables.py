@@ -23,11 +23,11 @@ CHARTED, PRETRAINED = list(SETS)[:11], list(SETS)[:6]
 UNSEEN = ("imagenette", "omniglot", "nuclei", "brains", "symptoms")
 """The sets on which the constants of `share` and `joining` were not tuned."""
 HEADS = {
-    "download": "download", "adapt": "**`adapt`**", "solved": "without the published vector",
+    "download": "frozen network", "adapt": "**`adapt`**", "solved": "without the frozen vector",
     "layers": "joined layers, no head", "fast": "`--fast`", "patches": "offline",
 }  # fmt: skip
 LOSS = 2.0
-"""Points below the download from which a task counts as lost."""
+"""Points below the frozen network from which a task counts as lost."""
 RECIPES = {
     "pretrain": ("**the default**", []),
     "unsolved": ("without closed forms", ["--recipe=photographs"]),
@@ -57,7 +57,7 @@ def with_labels(heads: Results) -> str:
 
     rows = {SETS[name]: row(one) for name, one in heads.items()}
     rows["mean"] = np.mean(list(rows.values()), axis=0)
-    head = ("probe on the download", "on the joined layers", "on `adapt`", "kNN, `adapt` with labels")
+    head = ("probe on the frozen network", "on the joined layers", "on `adapt`", "kNN, `adapt` with labels")
     return table(head, ([name, *(f"{x:.1f}" for x in scores)] for name, scores in rows.items()))
 
 
@@ -69,7 +69,7 @@ def costs(results: Results) -> str:
             spent = run["seconds"], run["peak_gb"], run["embed_seconds"], f"{ours / frozen:.1f}"
             rows.append([SETS[name] + flag, cell(run), run["images"], *spent])
     return table(
-        ("accuracy", "images fitted", "seconds", "peak GB", "`embed`, seconds", "speed / download's"), rows
+        ("accuracy", "images fitted", "seconds", "peak GB", "`embed`, seconds", "relative speed"), rows
     )
 
 
@@ -109,7 +109,7 @@ def derived(tasks: Results) -> str:
         row("only the five sets not tuned on", [gain for name, _, gain in ruled if name in UNSEEN]),
         row("only one class at 90 %", [gain for _, kind, gain in ruled if "90" in kind]),
         row("share fitted on the other sets", left_out(tasks)),
-        row("without the published vector", [np.subtract(t["shares"][0], t["download"]) for *_, t in every]),
+        row("without the frozen vector", [np.subtract(t["shares"][0], t["download"]) for *_, t in every]),
     ]
     return table(("tasks", "mean gain", "worst", "more than 2 points behind"), rows)
 
@@ -155,7 +155,7 @@ def write(results: Results) -> None:
         "recipes": table(map(SETS.get, PRETRAINED), recipes),
         "costs": costs(results),
         "faster": table(
-            ("accuracy", "speed / download's"),
+            ("accuracy", "relative speed"),
             (
                 [title, cell(one), one["speed"]]
                 for own in results.get("faster", {}).values()

@@ -14,7 +14,7 @@ from stopgrad.evaluation.knn import knn_hits
 FEWEST, MOST = 40, 300
 """Numbers of images of a task."""
 SHARES = (0.0, 0.4, 0.7, 0.97)
-"""Shares of the published vector at which each task is scored, to judge other rules for free."""
+"""Shares of the frozen vector at which each task is scored, to judge other rules for free."""
 
 
 def derived(own: Cached, other: Cached, seed: int) -> Iterator[tuple[str, Cached]]:
@@ -37,7 +37,7 @@ def derived(own: Cached, other: Cached, seed: int) -> Iterator[tuple[str, Cached
 
 
 def judged(task: Cached) -> dict[str, Any]:
-    """Return the rule's statistics, and the scores of the download, the rule and other shares."""
+    """Return the rule's statistics, and the scores of the frozen network, the rule and other shares."""
     sample = task.sample()
     vectors, published = solved(sample)(sample.features[:, 0]), sample.features[:, :1, sample.frozen]
 

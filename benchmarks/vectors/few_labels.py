@@ -159,7 +159,7 @@ def accuracy_page(paths):
         accuracy[f"{path.stem} ({ours.budget})"] = np.mean(found, axis=0)
         swaps[path.stem] = np.mean([ours.swapped(seed) for seed in range(3)], axis=0)
         print(path.stem, flush=True)
-    ways = ["download, random", "download, in rounds", "ours, random", "ours, at once", "ours, in rounds"]
+    ways = ["frozen, random", "frozen, in rounds", "ours, random", "ours, at once", "ours, in rounds"]
     return (
         f"# Few labels\n\n{machine('scikit-learn', 'cleanlab')}\n\nAccuracy / balanced accuracy in %:\n\n"
         f"{table(['set (labels)', *ways], accuracy)}\n"

@@ -171,7 +171,7 @@ class Run:
         The baseline has random weights, or the pretrained weights that the run began with.
         """
         if self.adapted:
-            return "first network alone", self.summary.get("start") or {}
+            return "frozen network alone", self.summary.get("start") or {}
         names = {"untrained": "untrained encoder", "start": "the start"}
         for key, name in names.items():
             if isinstance(figures := self.summary.get(key), Mapping) and figures != self.teacher:

@@ -94,7 +94,7 @@ def test_pages_that_differ_in_their_heads(fit, differ, tmp_path):
 
 @pytest.mark.parametrize("shape", [(40, 40), (40, 70)])
 def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_path, monkeypatch):
-    if shape[0] == shape[1]:  # the encoder has computed the published vectors already
+    if shape[0] == shape[1]:  # the encoder has computed the frozen vectors already
         monkeypatch.delattr("stopgrad.adaptation.comparison._with_frozen")
     folder = written(tmp_path / "images", 32, shape, np.s_[:])
     summary = sg.adapt(folder, tmp_path / "run", quiet=True, **tiny)

@@ -1,4 +1,4 @@
-"""The published vector's place in the result, and the fast head, on features whose answer is known."""
+"""The frozen vector's place in the result, and the fast head, on features whose answer is known."""
 
 import pytest
 import torch
@@ -101,7 +101,7 @@ def test_labels_choose_the_share():
 
 @pytest.mark.parametrize(("start", "taken"), [(8, [True]), (0, [False, True]), (16, [False, False])])
 def test_the_fast_head_takes_the_cheapest_layers_that_predict_the_vectors(start, taken):
-    """The features are a network's last layer, an early one, and the published vector."""
+    """The features are a network's last layer, an early one, and the frozen vector."""
     source = Layout("convolutional", 1, {"out": 8, "2a1": 8})
     sample = Sample([source], torch.randn(400, 1, 24).repeat(1, 2, 1), torch.arange(400), 0)
     full = Head(sample.centre, torch.eye(24)[:, start : start + 8], torch.zeros(8))

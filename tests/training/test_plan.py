@@ -58,7 +58,7 @@ def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, tmp_pat
         return forward(self, images)
 
     monkeypatch.setattr(Encoder, "forward", counting)
-    # the comparison with the published network is planned in seconds, and takes the images that fit
+    # the comparison with the frozen network is planned in seconds, and takes the images that fit
     monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
     assert (planned.seconds > replace(planned, comparison=0).seconds) == started
     pretrain.run(settings, tmp_path / "run", show_progress=False)

@@ -29,7 +29,7 @@ OTHER_WEIGHTINGS = (
 )
 """Pairs of a ridge and a power."""
 OTHER_SHARES = (0.05, 0.35, 0.65, 0.97)
-"""Shares of the published vector."""
+"""Shares of the frozen vector."""
 
 
 def usual(layers: Mixture, settings: AdaptSettings) -> Candidate:
@@ -111,7 +111,7 @@ def choose(
 def choose_share(
     start: float, join: Callable[[float], Head], both: Tensor, labels: Tensor, groups: Tensor | None
 ) -> float:
-    """Improve on a share of the published vector. ``join`` gives its head for the labelled rows ``both``."""
+    """Improve on a share of the frozen vector. ``join`` gives its head for the labelled rows ``both``."""
     hits = {share: cross_validated(join(share)(both), labels, groups) for share in (start, *OTHER_SHARES)}
     best = max(hits, key=lambda share: float(hits[share].mean()))
     return best if wins(hits[best], hits[start], groups) else start

@@ -1,4 +1,4 @@
-"""Compare an adapted encoder with the published network: by accuracy, and by the same queries' neighbours."""
+"""Compare an adapted encoder with the frozen network: by accuracy, and by the same queries' neighbours."""
 
 import math
 import time
@@ -61,7 +61,7 @@ def pictures(features: Features, part: Part, size: int) -> Tensor:
 
 
 def _ran_as_published(features: Features, frozen: Prepared) -> bool:
-    """Whether the published network inside the encoder got the very pixels of its own preprocessing."""
+    """Whether the frozen network inside the encoder got the very pixels of its own preprocessing."""
     settings, dataset, theirs = features.settings, features.dataset, frozen.encoder.settings.resize
     square = dataset.partition is not None and dataset.partition.square
     if dataset.train.images is not None:
@@ -84,7 +84,7 @@ def _with_frozen(
     network, step = frozen.on(passes.device), max(measuring.FEWEST, passes.batch * passes.threads)
     counts = [min(len(part.images), measuring.MOST) for part in parts]
     rounds, quickest = Unfinished(features.cache, "frozen", step), math.inf
-    with phase("Running the frozen network as published", sum(counts)):
+    with phase("Running the frozen network", sum(counts)):
         for start in range(len(rounds.results) * step, max(counts), step):
             made = [torch.empty(0, frozen.encoder.width) for _ in parts]
             for number, (part, count) in enumerate(zip(parts, counts, strict=True)):

@@ -21,7 +21,7 @@ Choice = set[tuple[int, str]]
 
 
 def needed(share: float) -> float:
-    """Return the share of the variance that must be predicted, for a share of the published vector.
+    """Return the share of the variance that must be predicted, for a share of the frozen vector.
 
     40 % is enough where the rest is mostly noise. What a network knows about familiar things is no noise.
     """
@@ -46,7 +46,7 @@ def cheapest(sample: Sample, full: Head, share: float) -> tuple[Head, list[dict[
 
 
 def _ladder(sample: Sample) -> Iterator[tuple[str, Choice]]:
-    """Yield choices of layers, the cheapest first. None needs the pass at the published size."""
+    """Yield choices of layers, the cheapest first. None needs the pass at the full size."""
     every = {(number, layer) for number, layer, _, deviation in sample.layers if deviation}
     families = [source.family for source in sample.sources]
     depths = {"patches": 4, "convolutional": 3, "transformer": 0 if "convolutional" in families else 2}

@@ -22,7 +22,7 @@ from stopgrad.progress import phase
 
 
 class Embedded(NamedTuple):
-    """N images with their vectors: of the encoder, (N, K), and of its first network alone, (N, P)."""
+    """N images with their vectors: of the encoder, (N, K), and of the frozen network alone, (N, P)."""
 
     images: Part
     adapted: Tensor
@@ -38,7 +38,7 @@ class Fitted(NamedTuple):
 
     Attributes:
         head: maps features to vectors.
-        unchanged: the columns of the features that are the first network's own vector.
+        unchanged: the columns of the features that are the frozen network's own vector.
         about: what the summary says about the choices.
         pool: the first `drawn` images of the pool.
         labelled: labelled training images, if there are any.

@@ -1,6 +1,6 @@
 """Which part of an image each network sees, and the borders of a folder that decide it.
 
-The encoder trims an image and makes it square. The published network sees this square, less the margin of its
+The encoder trims an image and makes it square. The frozen network sees this square, less the margin of its
 own preprocessing. The other sources see the *window*: all of the square, or the place where content gathers.
 """
 
@@ -112,7 +112,7 @@ def describe_framing(settings: AdaptSettings) -> Iterator[str]:
         yield f"an empty border is trimmed: {_in_words(settings.trim)} (to keep it, add --set trim=none)"
     if settings.focus and any(settings.focus):
         yield (
-            f"only the published network sees the nearly empty outskirts: {_in_words(settings.focus)} "
+            f"only the frozen network sees the nearly empty outskirts: {_in_words(settings.focus)} "
             "(to show them to all, add --set focus=none)"
         )
     yield {

@@ -93,7 +93,7 @@ class Layout(NamedTuple):
 class Sample:
     """The features (N, 1 + V, D) of the training images ``rows`` and of their views.
 
-    Columns after those of the ``sources`` are the published vector. The last two fields are `rule.Traits`.
+    Columns after those of the ``sources`` are the frozen vector. The last two fields are `rule.Traits`.
     """
 
     sources: Sequence[Layout]
@@ -123,12 +123,12 @@ class Sample:
 
     @property
     def published_width(self) -> int:
-        """The width of the published vector if it has a pass of its own, else 0."""
+        """The width of the frozen vector if it has a pass of its own, else 0."""
         return len(self.centre) - int(self.layers[-1][2].stop)
 
     @property
     def frozen(self) -> slice:
-        """The columns of the frozen network's vector, at its published size if there is such a pass."""
+        """The columns of the frozen network's vector, at its full size if there is such a pass."""
         return slice(-self.published_width, None) if self.published_width else self.layers[0][2]
 
     def unchanged(self) -> Head:

@@ -143,7 +143,7 @@ class Inputs:
         return features, traits
 
     def _published(self, settings: AdaptSettings) -> Source | None:
-        """Load the first network for its own vector.
+        """Load the frozen network for its own vector.
 
         It leaves out the margin that its own preprocessing does, which the other sources see. With a trim or
         a focus it gets the whole square.
@@ -170,7 +170,7 @@ class Inputs:
         return self.passes.pace(Joined([source]), self.dataset.train, shrunk, *versions, side=side)
 
     def _at_half(self, number: int) -> Source:
-        """Load a source to measure its speed. One that takes only its published size keeps it from now on."""
+        """Load a source to measure its speed. One that takes only its full size keeps it from now on."""
         one = self.found[number]
         source = self._source(number, one.size_at(HALF), or_published=one.settings.size is None)
         if source.name.size != one.size_at(HALF):

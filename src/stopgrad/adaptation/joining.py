@@ -13,8 +13,8 @@ and dev the root of a total variance. For a share a, the encoder's vector is
    has named what to ignore.
 3. The offset o = [0, d min(1, |m| / dev(f)) m W / |m W|] puts the mean back. With d = a = 1 and
    |m| <= dev(f), the sum is (f + m) / dev(f), which has the frozen network's cosines.
-4. A holds the K leading eigenvectors of X' X + (FEW / 2) (dev(f)^2 / P) [0, W]' [0, W] + o' o / 4, where X
-   is the bracket of all N images. The second term is the scatter of FEW / 2 unseen images that vary evenly in
+4. A holds the K leading eigenvectors of X' X + UNSEEN (dev(f)^2 / P) [0, W]' [0, W] + o' o / 4, where X
+   is the bracket of all N images. The second term is the scatter of UNSEEN further images that vary evenly in
    all P directions, so directions that the sample lacks survive. The third counts o as a quarter of an image.
 
 The form of d and the weights in step 4 are heuristics. These weights change distances only if K < M + P.
@@ -28,15 +28,17 @@ from stopgrad.adaptation.head import Head, neighbours_in
 from stopgrad.parts.predictors.fixed_point import PairMoments
 
 RIDGE, POWER = 0.3, 3.0
-"""The solver's weighting for the published vectors. It changes them only mildly."""
+"""The solver's weighting for the frozen vectors. It changes them only mildly."""
 ORDERED = 16
 """Number of leading features of the result that are principal components."""
 PRIOR = 500
-"""All directions of the published vectors are kept, as if so many more images varied evenly in them."""
+"""All directions of the frozen vectors are kept, as if so many more images varied evenly in them."""
 NAMED = 10
 """How many times an image counts against that prior if its views change what the user has named."""
 FEW = 100
-"""Number of images with which half of the published vector stays as it is."""
+"""Number of images with which half of the frozen vector stays as it is."""
+UNSEEN, OFFSET_COUNT = 50, 0.25
+"""As how many images the unseen ones and the offset count in step 4. The offset's axis should not lead."""
 
 
 def joined(solved: Tensor, published: Tensor, share: float, width: int, small: Tensor | None = None) -> Head:
@@ -45,7 +47,7 @@ def joined(solved: Tensor, published: Tensor, share: float, width: int, small: T
     Args:
         solved: (N, M), of the sample.
         published: (N, 1 + V, P), of the same images and of any views that the user has named.
-        share: of the variance that the published vectors get, from 0 to 1.
+        share: of the variance that the frozen vectors get, from 0 to 1.
         width: largest K.
         small: (N, 2, P), the same network's vectors of the images and of a view, at a cheaper size.
     """
@@ -63,12 +65,10 @@ def joined(solved: Tensor, published: Tensor, share: float, width: int, small: T
     refining = _refining(published, neighbours_in(plain, plain, torch.arange(len(plain))), small)
     doubt = 0.0 if published.shape[1] > 1 else 1 / (1 + (len(frozen) / FEW) ** 2)
     weight = weighted(_faded(refining, frozen, doubt), share)
-    # The mean of a few images may lie inside their largest class, whose cosines centring would make random.
-    length = doubt * min(1.0, float(frozen.mean(0).norm()) / deviation(frozen))
-    offset = length * normalize(frozen.mean(0, keepdim=True) @ weight[modes:])
-    unseen = weight[modes:] * deviation(frozen) * (FEW / 2 / frozen.shape[1]) ** 0.5
-    # the offset counts little, so that its axis is kept but does not lead
-    axes = _evened(_principal_axes(torch.cat([(both - centre) @ weight, unseen, offset / 2]), width))
+    offset = _offset(frozen, weight[modes:], doubt)
+    unseen = weight[modes:] * deviation(frozen) * (UNSEEN / frozen.shape[1]) ** 0.5
+    rows = torch.cat([(both - centre) @ weight, unseen, offset * OFFSET_COUNT**0.5])
+    axes = _evened(_principal_axes(rows, width))
     return Head(centre, weight @ axes, offset[0] @ axes)
 
 
@@ -78,12 +78,12 @@ def deviation(vectors: Tensor) -> float:
 
 
 def _refining(published: Tensor, neighbours: Tensor, small: Tensor | None) -> Tensor:
-    """Solve for what the published vector of an image shares with those of its neighbours and any views."""
+    """Solve for what the frozen vector of an image shares with those of its neighbours and any views."""
     frozen, width = published[:, 0], published.shape[2]
     named, moments = published[:, 1:].unbind(1), PairMoments(width)
     count, change = NAMED / len(named) if named else 1.0, torch.zeros_like(frozen)
     if not named and small is not None and deviation(small[:, 0]):
-        # a view moves the vector much the same at both sizes, so it needs no pass at the published one
+        # a view moves the vector much the same at both sizes, so it needs no pass at the full one
         change = (small[:, 1] - small[:, 0]) * deviation(frozen) / deviation(small[:, 0])
         change -= change.mean(0)
     for view in named or (frozen,):
@@ -101,6 +101,15 @@ def _faded(refining: Tensor, frozen: Tensor, doubt: float) -> Tensor:
     unchanged = torch.eye(len(refining)) * doubt**0.5 / deviation(frozen)
     triangle: Tensor = torch.linalg.qr(torch.cat([refined, unchanged], dim=1).T.double()).R.float()
     return triangle.T * torch.where(triangle.diagonal() < 0, -1, 1)
+
+
+def _offset(frozen: Tensor, weight: Tensor, doubt: float) -> Tensor:
+    """Return the row that puts the mean of the frozen vectors back, after their map ``weight``.
+
+    The mean of a few images may lie inside their largest class, whose cosines centring would make random.
+    """
+    length = doubt * min(1.0, float(frozen.mean(0).norm()) / deviation(frozen))
+    return length * normalize(frozen.mean(0, keepdim=True) @ weight)
 
 
 def _evened(axes: Tensor) -> Tensor:

@@ -1,6 +1,6 @@
 """The choices without labels: a few statistics of the images decide on layers, weighting and views.
 
-`benchmarks/adapt` judges this rule on many tasks, against the published network.
+`benchmarks/adapt` judges this rule on many tasks, against the frozen network.
 
 Shapes: N images, C channels, S side, D features.
 """

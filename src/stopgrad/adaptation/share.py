@@ -1,6 +1,6 @@
-"""How much of the result the published vector makes up, when no labels can decide it.
+"""How much of the result the frozen vector makes up, when no labels can decide it.
 
-Shapes: N images, D width of the first network's own vector.
+Shapes: N images, D width of the frozen network's own vector.
 """
 
 import math
@@ -23,12 +23,12 @@ NEAR = 0.02
 
 
 class Evidence(NamedTuple):
-    """What speaks for the published vector.
+    """What speaks for the frozen vector.
 
     Attributes:
         familiarity, confusion: see the functions of these names. Either can show that images are known.
         detail: the side of the images, over the side at which the solver's first source sees them. Above 1,
-            the published vector has details that the solved one lacks.
+            the frozen vector has details that the solved one lacks.
         images: their number.
     """
 
@@ -38,7 +38,7 @@ class Evidence(NamedTuple):
     images: int
 
     def share(self, wanted: float = 1.0, shares: tuple[float, float, float] = SHARES) -> float:
-        """Return the published vector's share of the variance.
+        """Return the frozen vector's share of the variance.
 
         ``wanted`` is its `recognition` of views that change what the user has told to ignore.
         """

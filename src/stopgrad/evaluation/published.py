@@ -135,7 +135,7 @@ def compare_with_published(
     seconds: float, known: Sequence[Tensor] | None = None, frozen: Prepared | None = None,
     known_frozen: Sequence[Tensor] | None = None,
 ) -> dict[str, Any]:  # fmt: skip
-    """Measure an encoder and a published network on the same images, as many as fit into ``seconds``.
+    """Measure an encoder and the frozen network on the same images, as many as fit into ``seconds``.
 
     Args:
         result, published: what is compared.
@@ -144,7 +144,7 @@ def compare_with_published(
         seconds: time for everything. `FEWEST` images are compared however short it is.
         known: the encoder's vectors of `drawn` images, if they are computed already. With labels those of the
             labelled and the test part, without labels those of `Prepared.two_views`.
-        frozen, known_frozen: the published network if it is loaded, and its vectors of the same images.
+        frozen, known_frozen: the frozen network if it is loaded, and its vectors of the same images.
 
     Returns:
         The entry ``published`` of a summary. Its ``measure`` is "knn", or "quality" without labels.
@@ -176,9 +176,7 @@ def compare_with_published(
         vote = len(dataset.classes or ()), min(settings.knn_k, searched), settings.knn_temperature
         return knn_hits(second, truth[test], first, labels[bank], *vote)
 
-    with phase(
-        "Running the frozen network as published", sum(counts) * (1 if known else 2), kept=frozen is None
-    ):
+    with phase("Running the frozen network", sum(counts) * (1 if known else 2), kept=frozen is None):
         ours, theirs = (by_image(*vectors(one)) for one in both)
     groups = groups_of(dataset.test, test)
     lead = gain(theirs, ours, groups) if searched else interval_of_mean(ours - theirs, groups)

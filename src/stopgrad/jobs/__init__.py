@@ -78,7 +78,7 @@ def adapt(
     quiet: bool = False,
     **settings: Any,
 ) -> dict[str, Any]:
-    """Fit frozen networks to images by solving for a linear head; evaluate, export, and write the report.
+    """Fit pretrained networks to images by solving for a linear head; evaluate, export, and report.
 
     Labels are not needed. If there are any, those of the training images choose and improve the head.
 

@@ -39,7 +39,7 @@ _OF_THE_IMAGES = ("data", "trim", "focus", "images", "choose_by")
 
 
 class Adapter(TransformerMixin, BaseEstimator):
-    """Fit frozen networks to images without labels, and turn images into vectors.
+    """Fit pretrained networks to images without labels, and turn images into vectors.
 
         adapter = sg.Adapter(time="2m").fit(images)
         vectors = adapter.transform(images)

@@ -44,14 +44,14 @@ MEANING = {
 """What each verdict means, for the user."""
 OUTCOMES: dict[str, tuple[Tone, str]] = {
     "better": ("good", "The encoder is better than the frozen network on your images."),
-    "worse": ("open", "The frozen network as published is better than this encoder."),
+    "worse": ("open", "The frozen network is better than this encoder."),
     "open": ("open", "The encoder is not clearly better or worse than the frozen network."),
 }
-"""The tone and the headline for each outcome of the comparison with the published network."""
+"""The tone and the headline for each outcome of the comparison with the frozen network."""
 OTHERS = ("isoloss", "patches")
 """Methods that a report may suggest to try next."""
 REPLACEABLE = 0.7
-"""Share of the published vector from which cheaper layers can hardly predict an adapted encoder."""
+"""Share of the frozen vector from which cheaper layers can hardly predict an adapted encoder."""
 LATE = 0.75
 """Fraction of a run after which an increase in accuracy counts as late."""
 
@@ -225,7 +225,7 @@ def _adapted(run: Run) -> Iterator[str]:
     elif "fast" in about and "refit" not in about:
         yield "No cheaper layers predict the vectors well, so --fast has kept the full encoder."
     if about.get("chosen") and about.get("published_share") and not taken:
-        yield f"The first network's own vector makes up {100 * about['published_share']:.0f} % of the result."
+        yield f"The frozen network's vector makes up {100 * about['published_share']:.0f} % of the result."
     if about.get("ignored") and "ignore" not in run.settings and about["chosen_by"] == "rule":
         guessed = " and ".join(about["ignored"])
         yield f"It was guessed that {guessed} can be ignored; if that is wrong, add --ignore none."

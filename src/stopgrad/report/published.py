@@ -1,4 +1,4 @@
-"""The comparison of a run with the frozen network as published, in words and rows. No HTML."""
+"""The comparison of a run with the frozen network, in words and rows. No HTML."""
 
 from typing import Literal, NamedTuple
 
@@ -35,8 +35,8 @@ def comparison(run: Run) -> Comparison | None:
     gain, low, high = (scale * value for value in (found["gain"], *found["interval"]))
     searched = f" and {found['train_images']:,} training" if labelled else ""
     says = (
-        f"Against {found['weights']}, frozen and with its own preprocessing: {gain:+.1f} {step} "
-        f"(95 % interval {low:+.1f} to {high:+.1f}), "
+        f"Against the frozen network ({found['weights']}, with its own preprocessing): "
+        f"{gain:+.1f} {step} (95 % interval {low:+.1f} to {high:+.1f}), "
         f"on a sample of {found['test_images']:,} test{searched} images, the same for both."
     )
     if labelled and found["train_images"] < found.get("train_images_of", 0):
@@ -46,7 +46,7 @@ def comparison(run: Run) -> Comparison | None:
         says += f" The balanced accuracy is {ours:.1f} %, and {theirs:.1f} % for the frozen network."
     rows: list[tuple[str, ...]] = [
         (name, f"{scale * one['score']:.1f} {unit}", str(one["size"]), f"{one['images_per_second']:,.1f}")
-        for name, one in (("this encoder", found["result"]), ("frozen, as published", found["frozen"]))
+        for name, one in (("this encoder", found["result"]), ("frozen network", found["frozen"]))
     ]
     outcome: Outcome = "better" if low > 0 else "worse" if high < 0 else "open"
     head = ("network", "kNN accuracy" if labelled else "quality", "pixels", "images / s")
@@ -57,7 +57,7 @@ def _of_speeds(found: JsonObject) -> Comparison:
     """Leave out the quality, which does not tell whether an adapted encoder is the better one."""
     rows: list[tuple[str, ...]] = [
         (name, "no labels", str(one["size"]), f"{one['images_per_second']:,.1f}")
-        for name, one in (("this encoder", found["result"]), ("frozen, as published", found["frozen"]))
+        for name, one in (("this encoder", found["result"]), ("frozen network", found["frozen"]))
     ]
-    says = f"Against {found['weights']}, frozen and with its own preprocessing:"
+    says = f"Against the frozen network ({found['weights']}, with its own preprocessing):"
     return Comparison(None, says, ("network", "accuracy", "pixels", "images / s"), rows)

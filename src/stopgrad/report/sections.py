@@ -60,7 +60,7 @@ def header(run: Run) -> str:
 
 
 def published(run: Run) -> str:
-    """Return the comparison with the frozen network as published, if the run has one."""
+    """Return the comparison with the frozen network, if the run has one."""
     if (compared := comparison(run)) is None:
         return ""
     rows = [[escape(cell) for cell in row] for row in compared.rows]
@@ -215,7 +215,9 @@ def side_by_side(found: SideBySide, most: int = QUERIES) -> str:
     """Return queries with their neighbours under the encoder, and below these under the frozen network."""
     count, pairs = found.rows.shape[1], []
     for place in range(0, count, max(1, count // most))[:most]:
-        sides = zip(("this encoder", "frozen"), found.rows[:, place], found.similarity[:, place], strict=True)
+        sides = zip(
+            ("this encoder", "frozen network"), found.rows[:, place], found.similarity[:, place], strict=True
+        )
         rows = (
             f"<span>{name}</span>{_row(found.images, row[0], row[1:], cosines)}"
             for name, row, cosines in sides

@@ -9,7 +9,7 @@ TARGET = 0.95
 
 
 def comparison_time(limit: float | None) -> float:
-    """Return the longest time for the comparison with a published network, in a run with this time limit."""
+    """Return the longest time for the comparison with the frozen network, in a run with this time limit."""
     return 45.0 if limit is None else 0.12 * limit
 
 

@@ -82,7 +82,7 @@ class Plan:
     of trained weights. ``spent`` is the time from the start of the command until the plan is made.
     ``labelled`` says whether the images have labels; without them no neighbours are searched.
     ``timed`` says whether the settings were fitted to a time that the user gave. ``comparison`` is the time
-    for the comparison with the starting weights as published. ``read`` and ``skipped`` are of the `Survey`.
+    for the comparison with the frozen network. ``read`` and ``skipped`` are of the `Survey`.
     """
 
     settings: RunSettings

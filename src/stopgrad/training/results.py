@@ -78,7 +78,7 @@ def evaluate_run(
         loss, diverged_at: how the training ended.
         compiled: the compile mode of this process's training steps; None if they were not compiled, or if
             there were none.
-        comparison: seconds for the comparison with the starting weights as published.
+        comparison: seconds for the comparison with the frozen network.
     """
     own, device = settings.evaluation, embedder.device
     bare: Candidate = "untrained" if "untrained" in learners else "start"
@@ -146,7 +146,7 @@ def evaluate_run(
 def _published(
     result: Prepared, settings: RunSettings, device: torch.device, seconds: float
 ) -> dict[str, Any] | None:
-    """Compare the exported encoder with its starting weights as published, on images that are not shrunk."""
+    """Compare the exported encoder with the frozen network, on images that are not shrunk."""
     if (published := published_start(settings)) is None:
         return None
     try:
@@ -154,7 +154,7 @@ def _published(
         passes = Passes(device, settings.data.workers)
         return compare_with_published(result, published, originals, settings.evaluation, passes, seconds)
     except UsageError as error:  # the training must not be lost because a file has moved since it began
-        log.warning("no comparison with the published network: %s", error)
+        log.warning("no comparison with the frozen network: %s", error)
         return None
 
 
