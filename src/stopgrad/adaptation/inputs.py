@@ -26,6 +26,7 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.auto import AMPLE, work_in
 from stopgrad.config.machine import describe_device, speed
 from stopgrad.data.sources import Dataset, load_dataset
+from stopgrad.data.sources.labels._batches import no_batches
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
 from stopgrad.networks.adapted import NO_MARGINS, OUTPUT, Joined, Source
@@ -60,6 +61,8 @@ class Inputs:
             data = settings.data.fitted(settings.fit) if settings.data.image_size else settings.data
             load = partial(load_dataset, data, in_memory=False)
             dataset = found_once(fabric, load, lambda loaded: loaded.train)
+            if data.names_batches and not (dataset.partition and dataset.partition.batches):
+                raise no_batches(data)
             settings = settings.but(data=settings.data.but(**dataset.decided))
             found, notes = on_first(fabric, partial(find_sources, settings.sources, settings.drop_registers))
         return cls(settings, fabric, dataset, found, notes, Passes(fabric.device, settings.data.workers))

@@ -93,6 +93,8 @@ class LateLabels:
             columns["split"] = ["test" if held else "" for held in self.held.tolist()]
         if self.groups is not None:
             columns["group"] = _group_names(self.groups, self.known.group_names or [])
+        if (heading := self.record.settings.batch_column) and self.known.batches:
+            columns.setdefault(heading, [name or "" for name in self.known.batches])
         rows = (dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True))
         write_text(file, "".join(json.dumps(row) + "\n" for row in rows))
         return without_columns(self.record.settings).but(labels=str(file), label_kind="classes")

@@ -57,6 +57,7 @@ NOT_MEASURED: dict[str, Any] = {
     "tried": [],
     "correlations": [],
     "fast": [],
+    "batches": None,
     "published_share": None,
     "forward_seconds": None,
 }

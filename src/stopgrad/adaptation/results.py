@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad.adaptation._batches import compare_batches
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.cheap_head import fit_cheap_head
 from stopgrad.adaptation.comparison import compare, pictures
@@ -89,6 +90,7 @@ def _write(
         facts = _save_views(settings, dataset, folder).facts | size_facts(dataset)
     with phase("Measuring the encoder"):
         spread, views = _measure(features, result, h, labelled="probe" in parts)
+    batch_effects = compare_batches([fitted.pool, *parts.values()], dataset.partition, folder)
     parts, knows_probe = _without_inherited(features, parts, folder)
     scores = _score(features, parts, fitted.label_matrix)
     figures = scores.figures | {"quality": quality(*views) if len(views[0]) > 1 else math.nan}
@@ -101,7 +103,7 @@ def _write(
         compared = compare(features, result, published, train, parts["test"], unlabelled, left, folder)
     nodes = dict.fromkeys(LAYERS, spread)
     diagnosis = _diagnose(folder, facts, figures, nodes)
-    about = _about(features, fitted, result, parts)
+    about = _about(features, fitted, result, parts) | {"batches": batch_effects}
     if left_out := len(h) - len(parts["test"].adapted):
         note = f"Test images left out, since an earlier run has learned them or their group: {left_out:,}."
         about["notes"] = [*about.get("notes", ()), note]

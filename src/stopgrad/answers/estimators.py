@@ -3,6 +3,7 @@
 Shapes: N vectors, D their width, T classes.
 """
 
+import warnings
 from collections.abc import Callable, Hashable
 from numbers import Integral
 from typing import Any, Self
@@ -18,6 +19,7 @@ from torch import Tensor
 
 from stopgrad._caller import state_kept
 from stopgrad.answers import choice, trust
+from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.answers.calibration import probabilities
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
@@ -132,8 +134,9 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
 
     @state_kept()
     def fit(
-        self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, random: ArrayLike | None = None
-    ) -> Self:
+        self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, random: ArrayLike | None = None,
+        batches: ArrayLike | None = None,
+    ) -> Self:  # fmt: skip
         """Learn from all vectors, with or without a label.
 
         Args:
@@ -142,6 +145,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             groups: (N,), such as patients. Probabilities and cross-validation then hold for new groups.
             random: the rows that were drawn at random, as numbers or as a mask (N,). Twenty of them give
                 the accuracy and the shares of the classes.
+            batches: (N,), such as labs or plates. ``figures_["batches"]`` then compares them.
 
         Raises:
             ValueError: for bad input, such as labels of fewer than two classes.
@@ -161,6 +165,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         self.figures_ = trust.assess(
             labels, fit.left_out, np.ones(count, bool), fit.by_groups, predicted=predicted, lots=lots
         )
+        examples = Examples(vectors, labels, groups=_group_numbers(groups, count))
+        self.figures_["batches"] = _compared(examples, batches)
         self.classes_, self.transduction_ = classes, classes[predicted]
         self.doubt_, self.doubtful_ = fit.doubt, fit.doubtful
         self._model = fit.model.double()
@@ -199,8 +205,12 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
         self.no_label = no_label
 
     @state_kept()
-    def fit(self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None) -> Self:
+    def fit(
+        self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, batches: ArrayLike | None = None
+    ) -> Self:
         """Learn from vectors (N, D) and values (N,). With ``groups`` (N,), errors are those of new groups.
+
+        ``batches`` (N,) are compared as by `Classifier.fit`.
 
         Raises:
             ValueError: for bad input, such as fewer than two different values.
@@ -214,6 +224,8 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
         values[known] = check_array(given, dtype=np.float64, ensure_2d=False, input_name="y")
         model, error = fit_values(Space(vectors), values, numbers)
         self.figures_ = trust.assess_values(error, known, np.ones(count, bool), numbers)
+        measured = Labels(("",), np.where(known, 0, -1), np.full(count, GIVEN))
+        self.figures_["batches"] = _compared(Examples(vectors, measured, values, numbers), batches)
         self._model = model.double()
         return self
 
@@ -265,6 +277,16 @@ def _group_numbers(groups: ArrayLike | None, count: int) -> Tensor | None:
     numbers: dict[Hashable, int] = {}
     names = [object() if _is_missing(name) else name for name in _column(groups, "groups", count).tolist()]
     return torch.tensor([numbers.setdefault(name, len(numbers)) for name in names])
+
+
+def _compared(examples: Examples, batches: ArrayLike | None) -> BatchFigures | None:
+    if batches is None:
+        return None
+    names = _column(batches, "batches", len(examples.vectors)).tolist()
+    figures = batch_figures(examples, [None if _is_missing(name) else str(name) for name in names])
+    if figures is not None and figures["warning"]:
+        warnings.warn(figures["warning"], stacklevel=4)
+    return figures
 
 
 def _lots(count: int) -> Floats:

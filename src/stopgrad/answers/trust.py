@@ -177,11 +177,15 @@ class _Test(NamedTuple):
     def _right_among(self, images: Mask) -> Estimate | None:
         if not self.is_valid or not images.any():
             return None
-        right, weight = self.predicted[images] == self.labels.index[images], 1.0
-        if self.groups is not None:
-            weight = image_weight(torch.from_numpy(right), self.groups[torch.from_numpy(images)])
-        interval = proportion(weight * int(right.sum()), weight * len(right))
-        return {**_estimate(self.sample.widened(interval) if self.sample else interval), "images": len(right)}
+        groups = None if self.groups is None else self.groups[torch.from_numpy(images)]
+        return share_right(self.predicted[images] == self.labels.index[images], groups, self.sample)
+
+
+def share_right(right: Mask, groups: Tensor | None, sample: RandomSample | None = None) -> Estimate:
+    """Return an accuracy. Its interval allows for the images' groups, and for the gaps of their sample."""
+    weight = 1.0 if groups is None else image_weight(torch.from_numpy(right), groups)
+    interval = proportion(weight * int(right.sum()), weight * len(right))
+    return {**_estimate(sample.widened(interval) if sample else interval), "images": len(right)}
 
 
 def image_weight(right: Tensor, groups: Tensor) -> float:

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 import typer
 
 from stopgrad.cli.output import Json, Quiet, at_work, show
-from stopgrad.cli.runs import Data, DataDir, Ignore, Labels, Tile, summary_lines, with_assignments
+from stopgrad.cli.runs import Batch, Data, DataDir, Ignore, Labels, Tile, summary_lines, with_assignments
 from stopgrad.config import flags
 
 app = typer.Typer()
@@ -59,6 +59,7 @@ def adapt(
         bool, typer.Option("--fast", help="Make a much cheaper encoder, which is somewhat less accurate.")
     ] = False,
     tile: Tile = None,
+    batch: Batch = None,
 ) -> None:
     """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""
     changes = flags.settings_of(
@@ -71,7 +72,7 @@ def adapt(
         changes = with_assignments(changes | {"ignore": ignore}, sets, list(AdaptSettings.model_fields))
         summary = jobs.adapt(
             out=out, time=time, weights=weights, model=model, config=config, resume=resume, plan=plan,
-            quiet=quiet, **changes,
+            quiet=quiet, batch=batch, **changes,
         )  # fmt: skip
     if summary:  # only the first process has one
         show(summary, as_json, summary["says"] if plan else summary_lines(summary))

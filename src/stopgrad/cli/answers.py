@@ -8,7 +8,7 @@ import typer
 from stopgrad.cli.classified import lines_of
 from stopgrad.cli.explore import PORT
 from stopgrad.cli.output import Json, Quiet, at_work, show
-from stopgrad.cli.runs import DataSets, Device, Run, Tile, with_sets
+from stopgrad.cli.runs import Batch, DataSets, Device, Run, Tile, with_sets
 from stopgrad.errors import UsageError
 
 app = typer.Typer()
@@ -102,6 +102,7 @@ def classify(
         bool,
         typer.Option("--exact", help="Pass all images through the full encoder, also in a large folder."),
     ] = False,
+    batch: Batch = None,
 ) -> None:
     """Give every image a class, from a few labels or with the saved classifier."""
     with at_work(quiet):
@@ -110,7 +111,7 @@ def classify(
         images = with_sets(data, sets, tile)
         result = job(
             run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
-            exact=exact,
+            exact=exact, batch=batch,
         )  # fmt: skip
     show(result, as_json, lines_of(result) + _remarks(result))
 

@@ -14,7 +14,10 @@ def lines_of(result: dict[str, Any]) -> list[str]:
     if result["classes"]:
         lines += _classes(result["classes"], result["scored_on"])
     for way, parts in result["counts"].items():
-        lines += _counts(way, parts)
+        if way != "subfolder" or parts != result["counts"].get("batch"):
+            lines += _counts(way, parts)
+    if batches := result.get("batches"):
+        lines += _batches(batches)
     return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
 
 
@@ -28,12 +31,21 @@ def _classes(classes: list[dict[str, Any]], scored_on: str | None) -> list[str]:
     return [*_aligned(columns), ""]
 
 
+def _batches(figures: dict[str, Any]) -> list[str]:
+    from stopgrad.report.batches import batch_table
+
+    table = [*_aligned(list(zip(*batch_table(figures), strict=True))), ""]
+    warning = [f"warning: {figures['warning']}"] if figures["warning"] else []
+    return [*(table if len(figures["each"]) <= PARTS else []), *figures["says"], *warning, ""]
+
+
 def _counts(way: str, parts: dict[str, dict[str, int]]) -> list[str]:
     if all(sizes.get(part) == sum(sizes.values()) for part, sizes in parts.items()):
         return []  # the subfolders are the classes
     classes = list(next(iter(parts.values())))
     if len(parts) > PARTS or len(classes) > CLASSES:
-        return [f"--counts FILE writes the classes of each of {len(parts):,} {way}s to a table", ""]
+        ways = "batches" if way == "batch" else f"{way}s"
+        return [f"--counts FILE writes the classes of each of {len(parts):,} {ways} to a table", ""]
     columns = [[name, *(f"{sizes[name]:,}" for sizes in parts.values())] for name in classes]
     return [*_aligned([[way, *(part or "(none)" for part in parts)], *columns]), ""]
 

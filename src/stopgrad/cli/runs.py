@@ -27,6 +27,13 @@ Tile = Annotated[
         min=0, metavar="SIZE", help="Cut large scenes into tiles of SIZE pixels. A run keeps it; 0 cuts none."
     ),
 ]
+Batch = Annotated[
+    str | None,
+    typer.Option(
+        metavar="COLUMN|LEVEL",
+        help="Compare labs or plates: their column, or their level of subfolders (1: top).",
+    ),
+]
 DataSets = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="PATH=VALUE", help="How the data are read, such as data.layout=any/class."),

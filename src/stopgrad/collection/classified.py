@@ -1,5 +1,6 @@
 """The result of `sg.classify`."""
 
+from stopgrad.answers.batches import BatchFigures
 from stopgrad.answers.trust import ClassFigures, Confusion, Estimate
 from stopgrad.collection.counts import Counts
 from stopgrad.results import TableResult
@@ -27,7 +28,9 @@ class Classified(TableResult):
     scored_on: str | None
     """Whether recall and confusions come from the "random" sample or from "given" labels."""
     counts: Counts
-    """The images of each class in each "subfolder", "scene" and "group", if there are several."""
+    """The images of each class in each "subfolder", "scene", "group" and "batch", if there are several."""
+    batches: BatchFigures | None
+    """How far ``neighbours`` follow the batch, the accuracy with one ``left_out``, and a ``warning``."""
     calibrated: bool | None
     """False if the encoder has learned too many of the labels to calibrate the confidence."""
     error: dict[str, float] | None

@@ -8,6 +8,7 @@ from typing import Any
 
 from torch import nn
 
+from stopgrad.collection._batches import check_batches, compare_batches
 from stopgrad.collection._geo_files import check_layers, write_layers
 from stopgrad.collection.cascade import Cascading, may_cascade
 from stopgrad.collection.class_maps import draw_scenes
@@ -64,7 +65,7 @@ def classify(
     run: str | Path, out: str | Path | None = None, data: Data = None, *, labels: LabelsLike = None,
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
-    model: nn.Module | None = None, exact: bool = False,
+    model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -87,6 +88,7 @@ def classify(
         counts: a .csv or .parquet file for the size of each class in each subfolder, scene and group.
         exact: pass every image through the full encoder. By default, a cheap one decides the clear cases of
             a large folder.
+        batch: the column, or the level of subfolders from 1 on, that names labs or plates to compare.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -100,13 +102,14 @@ def classify(
     """
     outputs = {flag: place_of(file) for flag, file in ((OUT, out), (COUNTS, counts)) if file is not None}
     _check(outputs, labels, classifier, onnx)
-    changes = data_changes(data, tile=tile)
+    changes = data_changes(data, tile=tile, batch=batch)
     with display(not quiet):
         if classifier is None:
             outcome = _from_labels(run, changes, changes.pop("labels", labels), device, outputs, exact)
         else:
             outcome = _from_saved(Path(classifier), run, changes, device, outputs, exact)
         collection, answers = outcome.collection, outcome.answers
+        compare_batches(collection, answers, outcome.known, outcome.notes)
         if answers.is_new:
             _keep(outcome)
         table = {"id": collection.ids, **collection.positions, **answers.columns}
@@ -190,6 +193,7 @@ def _from_labels(
         return outcome
     for table in record.tables:
         _spare(table, outputs)
+    check_batches(source, data, known)
     purpose = Purpose.of(source, known)
     _check_maps(source, outputs)
     collection, answers = _fitted(source, known, exact, notes)
@@ -223,6 +227,7 @@ def _from_saved(
     ):
         source = Source.unlabelled(run, data, device)
     saved.check_encoder(file, source.loaded)
+    check_batches(source, data)
     if bands := purpose.bands(source, "bands" in data, notes):
         source = Source.unlabelled(run, {**data, "bands": bands}, device)
     if not saved.model.classes and purpose.question:

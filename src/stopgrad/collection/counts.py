@@ -21,10 +21,13 @@ def count_classes(
         "scene": scenes,
         "group": [name or "" for name in groups or []],
     }
-    return {way: _count(parts, column, classes) for way, parts in ways.items() if len(set(parts)) > 1}
+    return {way: count_parts(parts, column, classes) for way, parts in ways.items() if len(set(parts)) > 1}
 
 
-def _count(parts: Sequence[str], column: Sequence[str], classes: Sequence[str]) -> dict[str, dict[str, int]]:
+def count_parts(
+    parts: Sequence[str], column: Sequence[str], classes: Sequence[str]
+) -> dict[str, dict[str, int]]:
+    """Return the size of each class in each part."""
     found = defaultdict[str, Counter[str]](Counter)
     for part, name in zip(parts, column, strict=True):
         found[part][name] += 1

@@ -65,6 +65,7 @@ def adapt(
     *,
     labels: Any = None,
     tile: int | None = None,
+    batch: str | int | None = None,
     time: str | float | None = None,
     weights: Names = None,
     model: Names = None,
@@ -89,6 +90,7 @@ def adapt(
         labels: a table of file names and labels, and perhaps splits and groups. It may leave images out.
             Give a file, a DataFrame or a mapping; for images in Python also one label for each.
         tile: cut large scenes into tiles of this many pixels, and use these as the images.
+        batch: the column, or the level of subfolders from 1 on, that names labs or plates to compare.
         time: time limit for everything but downloads: "90s", "5m" or a number of seconds. Image sizes and the
             numbers of images and views are chosen to fit. A resumed run keeps them.
         weights: one or several sources of features, the main one first: weights as for `pretrain`, or
@@ -115,6 +117,8 @@ def adapt(
     if str(model).startswith(MODULE):
         raise UsageError("adapt: model takes names of networks; train your own module with sg.pretrain")
     changes = changes_of({**locals(), "weights": None, "model": None}, settings)
+    if batch is not None:
+        changes["data"] = {**changes.get("data", {}), "batch": batch}
     if sources := sources_of(weights, model):
         changes["sources"] = sources
     local_output(out)

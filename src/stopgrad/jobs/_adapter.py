@@ -72,6 +72,7 @@ class Adapter(TransformerMixin, BaseEstimator):
         axes: str | None = None,
         column: str | None = None,
         tile: int | None = None,
+        batch: str | int | None = None,
         seed: int | None = None,
         data_dir: str | Path | None = None,
         device: Device | None = None,
@@ -85,16 +86,18 @@ class Adapter(TransformerMixin, BaseEstimator):
         self.labels, self.supervised, self.axes, self.column = labels, supervised, axes, column
         self.tile, self.seed, self.data_dir, self.device = tile, seed, data_dir, device
         self.config, self.out, self.resume, self.quiet = config, out, resume, quiet
+        self.batch = batch
         self._settings = settings  # as an attribute, the setting "fit" would hide the method
         self._network: tuple[str, LoadedRun] | None = None
 
-    def fit(self, X: ImagesLike, y: Any = None, groups: Any = None) -> Self:
+    def fit(self, X: ImagesLike, y: Any = None, groups: Any = None, batches: Any = None) -> Self:
         """Adapt to the images ``X``. Class folders and a data set's own labels serve only the report.
 
         Args:
             X: the images.
             y: (N,), -1 for no label. It is used only with ``supervised``.
             groups: (N,), such as patients. A group is held out as a whole.
+            batches: (N,), such as labs. ``summary_["adapted"]["batches"]`` then compares them.
 
         Raises:
             UsageError: for bad input. An earlier fit then stays as it was.
@@ -115,7 +118,10 @@ class Adapter(TransformerMixin, BaseEstimator):
             )
         labels = y if self.supervised and y is not None else self.labels
         arguments.setdefault("choose_by", "rule" if labels is None else "auto")
-        with self._opened(X, labels, groups) as data, TemporaryDirectory(prefix="stopgrad-") as scratch:
+        with (
+            self._opened(X, labels, groups, batches) as data,
+            TemporaryDirectory(prefix="stopgrad-") as scratch,
+        ):
             out = Temporary(scratch) if self.out is None else self.out
             jobs.adapt({**reading, **data}, out, **arguments)
             self._take(RunFolder(Path(out)), self.out)
@@ -209,11 +215,15 @@ class Adapter(TransformerMixin, BaseEstimator):
         return {**super().__getstate__(), "_network": None}
 
     @contextmanager
-    def _opened(self, images: ImagesLike, labels: Any, groups: Any = None) -> Iterator[dict[str, Any]]:
+    def _opened(
+        self, images: ImagesLike, labels: Any, groups: Any = None, batches: Any = None
+    ) -> Iterator[dict[str, Any]]:
         """Provide the data settings of any images."""
         if images is None:
             raise UsageError("Adapter: needs images, not None")
-        named = as_data(images, axes=self.axes, column=self.column, labels=labels, groups=groups)
+        named = as_data(
+            images, axes=self.axes, column=self.column, labels=labels, groups=groups, batches=batches
+        )
         with names_checked(), state_kept(), display(not self.quiet), named as data:
             place = {} if self.data_dir is None else {"dir": str(self.data_dir)}
             yield place | (dict(data) if isinstance(data, Mapping) else {"name": data})

@@ -78,6 +78,11 @@ class Folder:
             {row: found.group_names[number] for row, number in numbered if number >= 0}
         )
 
+    @cached_property
+    def batches(self) -> dict[int, str]:
+        """The batch by row."""
+        return batches_of(self.images)
+
     def without_scenes(self, groups: dict[int, str]) -> dict[int, str]:
         """Return the groups that are not just a tile's scene or block."""
         if not self.settings.tile:
@@ -108,6 +113,14 @@ class Folder:
         """The row of each image in its store."""
         part = self.images.part
         return np.fromiter(map(part.row, range(len(part))), np.int64)
+
+
+def batches_of(images: Images) -> dict[int, str]:
+    """Return the batches by row that paths, ``metadata.csv`` or a program have named."""
+    if images.partition is None or not (named := images.partition.batches):
+        return {}
+    in_store = map(images.part.row, range(len(images.part)))
+    return {row: named[at] for row, at in enumerate(in_store) if at in named}
 
 
 def without_columns(settings: DataSettings) -> DataSettings:

@@ -28,6 +28,7 @@ class Known:
         learned: the images whose labels have shaped the encoder.
         inherited: those of them that are in its networks, from training or from an earlier run.
         notes: what a user should know.
+        batches: the lab or plate of each image, if it has one; None without batches.
     """
 
     labels: Labels
@@ -40,6 +41,7 @@ class Known:
     learned: Mask
     inherited: Mask
     notes: tuple[str, ...]
+    batches: list[str | None] | None = None
 
     def take(self, rows: Ints) -> "Known":
         """Return the same for some of the images. Classes that none of them has are left out."""
@@ -53,6 +55,7 @@ class Known:
             values=None if self.values is None else self.values[rows],
             groups=None if self.groups is None else self.groups[torch.from_numpy(rows)],
             group_names=None if self.group_names is None else [self.group_names[row] for row in rows],
+            batches=None if self.batches is None else [self.batches[row] for row in rows],
             lots=self.lots[rows],
             later=self.later[rows],
             learned=self.learned[rows],

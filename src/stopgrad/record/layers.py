@@ -146,6 +146,13 @@ class Finder:
         table.read()
         return table
 
+    def batches_of_the_run(self) -> dict[int, str]:
+        """Return the batches in the run's table, which hold for other labels too. It may be gone."""
+        with suppress(UsageError):
+            if self.folder.settings.batch_column and (table := self.of_the_run(tracked=False)):
+                return {row: line.batch for row, line in table.read().lines.items() if line.batch}
+        return {}
+
     def table(self, place: Place, strict: bool = False, tracked: bool = True, **columns: Any) -> Table:
         """Open a table. It need not have the run's columns; if ``strict``, it needs the user's."""
         errors = []

@@ -51,6 +51,7 @@ class Line(NamedTuple):
     value: float | None = None
     at: int | None = None
     polygon: str = ""
+    batch: str = ""
 
 
 @dataclass
@@ -80,6 +81,7 @@ def of_sheet(
     table = _labels(typed, answers, {*classes, *confirmed, *history.origin.classes}, kind)
     groups = _column("group", group_column(sheet, settings, history), body)
     groups = one_spelling("group", groups, table.notes)
+    batches = _column("batch", settings.batch_column and heading(settings.batch_column), body)
     splits = _column("split", next((one for one in HEADINGS["split"] if one in sheet.headings), None), body)
     names = _names({at: cells["id"] for at, cells in body.items()}, contents, history)
     lines = []
@@ -87,9 +89,8 @@ def of_sheet(
         value = table.measurements.get(at)
         label = table.columns["label"].get(at, "") if value is None else typed[at]
         how = SKIPPED if asked[at] and at in typed and not label else asked[at]  # an answer such as ?
-        lines.append(
-            Line(cells["id"], names[at], label, how, groups.get(at, ""), splits.get(at, ""), value, at)
-        )
+        group, split, batch = (column.get(at, "") for column in (groups, splits, batches))
+        lines.append(Line(cells["id"], names[at], label, how, group, split, value, at, batch=batch))
     return Lines(lines, history.origin.question or "label", table.notes)
 
 
@@ -105,14 +106,16 @@ def of_any_table(contents: Contents, history: History, settings: DataSettings, o
         names = dict(enumerate([*ids, *_former_names(contents, history, own)]))
         table = table_of(Files(contents.root, names.values()), (), list(names), settings)
         keys = table.keys
-    columns = [table.columns.get(role, {}) for role in ("label", "asked", "group", "split", POLYGON)]
+    columns = [table.columns.get(role, {}) for role in ("label", "asked", "group", "split", POLYGON, "batch")]
     lines = []
     for row in sorted(names.keys() & set(chain(*columns, table.measurements))):
-        label, asked, group, split, polygon = (column.get(row, "") for column in columns)
+        label, asked, group, split, polygon, batch = (column.get(row, "") for column in columns)
         if (value := table.measurements.get(row)) is not None:
             label = repr(value)
         asked = asked.lower() if asked.lower() in ASKED else ""
-        lines.append(Line(keys.get(row, ""), names[row], label, asked, group, split, value, polygon=polygon))
+        lines.append(
+            Line(keys.get(row, ""), names[row], label, asked, group, split, value, None, polygon, batch)
+        )
     return Lines(lines, table.title, table.notes, table.rows_without_file)
 
 

@@ -38,7 +38,7 @@ class Placed:
         """Return what all lines of an image say; `UsageError` if they contradict each other."""
         first, *others = self.lines[row]
         for line in others:
-            for role in ("label", "group"):
+            for role in ("label", "group", "batch"):
                 here, above = getattr(line, role), getattr(first, role)
                 if here and above and same(here) != same(above):
                     where = "" if line.at is None else f"line {line.at + 1}: "
@@ -47,7 +47,11 @@ class Placed:
                         f"{where}{some([line.key])} is '{here}' here, but '{above}'{alias} above; keep one"
                     )
             winner, other = (first, line) if first.label or not (line.label or line.asked) else (line, first)
-            first = winner._replace(group=winner.group or other.group, split=winner.split or other.split)
+            first = winner._replace(
+                group=winner.group or other.group,
+                split=winner.split or other.split,
+                batch=winner.batch or other.batch,
+            )
         return first
 
 

@@ -15,6 +15,7 @@ from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Entry, La
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.finding.folder import without_label_rasters
+from stopgrad.data.sources.labels.label_table import one_spelling
 from stopgrad.data.sources.labels.table_columns import same
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.settings import NONE
@@ -67,6 +68,7 @@ class Record:
         self._finder = Finder(self.folder, scope, self._places, of_run)
         self._layers = self._finder.without_tables() if no_table else self._find(labels)
         self._add_groups_of_run()
+        self._batches_of_run = self._finder.batches_of_the_run()
         self._draw, self._draw_is_saved = self._read_draw(), False
         self._keep_draw()
         self._learned = self._learned_by(loaded)
@@ -321,6 +323,14 @@ class Record:
             groupings.insert(0, self.folder.groups)
         return groupings
 
+    def _batches(self, tables: list[Said]) -> list[str | None] | None:
+        named = self.folder.batches | self._batches_of_run
+        if self.settings.batch_column:
+            for said in (*(table.read() for table in self._layers.for_groups), *tables):
+                named |= {row: line.batch for row, line in said.lines.items() if line.batch}
+            named = one_spelling("batch", named, [])
+        return list(map(named.get, range(len(self.ids)))) if named else None
+
     def _polygons(self, tables: list[Said]) -> dict[int, str]:
         """Return the shape in which each labelled tile lies."""
         polygons: dict[int, str] = {}
@@ -350,6 +360,7 @@ class Record:
             question=next((said.question for said in tables if said.classes), ""),
             groups=torch.from_numpy(joined(groupings, count)) if groupings else None,
             group_names=list(map(_names(groupings).get, range(count))) if groupings else None,
+            batches=self._batches(tables),
             lots=self._draw.lots,
             later=self._draw.later,
             learned=learned,

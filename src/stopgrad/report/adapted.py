@@ -3,6 +3,7 @@
 import numpy as np
 
 from stopgrad.files import JsonObject
+from stopgrad.report.batches import batch_table
 from stopgrad.report.sections import fact_list, note, percent, picture, table, text
 from stopgrad.run import Run
 
@@ -39,6 +40,20 @@ def modes(run: Run) -> str:
         "If a mode shows something that should not matter, such as the colour, name it with --ignore.</p>"
         f'<div class="neighbours">{"".join(rows)}</div>'
     )
+
+
+def batches(run: Run) -> str:
+    """Return the comparison of the batches; nothing if there are none."""
+    if not (figures := run.summary.get("adapted", {}).get("batches")):
+        return ""
+    head, *rows = batch_table(figures)
+    warning = f"<p><strong>{text(figures['warning'])}</strong></p>" if figures["warning"] else ""
+    listed = table(head, [list(map(text, row)) for row in rows], range(1, len(head)))
+    method = note(
+        "These are the images that the run has embedded. The accuracies are those of stopgrad classify. The "
+        "encoder was adapted to all batches, so a new one may fare worse."
+    )
+    return f"{warning}<p>{text(' '.join(figures['says']))}</p>{listed}{method}"
 
 
 def choice(run: Run) -> str:

@@ -357,7 +357,7 @@ def _images(run: Run) -> str:
         flags.append(("--set", f"data.empty_spread={json.dumps(data['empty_spread'])}"))
     flags += [
         ("--set", f"data.{key}={json.dumps(data[key], ensure_ascii=False)}")
-        for key in ("image", "label", "layout", "group", "exclude", "held_out")
+        for key in ("image", "label", "layout", "group", "batch", "exclude", "held_out")
         if data.get(key) not in (None, "auto", [])
     ]
     return "".join(f" {flag} {quote(str(value))}" for flag, value in flags if value)

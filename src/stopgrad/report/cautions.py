@@ -1,4 +1,4 @@
-"""What a reader should know beside an accuracy: uneven classes, copies, and few test images. No HTML."""
+"""What a reader should know beside an accuracy: batches, uneven classes, copies, few test images. No HTML."""
 
 from stopgrad.files import JsonObject
 
@@ -8,9 +8,11 @@ FEW_TESTED = 50
 
 def cautions(result: JsonObject) -> list[str]:
     """Return sentences about the accuracy in a run's summary, or in the result of a probe."""
+    batches = (result.get("adapted") or {}).get("batches")
+    said = [*batches["says"], *filter(None, [batches["warning"]])] if batches else []
     if result.get("knn") is None:
-        return []
-    said, read, copies = [], result.get("read") or {}, result.get("copies") or {}
+        return said
+    read, copies = result.get("read") or {}, result.get("copies") or {}
     if (balanced := result.get("knn_balanced")) is not None:
         said.append(
             f"The classes are uneven: the balanced accuracy, in which each counts the same, is "

@@ -61,6 +61,7 @@ def parts(run: Run, eigenvalues: str, drawn_map: str) -> tuple[str, tuple[str, .
     own: tuple[str, ...]
     if run.adapted:
         own = (
+            *([section("batches", "Batches", batches)] if (batches := adapted.batches(run)) else []),
             section("modes", "What the encoder tells apart", adapted.modes(run)),
             section("choice", "What was chosen", adapted.choice(run)),
         )

@@ -57,6 +57,7 @@ class Found:
     measurements: NDArray[np.float64] | None = None
     polygons: Mapping[int, str] = field(default_factory=dict)
     """For each tile that a polygon has labelled, a name that it shares with the others of that polygon."""
+    batches: Mapping[int, str] = field(default_factory=dict)
 
     @property
     def units(self) -> Ints:

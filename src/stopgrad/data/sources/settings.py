@@ -97,13 +97,17 @@ class DataSettings(Reading):
     scenes, or a code such as EPSG:4326. null takes it from the file, or else from where they lie."""
     label_layer: str | None = None
     """The layer with the labels, if a GeoPackage has several."""
+    batch: str | None = None
+    """Folders: the lab, plate or day of each image, which adapt and classify then compare. A column of the
+    table or of metadata.csv; a level of subfolders, 1 for the top; a regular expression as for data.group; or
+    none. null uses the level batch of data.layout, if it has one."""
 
     @field_validator("tile", mode="before")
     @classmethod
     def _zero_is_none(cls, value: Any) -> Any:
         return None if value == 0 else value
 
-    @field_validator("labels", "image", "label", "group", "label_layer", mode="before")
+    @field_validator("labels", "image", "label", "group", "batch", "label_layer", mode="before")
     @classmethod
     def _as_text(cls, value: Any) -> Any:
         return str(value) if isinstance(value, Path) or type(value) is int else value
@@ -123,13 +127,22 @@ class DataSettings(Reading):
     @classmethod
     def _known_levels(cls, value: str) -> str:
         named = [level for level in value.split("/") if level != "any"]
-        if value not in ("auto", "flat") and len({"split", "class", "group"} & set(named)) < len(named):
+        if value not in ("auto", "flat") and len({"split", "class", "group", "batch"} & set(named)) < len(
+            named
+        ):
             raise ValueError(
-                "must be auto, flat, or levels such as split/class, of split, class, group and any"
+                "must be auto, flat, or levels such as split/class, of split, class, group, batch and any"
             )
         return value
 
-    @field_validator("group")
+    @field_validator("batch")
+    @classmethod
+    def _possible_level(cls, value: str | None) -> str | None:
+        if value is not None and (not value.strip() or (value.isdecimal() and not 0 < int(value) < 100)):
+            raise ValueError("must be a column, or a level of subfolders, 1 for the top")
+        return value
+
+    @field_validator("group", "batch")
     @classmethod
     def _valid_pattern(cls, value: str | None) -> str | None:
         try:
@@ -150,11 +163,28 @@ class DataSettings(Reading):
         return None if self.group in (NONE, "folder") or self.group_pattern else self.group
 
     @property
+    def batch_level(self) -> int | None:
+        """The level of subfolders that names the batches, counted from 1, if any."""
+        if self.batch is None and "batch" in (levels := self.layout.split("/")):
+            return levels.index("batch") + 1
+        return int(self.batch) if self.batch and self.batch.isdecimal() else None
+
+    @property
+    def batch_column(self) -> str | None:
+        """The column that ``batch`` names, if any."""
+        return None if self.batch == NONE or self.batch_level or "(" in (self.batch or "") else self.batch
+
+    @property
+    def names_batches(self) -> bool:
+        """Whether the images are said to have batches."""
+        return self.batch not in (None, NONE) or self.batch_level is not None
+
+    @property
     def for_folders(self) -> list[str]:
         """The settings that are set, of those that only folders have."""
         return list(
             self.model_dump(
-                include={"labels", "layout", "group", "exclude", "channel_files", "tile"},
+                include={"labels", "layout", "group", "batch", "exclude", "channel_files", "tile"},
                 exclude_defaults=True,
             )
         )

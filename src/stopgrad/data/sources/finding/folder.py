@@ -19,6 +19,7 @@ from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding._band_files import suggested_bands
 from stopgrad.data.sources.finding.channel_sets import suggested_channels, with_joined_channels
 from stopgrad.data.sources.finding.folder_index import Index, index_folder
+from stopgrad.data.sources.labels._batches import batches_in_paths, layout_beside_batches
 from stopgrad.data.sources.labels._class_rasters import SUFFIXES as RASTERS
 from stopgrad.data.sources.labels._scene_files import label_files
 from stopgrad.data.sources.labels._shape_labels import POLYGON
@@ -26,7 +27,6 @@ from stopgrad.data.sources.labels.folder_layout import (
     FEWEST_GROUPS,
     Folder,
     Layout,
-    guessed_layout,
     mask_files,
     mask_folders,
     stated_layout,
@@ -69,7 +69,10 @@ def find_folder(settings: DataSettings) -> Found:
     images, skipped, notes = _images(
         index, without_label_rasters(settings, settings.labels, index.store.root)
     )
-    layout = guessed_layout(images) if settings.layout == "auto" else stated_layout(images, settings.layout)
+    if settings.layout == "auto":
+        layout = layout_beside_batches(images, settings.batch_level)
+    else:
+        layout = stated_layout(images, settings.layout)
     channel_notes = [] if settings.channel_files else suggested_channels(images)
     rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
     members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
@@ -145,7 +148,23 @@ def find_folder(settings: DataSettings) -> Found:
         names, (*index.skipped, *skipped), group if group_names else None, group_names,
         table.rows_without_file, tuple(notes), measurements=measurements,
         polygons=table.columns.get(POLYGON, {}),
+        batches=_batches(index, store, rows.tolist(), table, settings),
     )  # fmt: skip
+
+
+def _batches(
+    index: Index, store: Store, rows: list[int], table: LabelTable, settings: DataSettings
+) -> dict[int, str]:
+    """Return the batches by row. A table of labels may name few images, so metadata.csv is read too."""
+    if settings.batch_column is None:
+        return batches_in_paths(store, rows, settings)
+    batches = table.columns.get("batch", {})
+    if settings.labels is None:
+        return batches
+    tiles = store if isinstance(store, Tiles) else None
+    files = rows if tiles is None else sorted(set(tiles.scene.tolist()))
+    bare = settings.but(labels=None, image=None, label=None, group=NONE, label_kind="classes")
+    return table_of(index.store, index.tables, files, bare, tiles).columns.get("batch", {}) | batches
 
 
 def _same_classes(layout: Layout, members: Mapping[Folder, Iterable[int]], table: LabelTable) -> bool:

@@ -53,7 +53,7 @@ class LabelTable:
     """What tables say.
 
     Attributes:
-        columns: for "label", "split", "group" and "asked", if there is such a column, its value by image.
+        columns: for "label", "split", "group", "batch" and "asked", if present, the value by image.
         rows_without_file: how many rows name no image.
         notes: what was guessed or left out.
         measurements: the value by image, if the labels are measurements. Their column is empty then.
@@ -103,10 +103,10 @@ def read_tables(
         table.notes += [f"{some([f'{below}/{file.name}'.lstrip('/')])}: {note}" for note in notes]
     if settings.labels is not None and len(files) > 1 and not table.columns:
         raise UsageError(f"{settings.labels}: no file has labels for these scenes; {table.notes[0]}")
-    for role in ("label", "group"):
+    for role in ("label", "group", "batch"):
         if table.columns.get(role) == {}:
             del table.columns[role]
-            table.notes.append(f"the table's column of {role}s is empty")
+            table.notes.append(f"the table's column of {_plural(role)} is empty")
         elif role in table.columns:
             table.columns[role] = one_spelling(role, table.columns[role], table.notes)
     if "label" in table.columns and (settings.options.label_kinds or settings.label_kind != "auto"):
@@ -360,6 +360,10 @@ def _resolve_lists(table: LabelTable, as_classes: bool) -> None:
     table.columns["label"] = {row: name for row, cell in labels.items() if (name := names.get(cell, cell))}
 
 
+def _plural(role: str) -> str:
+    return "batches" if role == "batch" else f"{role}s"
+
+
 def one_spelling(role: str, column: dict[int, str], notes: list[str]) -> dict[int, str]:
     """Give the values that differ only in letter case their most common spelling, and numbers their zeros."""
 
@@ -372,5 +376,7 @@ def one_spelling(role: str, column: dict[int, str], notes: list[str]) -> dict[in
     counts = Counter(column.values())
     usual = {key(value): value for value in sorted(counts, key=preference)}
     if merged := [f"'{value}' as '{usual[key(value)]}'" for value in counts if usual[key(value)] != value]:
-        notes.append(f"{role}s that differ only in letter case or leading zeros are one: read {some(merged)}")
+        notes.append(
+            f"{_plural(role)} that differ only in letter case or leading zeros are one: read {some(merged)}"
+        )
     return {row: usual[key(value)] for row, value in column.items()}

@@ -48,7 +48,7 @@ class Columns:
 
     Attributes:
         titles: the headings, or numbers if there are none.
-        places: the column of each role: "image", and perhaps "label", "split", "group" and "folder".
+        places: the column of each role: "image", and perhaps "label", "split", "group", "batch", "folder".
         marks: for a role that has a column of yes or no for each of its values, the value of each column.
         notes: what was guessed.
         positions: the further roles that place a row in a scene.
@@ -176,7 +176,8 @@ class _Search(Columns):
             found = [at for name in HEADINGS[role] for at, key in enumerate(self.keys) if key == name]
         else:
             found = [at for at, title in enumerate(self.titles) if title and self.cells[at]]
-        taken = {at for own, at in self.places.items() if own != "folder"}.union(*self.marks.values())
+        shared = ("folder", "batch") if role else ("folder",)  # a slide may be both batch and group
+        taken = {at for own, at in self.places.items() if own not in shared}.union(*self.marks.values())
         return [at for at in found if at not in taken]
 
     def left(self) -> list[int]:
@@ -189,6 +190,7 @@ class _Search(Columns):
             "image": self.settings.image,
             "label": self.settings.label,
             "group": self.settings.group_column,
+            "batch": self.settings.batch_column,
         }
         for role, name in named.items():
             if name is None:
@@ -197,6 +199,8 @@ class _Search(Columns):
                 self.places[role] = self.titles.index(name)
             elif heading(name) in self.keys:
                 self.places[role] = self.keys.index(heading(name))
+            elif role == "batch":  # another table may have it
+                continue
             elif role != "group" or name not in GROUP_TAGS:
                 raise UsageError(f"has no column '{name}' (data.{role}); {self.listed}")
 
@@ -342,7 +346,7 @@ class _Search(Columns):
             self.places["label"] = left[0]
             if self.has_header:
                 self.notes.append(f"labels are from '{self.titles[left[0]]}' (see data.label)")
-        elif not {"split", "group"} & {*self.places, *self.marks} or (left and asked):
+        elif not {"split", "group", "batch"} & {*self.places, *self.marks} or (left and asked):
             raise Unusable(advice)
         else:
             self.notes.append(f"has no labels; {advice}")

@@ -17,6 +17,7 @@ import numpy as np
 from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.labels._batches import batches_in_paths
 from stopgrad.data.sources.labels.label_table import LabelTable, read_tables
 from stopgrad.data.sources.objects.axes import checked
 from stopgrad.data.sources.objects.items import columns_of, items_of
@@ -48,6 +49,7 @@ class Images:
         labels: one for each image, or the name of a column. None, NaN and -1 mean no label. A mapping, a
             DataFrame or a file may name only some images. By default a data set's own; "none" uses none.
         groups: the patient, slide or clip of each image, or the name of a column. A group stays in one split.
+        batches: likewise its lab, plate or day. `adapt` and `classify` compare the batches.
     """
 
     images: Any = field(repr=False)
@@ -56,6 +58,7 @@ class Images:
     column: str | None = None
     labels: Any = field(default=None, repr=False)
     groups: Any = field(default=None, repr=False)
+    batches: Any = field(default=None, repr=False)
 
 
 @dataclass(frozen=True)
@@ -63,6 +66,7 @@ class _Opened:
     store: Objects | Listed
     labels: list[Cell]
     groups: list[Cell]
+    batches: list[Cell]
     labels_given: bool
 
 
@@ -117,6 +121,8 @@ def as_data(images: ImagesLike, **about: Any) -> Iterator[Any]:
             "labels and groups: for a folder they must name their files; give a DataFrame or a mapping of "
             "labels, or give the images as a list of paths"
         )
+    elif given.batches is not None:
+        raise UsageError("batches: for a folder, name a column or a level of subfolders with batch=")
     if name is not None:
         settings["name"] = name
     token = _named.set(named)
@@ -160,15 +166,15 @@ def _open(given: Images) -> _Opened:
     items = items_of(given.images, axes, given.column)
     if not items.count:
         raise UsageError("images: there are none")
-    labels, groups = (
+    labels, groups, batches = (
         [] if values is None else by_position(what, values, given.images, items.count, items.paths)
-        for what, values in (("labels", given.labels), ("groups", given.groups))
+        for what, values in (("labels", given.labels), ("groups", given.groups), ("batches", given.batches))
     )
     if items.paths:
-        return _Opened(Listed(items.paths), labels, groups, bool(labels))
+        return _Opened(Listed(items.paths), labels, groups, batches, bool(labels))
     store = Objects(items, axes)
     are_ids = len(set(store.labels)) == len(store)  # some data sets give an index or a name with each image
-    return _Opened(store, labels or ([] if are_ids else store.labels), groups, bool(labels))
+    return _Opened(store, labels or ([] if are_ids else store.labels), groups, batches, bool(labels))
 
 
 def find_objects(settings: DataSettings) -> Found:
@@ -178,9 +184,7 @@ def find_objects(settings: DataSettings) -> Found:
             "these images were given as a Python object, which a run does not store; give them again with "
             "data=, or name a folder"
         )
-    allowed = (
-        ("labels", "group", "channel_files") if isinstance(opened.store, Objects) else ("labels", "group")
-    )
+    allowed = ["labels", "group", "batch", *(["channel_files"] if isinstance(opened.store, Objects) else [])]
     if refused := [name for name in settings.for_folders if name not in allowed]:
         raise UsageError(f"data.{refused[0]}: needs a folder of images, not a Python object")
     store = opened.store.for_range(settings.range) if isinstance(opened.store, Objects) else opened.store
@@ -191,10 +195,12 @@ def find_objects(settings: DataSettings) -> Found:
     label, names = grouped(map(labels.get, rows), numbers=True)
     group, group_names = grouped(map(groups.get, rows))
     measured = np.array([table.measurements.get(row, np.nan) for row in rows]) if table.measurements else None
+    batches = {row: str(name) for row, name in enumerate(opened.batches) if name is not None}
     return Found(
         store, store.checks, {name: np.flatnonzero(part == name) for name in PARTS}, label, names,
         group=group if group_names else None, group_names=group_names,
         rows_without_file=table.rows_without_file, notes=tuple(table.notes), measurements=measured,
+        batches=batches or table.columns.get("batch") or batches_in_paths(store, rows, settings),
     )  # fmt: skip
 
 

@@ -70,6 +70,7 @@ def partition_of(found: Found, rows: dict[str, Ints], labelled: bool, notes: Ite
         notes=(*found.notes, *notes),
         pixels=found.contents.says,
         measurements=found.measurements,
+        batches=found.batches,
         losses=found.contents.losses,
         square=bool((found.checks.height == found.checks.width)[everything].all()),
         oblong=_oblong(found.checks.height[everything], found.checks.width[everything]),

@@ -1,7 +1,7 @@
 """The label and the split of every image of a source."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
@@ -37,6 +37,7 @@ class Partition:
         losses: what the range takes from the images, if there is one.
         oblong: how many images are longer than 4 to 3, and their mean share outside the middle square.
         square: whether all images are square.
+        batches: the lab or plate by row of the store, see ``data.batch``.
     """
 
     store: Store
@@ -54,6 +55,7 @@ class Partition:
     oblong: tuple[int, float] = (0, 0.0)
     reading_notes: tuple[str, ...] = ()
     square: bool = False
+    batches: Mapping[int, str] = field(default_factory=dict)
 
     @property
     def notes_so_far(self) -> list[str]:

@@ -1,0 +1,45 @@
+"""The batches of a folder in `stopgrad classify`."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from stopgrad.answers.batches import Examples, batch_figures
+from stopgrad.answers.labels import Labels
+from stopgrad.collection.counts import count_parts
+from stopgrad.collection.fitting import Answers
+from stopgrad.collection.images import Collection, Source
+from stopgrad.data.sources.labels._batches import no_batches
+from stopgrad.progress import phase
+from stopgrad.record.folder import batches_of
+from stopgrad.record.known import Known
+from stopgrad.run import Run
+
+
+def check_batches(source: Source, asked: Mapping[str, Any], known: Known | None = None) -> None:
+    """Raise `UsageError` if the settings that the user has ``asked`` for name batches that are not there."""
+    found = batches_of(source.images) if known is None else known.batches
+    if "batch" in asked and source.settings.names_batches and not found:
+        raise no_batches(source.settings)
+
+
+def compare_batches(collection: Collection, answers: Answers, known: Known | None, notes: list[str]) -> None:
+    """Add the batches to the table, the counts and the figures. A saved classifier has nothing ``known``."""
+    source, answers.figures["batches"] = collection.source, None
+    if known is None:
+        batches = list(map(batches_of(source.images).get, collection.rows.tolist()))
+        examples = Examples(collection.vectors, Labels.of({}, len(batches)))
+    else:
+        batches = known.batches or []
+        examples = Examples(collection.vectors, known.labels, known.values, known.groups, known.inherited)
+    if len(set(batches) - {None}) < 2:
+        if source.settings.names_batches:
+            notes.append("fewer than two batches were found, so none are compared")
+        return
+    if known is not None and known.learned.any():
+        examples = examples.before(Run(source.loaded.folder.path).label_matrix)
+    with phase("Comparing the batches", kept=False):
+        answers.figures["batches"] = batch_figures(examples, batches)
+    answers.columns["batch"] = batches
+    if classes := answers.model.classes:
+        names = [name or "" for name in batches]
+        answers.figures["counts"]["batch"] = count_parts(names, answers.columns["class"], classes)
