@@ -1,6 +1,7 @@
 """The page opens before the vectors exist, and the rest is done while a person labels."""
 
 import csv
+import io
 import json
 import os
 import shutil
@@ -25,6 +26,7 @@ from stopgrad.collection.labelling import Labelling
 from stopgrad.errors import UsageError
 from stopgrad.explorer._background import Background
 from stopgrad.explorer._process import Job
+from stopgrad.explorer.labelling import LabelPage
 from stopgrad.run import Run
 
 
@@ -106,6 +108,50 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run):
     shown, delivered = work.assess(), sg.classify(cheap_run, "classes.csv", quiet=True)
     assert 0.5 < shown["accuracy"]["value"] < 1
     assert (shown["accuracy"], shown["confusions"]) == (delivered["accuracy"], delivered["confusions"])
+
+
+@pytest.fixture
+def idle(cheap_run):
+    """A page with two labels, whose background has no thread and nothing left to do."""
+    page = LabelPage(Labelling.open(cheap_run, None, None, "cpu"), own_network=True)
+    page.work.record.save({0: Entry("a", "chosen"), 1: Entry("b", "chosen")}, {})
+    catch_up(page.background)
+    return page
+
+
+def catch_up(background):
+    while background._advance():
+        pass
+
+
+def test_a_label_gets_its_full_vector_without_a_new_search_for_neighbours(idle):
+    work, before = idle.work, idle.work.pool
+    row = int(np.flatnonzero(~before.exact)[0])
+    work.record.save({row: Entry("a", "chosen")}, {})
+    catch_up(idle.background)
+    assert work.pool.space is before.space
+    assert torch.equal(work.pool.vectors[[row]], work.supply.full.of(np.array([row])))
+
+
+def test_the_button_is_obeyed_while_a_table_is_being_written(idle, monkeypatch):
+    def slow_classify(*_, **__):
+        labels = int(idle.work.record.read().labels.known.sum())
+        if labels == 2:
+            idle.work.record.save({2: Entry("c", "chosen")}, {})
+        idle.classify()
+        return {"labels": labels}
+
+    monkeypatch.setattr("stopgrad.explorer._background.classify", slow_classify)
+    idle.classify()
+    catch_up(idle.background)
+    assert idle.progress()["classified"] == {"labels": 3}
+
+
+def test_an_upload_finds_its_copy_whichever_vector_that_has(idle, waves):
+    exact = idle.work.pool.exact
+    for row in (exact.argmax(), exact.argmin()):
+        name = idle.work.record.ids[row]
+        assert idle._search(io.BytesIO((waves / name).read_bytes()))[0] == {"id": name, "similarity": 1}
 
 
 def test_a_failure_is_reported_and_the_work_can_be_repeated(cheap_run, waves):

@@ -21,7 +21,7 @@ from stopgrad.progress import phase
 from stopgrad.run import RunFolder
 from stopgrad.runs.time_limit import seconds_of
 
-WORK = {"images": 500, "views": 2}
+IMAGES = 500
 """The size of a run without a time limit. A fixed amount of work gives the same encoder on a busy machine."""
 REQUEST = "label-request.txt"
 """The file in the run that says what it was begun for. Labels may be saved before any setting is."""
@@ -119,8 +119,8 @@ class NewRun:
                         raise
                 folder.config.unlink()
             shutil.rmtree(folder.features, ignore_errors=True)
-            changes = self.changes if self.time else self.changes | WORK
-            jobs.adapt(out=self.out, time=self.time, **changes)
+            changes = self.changes if self.time else self.changes | {"images": IMAGES}
+            jobs.adapt(out=self.out, time=self.time, brief=True, **changes)
 
     @property
     def _request(self) -> str:

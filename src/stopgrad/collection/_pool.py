@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.answers import choice
-from stopgrad.answers.labels import Ints, Mask
+from stopgrad.answers.labels import RANDOM, Ints, Mask
 from stopgrad.answers.ridge import in_turns
 from stopgrad.answers.space import Space
 from stopgrad.collection.cascade import held_out_vectors, is_large, paired_rows
@@ -31,8 +31,8 @@ FIRST = 150
 """Number of images that labelling waits for."""
 ENOUGH = 1000
 """Number of cheap vectors that come before any full one, or quick answers would keep the pool small."""
-AHEAD = 20
-"""Number of random images that are embedded before they are asked for."""
+AHEAD = 12
+"""Number of random images that are embedded together, and at least so many before they are asked for."""
 AT_ONCE = 4096
 """Most images in a step. A much longer pass would fork readers, which a server must not do."""
 
@@ -81,16 +81,18 @@ class Pool:
 
     Attributes:
         rows: (P,), of the folder, sorted.
-        space: the full vectors of the images that have one, and the cheap vectors of the others.
+        vectors: (P, D), the full vectors of the images that have one, and the cheap vectors of the others.
         exact: (P,), the former.
+        space: their neighbours. It may still have the cheap vectors of images that were labelled lately.
         cheap: None without a cheap encoder.
         unreadable: why some rows of the folder get no vector.
         is_complete: whether all other rows are here.
     """
 
     rows: Ints
-    space: Space
+    vectors: Tensor
     exact: Mask
+    space: Space
     cheap: Cheap | None
     unreadable: dict[int, str]
     is_complete: bool
@@ -111,6 +113,11 @@ class Task(NamedTuple):
     rows: Ints
     total: int
     urgent: bool
+
+    @property
+    def is_short(self) -> bool:
+        """Whether these are just the few images that the latest labels need."""
+        return self.urgent and len(self.rows) <= 2 * AHEAD
 
     def work(self, seconds: float, stop: Event | None = None) -> None:
         """Compute for a while. The results are saved when this returns."""
@@ -203,8 +210,11 @@ class Supply:
             with phase("Embedding more images", kept=False):
                 (self.cheap or self.full).compute(rest, _Limit(time.monotonic() + seconds))
 
-    def pool(self) -> Pool:
-        """Return the vectors that exist now; `UsageError` if there are none."""
+    def pool(self, earlier: Pool | None = None) -> Pool:
+        """Return the vectors that exist now; `UsageError` if there are none.
+
+        An ``earlier`` pool of the same images passes on its space, which takes seconds to compute.
+        """
         rows, unreadable = np.flatnonzero(self.ready), self.unreadable
         if not len(rows):
             raise UsageError(f"no image can be read: {next(iter(unreadable.values()), 'there are none')}")
@@ -215,10 +225,12 @@ class Supply:
             self._novel, self._of_head[rows] = rows[cheap.novel.numpy()], cheap.of_head
             vectors = cheap.vectors.clone()
             vectors[exact] = full
-        with phase("Finding neighbours", kept=False):
-            space = Space(vectors)
-            choice.prepare(space)
-        return Pool(rows, space, exact, cheap, unreadable, self.is_complete)
+        if earlier is not None and np.array_equal(earlier.rows, rows):
+            space = earlier.space
+        else:
+            with phase("Finding neighbours", kept=False):
+                choice.prepare(space := Space(vectors))
+        return Pool(rows, vectors, exact, space, cheap, unreadable, self.is_complete)
 
     def _complete(self, rows: Ints) -> None:
         with phase("Embedding the first images", len(rows), kept=False):
@@ -226,7 +238,8 @@ class Supply:
 
     def _tasks(self, known: Known) -> Iterator[Task]:
         labelled = in_turns(known.labels.index).numpy()
-        asked = np.concatenate([labelled[: choice.TEACHERS], choice.draw(known.labels, known.lots, AHEAD)])
+        ahead = 2 * AHEAD - int(known.labels.labelled_as(RANDOM).sum()) % AHEAD
+        asked = np.concatenate([labelled[: choice.TEACHERS], choice.draw(known.labels, known.lots, ahead)])
         if self.cheap is not None:
             yield self._task("Embedding the first images", self.cheap, self._order[:ENOUGH], urgent=True)
         for vectors in filter(None, (self.cheap, self.full)):

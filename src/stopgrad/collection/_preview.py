@@ -54,10 +54,12 @@ def scored_as_cascade(pool: Pool, known: Known) -> Scored:
     places = places[(pool.exact & pool.cheap.known)[places]]
     if not can_fit(rows := pool.rows[places], known):
         return Scored()
-    inside, full = known.take(rows), pool.space.vectors[places]
+    inside, full = known.take(rows), pool.vectors[places]
     pairs = Pairs(np.arange(len(rows)), full, pool.cheap.held_out[places], pool.cheap.novel[places])
     cascade = fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups)
-    return scored_exactly(pool, known) if cascade is None else _scored(cascade.fit, rows, known)
+    if cascade is None:  # `classify` will use no cheap vector
+        return _scored(fit_classes(Space(full), inside.labels, ~inside.learned, inside.groups), rows, known)
+    return _scored(cascade.fit, rows, known)
 
 
 def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:

@@ -1,7 +1,9 @@
 """The names that TIFF files give their channels, so that a classifier gets them in its own order."""
 
+import struct
 from collections.abc import Sequence
-from typing import Any
+from contextlib import nullcontext
+from typing import IO, Any
 from xml.etree import ElementTree
 
 from stopgrad.data.sources import DataSettings, Part
@@ -20,9 +22,7 @@ def stored_channels(part: Part, settings: DataSettings) -> Names | None:
     if settings.channel_files:
         return settings.channel_files
     places = filter(None, (part.store.location(part.row(image)) for image in range(len(part))))
-    files = [
-        file for file in dict.fromkeys(file for file, _ in places) if file.lower().endswith((".tif", ".tiff"))
-    ]
+    files = list(filter(_is_tiff, dict.fromkeys(file for file, _ in places)))
     sample = files[:: max(1, len(files) // LOOKED_AT)]
     if not any(map(_names_in, sample)):
         return None
@@ -55,12 +55,26 @@ def bands_for(wanted: Sequence[str], stored: Names) -> list[int] | None:
     return bands if all(bands) else None
 
 
-def bands_like(file: str, part: Part, settings: DataSettings) -> list[int] | None:
-    """Return the ``data.bands`` that give a file the channels of some images, if its own would not."""
-    if not file.lower().endswith((".tif", ".tiff")) or not (names := _names_in(file)):
+def are_misplaced(wanted: Sequence[str], used: Names, stored: Names) -> bool:
+    """Whether a file has one of the wanted channels, but another would be used in its place."""
+    pairs = zip(wanted, used, strict=False)
+    return any(bands_for([name], stored) not in (None, bands_for([found], stored)) for name, found in pairs)
+
+
+def bands_like(file: str | IO[bytes], part: Part, settings: DataSettings) -> list[int] | None:
+    """Return the ``data.bands`` that give a file the channels of some images, if its own would not.
+
+    Raises:
+        UsageError: if a channel is missing, and others are in the wrong place.
+    """
+    if not _is_tiff(file) or not (names := _names_in(file)):
         return None
-    stored = stored_channels(part, settings)
-    return None if stored is None or stored == names else bands_for(in_use(stored, settings), names)
+    if (stored := stored_channels(part, settings)) is None or stored == names:
+        return None
+    bands = bands_for(wanted := in_use(stored, settings), names)
+    if bands is None and are_misplaced(wanted, in_use(names, settings), names):
+        raise UsageError(f"the picture has the channels {listed(names)}, but needs {listed(wanted)}")
+    return bands
 
 
 def listed(names: Sequence[str]) -> str:
@@ -68,12 +82,20 @@ def listed(names: Sequence[str]) -> str:
     return some(names, 16)
 
 
-def _names_in(file: str) -> Names:
+def _is_tiff(file: str | IO[bytes]) -> bool:
+    if isinstance(file, str):
+        return file.lower().endswith((".tif", ".tiff"))
+    file.seek(0)
+    return file.read(2) in (b"II", b"MM")
+
+
+def _names_in(file: str | IO[bytes]) -> Names:
     """Return a file's channels, if each has a name of its own."""
     try:
-        with open_file(file) as stream, image_series(stream) as (series, _):
+        opened = open_file(file) if isinstance(file, str) else nullcontext(file)
+        with opened as stream, image_series(stream) as (series, _):
             names = _of_header(series[0].parent)
-    except (ValueError, OSError, ElementTree.ParseError):  # decoding reports a damaged file
+    except (ValueError, OSError, struct.error, ElementTree.ParseError):  # decoding reports a damaged file
         return ()
     return tuple(names) if all(names) and len(set(names)) == len(names) > 1 else ()
 

@@ -124,7 +124,7 @@ class Labelling:
     def collection(self, pool: Pool) -> Collection:
         """Return the images of a complete pool with one kind of vectors, so that copies have equal ones."""
         ids = [self.record.ids[row] for row in pool.rows]
-        vectors = pool.space.vectors if pool.cheap is None else pool.cheap.vectors
+        vectors = pool.vectors if pool.cheap is None else pool.cheap.vectors
         return Collection(self.source, ids, vectors, pool.rows, {})
 
     def offers(self, only_random: bool = False) -> list[choice.Offer]:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from stopgrad.collection.channels import bands_for, in_use, listed, stored_channels
+from stopgrad.collection.channels import are_misplaced, bands_for, in_use, listed, stored_channels
 from stopgrad.collection.images import Source
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
@@ -70,8 +70,7 @@ class Purpose:
         if not are_chosen and (bands := bands_for(self.channels, stored)):
             notes.append(f"{differ}; they were read with data.bands={','.join(map(str, bands))}")
             return bands
-        pairs = zip(self.channels, used, strict=False)
-        if not are_chosen and any(wanted != found and wanted in stored for wanted, found in pairs):
+        if not are_chosen and are_misplaced(self.channels, used, stored):
             raise UsageError(f"{differ}; give their order with --set data.bands=...")
         notes.append(differ)
         return None

@@ -5,7 +5,7 @@ from base64 import b64encode
 from functools import partial
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import IO, TYPE_CHECKING, Any, TypeAlias
 
 import numpy as np
 import torch
@@ -27,7 +27,7 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
-from stopgrad.embedding.cheap import with_cheap_encoder
+from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError, local_input
 from stopgrad.exports import Transform
@@ -161,8 +161,7 @@ def _among_candidates(
         return found
 
     assert vectors.cheap is not None
-    cheap_run = with_cheap_encoder(collection.source.loaded, vectors.cheap.head)
-    cheap_query = vector_of(cheap_run, pixels)[: len(query)]
+    cheap_query = cheap_vector_of(collection.source.loaded, vectors.cheap.head, pixels)
     return _named(collection, search_candidates(Index(collection.vectors), cheap_query, query, count, full))
 
 
@@ -178,15 +177,18 @@ def _pixels(source: Source, image: Picture) -> Tensor:
             raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
         return source.images.part[ids.index(name)]
     file = str(below) if not os.path.exists(image) and below.exists() else image
-    reading = query_reading(source)
-    if bands := bands_like(str(file), source.images.part, source.settings):
-        reading = reading.but(bands=tuple(bands))
-    return pixels_of(file, reading)
+    return pixels_of(file, query_reading(source, str(file)))
 
 
-def query_reading(source: Source) -> Reading:
-    """Return how a picture to search by is read: with the bands and the range of the folder."""
-    return source.images.part.reading or source.loaded.reading
+def query_reading(source: Source, file: str | IO[bytes] | None = None) -> Reading:
+    """Return how a picture to search by is read: with the bands and the range of the folder.
+
+    The channels of its ``file`` are matched by their names, if it and the folder have any.
+    """
+    reading = source.images.part.reading or source.loaded.reading
+    if file is not None and (bands := bands_like(file, source.images.part, source.settings)):
+        return reading.but(bands=tuple(bands))
+    return reading
 
 
 @job()
@@ -239,6 +241,11 @@ def vector_of(loaded: LoadedRun, pixels: Tensor) -> Tensor:
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     vectors: Tensor = encoder(transform(pixels)[None].to(loaded.embedder.device))
     return vectors[0].float().cpu()
+
+
+def cheap_vector_of(loaded: LoadedRun, head: CheapHead, pixels: Tensor) -> Tensor:
+    """Do `vector_of` with the run's cheap encoder."""
+    return vector_of(with_cheap_encoder(loaded, head), pixels)[: loaded.encoder.width]
 
 
 def matches(collection: Collection, index: Index, query: Tensor, count: int) -> list[dict[str, Any]]:

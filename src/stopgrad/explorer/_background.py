@@ -24,6 +24,7 @@ from stopgrad.data.sources.objects import PYTHON
 from stopgrad.errors import UsageError
 from stopgrad.explorer._process import Job, Step, reason_of
 from stopgrad.progress import note
+from stopgrad.record.known import Known
 
 SECONDS = 5.0
 """Length of a step of embedding. Its vectors are saved when it ends."""
@@ -48,7 +49,8 @@ class Background:
         self._task: str | None = None
         self._step: Step | None = None
         self._version, self._halted = 0, False
-        self._pool_is_old, self._pool_due = False, 0.0
+        self._pool_is_old, self._space_is_old, self._pool_due = False, False, 0.0
+        self._asked_for: Known | None = None
         # images that are Python objects are known only in the caller's context
         self._thread = Thread(target=contextvars.copy_context().run, args=(self._run,), daemon=True)
 
@@ -67,9 +69,10 @@ class Background:
 
     def classify(self) -> None:
         """Write the table as soon as the vectors allow, with the labels of that moment."""
-        if len(self.work.record.read().labels.classes) < 2:
+        known = self.work.record.read()
+        if len(known.labels.classes) < 2:
             raise UsageError("First label images of two classes.")
-        self.classified = None
+        self.classified, self._asked_for = None, known
         self._classify.set()
         if not self._halted:
             self.failure = None
@@ -118,7 +121,7 @@ class Background:
         elif isinstance(new := self.work.encoder, NewRun):
             self._in_process(ADAPTING, new.adapt, meanwhile=self._embed)
             self._reopen()
-        elif self._classify.is_set() and self.work.pool.is_complete:
+        elif self._classify.is_set() and self.work.supply.is_complete:
             self._write_classes()
         else:
             return self._embed()
@@ -133,11 +136,16 @@ class Background:
         self.work = work
         self._version += 1
 
-    def _embed(self) -> bool:
+    def _embed(self, only_short: bool = False) -> bool:
         work = self.work
         task = _next_task(work)
+        if task is not None and only_short and not task.is_short:
+            task = None
         ends_pass = not work.pool.is_complete and work.supply.is_complete
-        if self._pool_is_old and (task is None or ends_pass or time.monotonic() > self._pool_due):
+        # whoever waits for the table and gives no more labels needs no better choice of images
+        only_waits = self._classify.is_set() and _known(work) is self._asked_for
+        is_due = time.monotonic() > self._pool_due and not only_waits
+        if self._pool_is_old and (task is None or ends_pass or is_due):
             self._renew_pool(work)
         elif task is not None:
             self._work_on(task)
@@ -148,40 +156,44 @@ class Background:
     def _work_on(self, task: Task) -> None:
         """Embed for a step. The few images that each new label needs do not interrupt the progress bar."""
         left, began = len(task.rows), time.monotonic()
-        is_shown = self._job is None and (not task.urgent or left > 8)
+        is_shown = self._job is None and not task.is_short
         if is_shown and self._task != task.title:
             self._task, self._step = task.title, Step("", task.total - left, task.total, None)
         task.work(SECONDS, self._stop)
         self._pool_is_old = True
+        self._space_is_old |= not task.is_short
         if is_shown and (made := int(task.vectors.known[task.rows].sum())):
             left -= made
             self._step = Step("", task.total - left, task.total, left * (time.monotonic() - began) / made)
 
     def _renew_pool(self, work: Labelling) -> None:
         began = time.monotonic()
-        work.pool = work.supply.pool()
-        self._pool_is_old, self._pool_due = False, began + (time.monotonic() - began) / POOLING
+        work.pool = work.supply.pool(None if self._space_is_old else work.pool)
+        self._pool_is_old = self._space_is_old = False
+        self._pool_due = began + (time.monotonic() - began) / POOLING
         self._version += 1
 
     def _write_classes(self) -> None:
-        work, title = self.work, f"Writing {self.out.name}"
+        work, title, asked_for = self.work, f"Writing {self.out.name}", self._asked_for
         given, self._task, self._step = work.arguments, title, None
         call = partial(_classified, given.run, self.out, given.data, labels=work.table, device=given.device)
         try:
             check_result(self.out)
             if self._uses_objects:
-                self.classified = call()
+                result = call()
             else:
-                self.classified = self._in_process(title, call)
+                result = self._in_process(title, call, meanwhile=partial(self._embed, only_short=True))
         except Exception as error:
             self._classify.clear()
             self._report(error)
             return
-        self._classify.clear()
+        if self._asked_for is asked_for:  # or else the button was pressed again, for other labels
+            self.classified = result
+            self._classify.clear()
         work.supply.refresh()
-        self._pool_is_old = True
+        self._pool_is_old = self._space_is_old = True
 
-    def _in_process(self, title: str, call: Callable[[], Any], meanwhile: Callable[[], bool] = bool) -> Any:
+    def _in_process(self, title: str, call: Callable[[], Any], meanwhile: Callable[[], bool]) -> Any:
         self._task, self._step = title, None
         self._job = job = Job(call)
         try:
@@ -199,12 +211,16 @@ class Background:
             note(self.failure)
 
 
-def _next_task(work: Labelling) -> Task | None:
+def _known(work: Labelling) -> Known | None:
     try:
-        known = work.record.read()
+        return work.record.read()
     except UsageError:  # the page says what is wrong with the table, and the user mends it
         return None
-    return work.supply.next_task(known)
+
+
+def _next_task(work: Labelling) -> Task | None:
+    known = _known(work)
+    return None if known is None else work.supply.next_task(known)
 
 
 def _classified(*arguments: Any, **named: Any) -> dict[str, Any]:

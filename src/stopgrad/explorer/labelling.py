@@ -18,7 +18,7 @@ from torch import Tensor
 
 from stopgrad.answers.labels import RESERVED, Entry
 from stopgrad.collection.labelling import Labelling
-from stopgrad.collection.similar import groups_of, query_reading, vector_of
+from stopgrad.collection.similar import cheap_vector_of, groups_of, query_reading, vector_of
 from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.tiles._surroundings import surroundings
@@ -209,10 +209,14 @@ class LabelPage:
         work = self.work
         pool, row = work.pool, _row(work, id)
         if row in pool.rows:
-            return _matches(work, pool.space.vectors[pool.rows.searchsorted(row)])
+            place = pool.rows.searchsorted(row)
+            queries = [pool.vectors[place]]
+            if pool.cheap is not None and pool.cheap.known[place]:
+                queries.append(pool.cheap.vectors[place])
+            return _matches(work, queries)
         with _reading(id):
             pixels = torch.from_numpy(work.record.images.part.decode(row))
-        return _matches(work, vector_of(work.source.loaded, pixels))
+        return _matches(work, _queries(work, pixels))
 
     async def search(self, request: Request) -> list[dict[str, Any]]:
         """Return the images that are most similar to the file in the request's body."""
@@ -221,7 +225,6 @@ class LabelPage:
             file.write(piece)
             if file.tell() > LARGEST:
                 raise HTTPException(413, f"The picture is larger than {LARGEST >> 20} MB.")
-        file.seek(0)
         return await run_in_threadpool(self._search, file)
 
     def duplicates(self, request: Request) -> list[dict[str, Any]]:
@@ -244,8 +247,10 @@ class LabelPage:
     def _search(self, file: io.BytesIO) -> list[dict[str, Any]]:
         work = self.work
         with _reading("The picture cannot be read"):
-            pixels = torch.from_numpy(read_image(file, query_reading(work.source)))
-        return _matches(work, vector_of(work.source.loaded, pixels))
+            reading = query_reading(work.source, file)
+            file.seek(0)
+            pixels = torch.from_numpy(read_image(file, reading))
+        return _matches(work, _queries(work, pixels))
 
     @contextmanager
     def _one_thread(self) -> Iterator[None]:
@@ -284,9 +289,19 @@ def _written(
     ]
 
 
-def _matches(work: Labelling, query: Tensor) -> list[dict[str, Any]]:
-    pool = work.pool
-    found = pool.space.index.search(query, GRID)
+def _queries(work: Labelling, pixels: Tensor) -> list[Tensor]:
+    """Return a picture's vectors of each kind that the pool has, so that its copies always come first."""
+    loaded, cheap = work.source.loaded, work.supply.cheap
+    full = vector_of(loaded, pixels)
+    return [full] if cheap is None else [full, cheap_vector_of(loaded, cheap.head, pixels)]
+
+
+def _matches(work: Labelling, queries: list[Tensor]) -> list[dict[str, Any]]:
+    pool, best = work.pool, dict[int, float]()
+    for query in queries:
+        for at, cosine in pool.space.index.search(query, GRID):
+            best[at] = max(cosine, best.get(at, -1.0))
+    found = sorted(best.items(), key=lambda match: -match[1])[:GRID]
     return [{"id": work.record.ids[pool.rows[at]], "similarity": round(cosine, 4)} for at, cosine in found]
 
 

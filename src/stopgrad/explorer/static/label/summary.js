@@ -72,8 +72,9 @@ export class Summary {
     this.written.replaceChildren();
     if (classifying) this.written.append(note("The table is written in the background. Keep stopgrad running."));
     if (!classified) return;
-    const { images, out, labels, classes, notes } = classified;
-    const textContent = `${number(images)} images are in ${out}, from ${number(labels)} labels.`;
+    const { images, out, labels, classes, notes, headline } = classified;
+    const accuracy = headline ? ` Its accuracy is ${headline}.` : "";
+    const textContent = `${number(images)} images are in ${out}, from ${number(labels)} labels.${accuracy}`;
     this.written.append(make("p", { textContent }), classTable(classes ?? [], "images"), ...notes.map(note));
   }
 
