@@ -90,6 +90,8 @@ nav:
       - reference/settings.md
       - reference/scenes.md
       - reference/images.md
+      - reference/labels.md
+      - reference/adapt.md
       - reference/methods.md
       - reference/recipes.md
       - reference/verdicts.md
