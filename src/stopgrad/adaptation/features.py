@@ -151,7 +151,7 @@ class Features:
 
     @property
     def published_views(self) -> Sequence[int]:
-        """The views that the published network gets. A random one is worth its time if the user named it."""
+        """The views that the frozen network gets. A random one is worth its time if the user named it."""
         return (0, 1) if self.settings.ignore else (0,)
 
     def of(
@@ -160,7 +160,7 @@ class Features:
     ) -> Tensor:  # fmt: skip
         """Compute features (N, V, D) in this process. View 0 is the unchanged image.
 
-        The published vector is computed for ``published_views``, the first of them; elsewhere it is 0.
+        The frozen vector is computed for ``published_views``, the first of them; elsewhere it is 0.
         """
         settings, framing, network = self.settings, Framing.of(self.settings), Joined(self.sources)
         square = whole(settings.view_size, settings.resize.but(trim=NO_BORDER))

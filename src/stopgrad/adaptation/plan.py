@@ -85,7 +85,7 @@ class Plan:
     some_labelled: int = 0
     """The number of labelled training images, if these are not all. Those outside the sample cost a pass."""
     hurried: bool = False
-    """Whether the time is too short to run the first network at its published size."""
+    """Whether the time is too short to run the frozen network at its full size."""
     overhead: Overhead = Overhead()
 
     @property
@@ -95,7 +95,7 @@ class Plan:
 
     @property
     def published_size(self) -> int:
-        """The image size for the published vector; 0 if it needs or gets no pass of its own."""
+        """The image size for the frozen vector; 0 if it needs or gets no pass of its own."""
         given, first = self.given, self.sources[0]
         if first.is_patches or not rule_options(given).joins_frozen or given.published_share == 0:
             return 0
@@ -109,7 +109,7 @@ class Plan:
         """The settings with everything that depends on the time."""
         given, size, resize = self.given, self.published_size, self.sources[0].published.encoder.resize
         sources = [one.settings.but(size=side) for one, side in zip(self.sources, self.sizes, strict=True)]
-        # without the published network, nothing would see the outskirts
+        # without the frozen network, nothing would see the outskirts
         focus = (given.focus or self.focus) if size and not given.fast else NO_BORDER
         side = given.side or (resize.before_crop(size) if resize.fit == "crop" else size) or None
         return given.but(
@@ -127,7 +127,7 @@ class Plan:
 
     @property
     def comparison(self) -> float:
-        """Time for the comparison with the first source as published."""
+        """Time for the comparison with the frozen network."""
         if self.sources[0].is_patches or self.given.brief:
             return 0.0
         count = min(self.images, SAMPLE) + held_out(self.images, self.val, self.test, self.labelled)[1]
@@ -139,7 +139,7 @@ class Plan:
         """Time of the whole command."""
         sampled, overhead = min(self.images, SAMPLE), self.overhead
         outside = min(self.some_labelled, sampled) * (1 - sampled / self.train)
-        # only the images whose vectors are kept pass the published network
+        # only the images whose vectors are kept pass the frozen network
         embedding = (self._kept + outside) * self.each
         embedding += (self.images - self._kept) * (self.reading + self._layers)
         summing = self.images * (overhead.image + self.views * overhead.view)
@@ -196,7 +196,7 @@ class Plan:
         return min(self.images, max(SAMPLE, most_kept(self.given)))
 
     def fitted(self, slow: bool) -> "Plan":
-        """Keep the published size if at all possible; then choose sizes, images and views, in this order.
+        """Keep the full size if at all possible; then choose sizes, images and views, in this order.
 
         Without a limit the result depends only on whether the machine is ``slow``, not on its exact speed.
 
@@ -285,13 +285,15 @@ def most_kept(settings: AdaptSettings) -> int:
 
 
 def risks(settings: AdaptSettings, first: Found) -> list[str]:
-    """Return a line if complete settings do without the published vector."""
+    """Return a line if complete settings do without the frozen vector."""
     if first.is_patches:
         return []
     if not rule_options(settings).joins_frozen:
         return ["Settings of an earlier release (rule: 1): the result may be worse than the frozen network."]
     if max(settings.published_size or 0, settings.sources[0].size or 0) < first.published.size:
-        return ["Time or settings keep the first network below its published size; the result may be worse."]
+        return [
+            "Time or settings keep the frozen network below its full image size; the result may be worse."
+        ]
     return []
 
 

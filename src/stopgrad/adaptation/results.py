@@ -52,7 +52,7 @@ LAST = 4.0
 
 
 class Scores(NamedTuple):
-    """The accuracies of the encoder and of its first network alone, and the copies among test images."""
+    """The accuracies of the encoder and of the frozen network alone, and the copies among test images."""
 
     figures: Figures
     start: Figures | None = None
@@ -277,7 +277,7 @@ def _save_pictures(features: Features, test: Embedded, folder: RunFolder) -> Non
 
 
 def _learned(compared: dict[str, Any] | None, minutes: float) -> Learned:
-    """Return the gain over the published network. Only accuracy can say whether it is ``better``."""
+    """Return the gain over the frozen network. Only accuracy can say whether it is ``better``."""
     if compared is None:
         return learned(minutes)
     low, high = compared["interval"]

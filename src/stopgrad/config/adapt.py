@@ -52,10 +52,10 @@ class AdaptSettings(StoredSettings):
     layers: Layers | None = None
     """Which layers and places of the networks are read. null: a mixture of all three."""
     published_share: float | None = Field(None, ge=0, le=1)
-    """Share of the vectors' variance that is the first network's own vector. null: chosen for the images."""
+    """Share of the vectors' variance that is the frozen network's own vector. null: chosen for the images."""
     published_size: int | None = Field(None, ge=0, le=2048)
     """Side in pixels at which that vector is computed. 0: at the size of the first source, without a pass of
-    its own. null: as published, unless that source is given a size, or the time is too short."""
+    its own. null: its full size, unless that source is given a size, or the time is too short."""
     fast: bool = False
     """Keep only the cheapest layers from which the vectors can be predicted."""
     fit: Fit = "squeeze"
@@ -64,7 +64,7 @@ class AdaptSettings(StoredSettings):
     """Percent of each image that is cut off: top, bottom, left, right; or none. null: a border that is empty
     in all images."""
     focus: Border | None = None
-    """The same for a border of the square that only the published network sees. null: one that is nearly
+    """The same for a border of the square that only the frozen network sees. null: one that is nearly
     empty. There is none without that network's own pass, or with fast."""
     side: int | None = Field(None, ge=8, le=4096)
     """Side in pixels of the encoder's square. null: what the networks need."""
