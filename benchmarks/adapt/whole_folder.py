@@ -6,6 +6,9 @@ networks get as many labels: of random images, or of those nearest to the centre
 
 Accuracy is that of the images without a label. T is the time of frozen DINOv2 with random labels. The
 command's time includes its start and the pauses for answers. The frozen networks' time includes neither.
+
+With --sample, the frozen networks see only so many random images, and their time to embed is scaled to the
+folder. Their rows are printed and saved in WORK/results.json before the command starts.
 """
 
 import csv
@@ -15,6 +18,7 @@ import shutil
 import subprocess
 import sys
 import time
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -35,6 +39,7 @@ from sklearn.preprocessing import scale
 from benchmarks import harness
 from benchmarks.adapt.rivals import DINO, RESNET
 from stopgrad.data.sources.decoding.decode import SUFFIXES
+from stopgrad.files import write_text
 
 Encode = Callable[[list[Image.Image]], torch.Tensor]
 Row = dict[str, Any]
@@ -82,11 +87,15 @@ def embedded(encode: Encode, files: list[Path]) -> np.ndarray:
     return torch.cat([encode(batch).clone() for batch in batches]).numpy()
 
 
-def frozen(name: str, encode: Encode, files: list[Path], labels: int) -> Iterator[tuple[str, Row]]:
-    """Yield the mean of `DRAWS` for each way to choose labels."""
+def frozen(
+    name: str, encode: Encode, files: list[Path], labels: int, total: int
+) -> Iterator[tuple[str, Row]]:
+    """Yield the mean of `DRAWS` for each way to choose labels. The time is that for ``total`` images."""
+    embedded(encode, files[:8])  # the slow first pass must not be scaled
     began, truth = time.monotonic(), np.array([class_of(file.name) for file in files])
     vectors = scale(embedded(encode, files).astype(float))
-    embedding = time.monotonic() - began
+    embedding = (time.monotonic() - began) * total / len(files)
+    sample = len(files) if len(files) < total else None
     ways = {
         "random": lambda seed: np.random.default_rng(seed).permutation(len(files))[:labels],
         "k-means": lambda seed: KMeans(labels, random_state=seed).fit_transform(vectors).argmin(0),
@@ -99,18 +108,22 @@ def frozen(name: str, encode: Encode, files: list[Path], labels: int) -> Iterato
             model = LogisticRegression(max_iter=1000).fit(vectors[asked], truth[asked])
             scores = accuracies(truth[~asked], model.predict(vectors[~asked]))
             draws.append(scores | {"seconds": embedding + time.monotonic() - began})
-        yield f"frozen {name}, {way} labels", {key: np.mean([one[key] for one in draws]) for key in draws[0]}
+        means = {key: np.mean([one[key] for one in draws]) for key in draws[0]}
+        yield f"frozen {name}, {way} labels", means | {"sample": sample}
 
 
 class Page:
-    """A client of the labelling page. It notes the most memory that it sees the command use."""
+    """A client of the labelling page. It notes the command's largest memory, and the time of its steps."""
 
     def __init__(self, process: psutil.Popen) -> None:
+        began = time.monotonic()
         if not (line := process.stdout.readline()):
             sys.exit("stopgrad label has ended without a page")
         self.process, self.address, self.memory = process, json.loads(line)["address"], 0
         self.headers, self.opener = {"content-type": "application/json"}, build_opener(ProxyHandler({}))
         self.headers["x-table"] = self.ask("summary")["table"]
+        self.looked = time.monotonic()
+        self.steps = defaultdict(float, {"Opening the page": self.looked - began})
 
     def ask(self, route: str, body: object = None) -> Any:
         """Get a route, or post a body to it."""
@@ -126,6 +139,9 @@ class Page:
             self.memory = max(self.memory, sum(one.memory_info().rss for one in family))
         if (state := self.ask("progress"))["failure"]:
             sys.exit(state["failure"])
+        titles = filter(None, (state["task"], state["step"] and state["step"]["title"]))
+        before, self.looked = self.looked, time.monotonic()
+        self.steps[": ".join(titles) or "Waiting for labels"] += self.looked - before
         return state
 
 
@@ -151,7 +167,17 @@ def labelling(work: Path, flags: list[str]) -> Iterator[Page]:
             process.terminate()
 
 
-def ours(work: Path, labels: int, pause: float, flags: list[str]) -> Row:
+def intervals(printed: Row, rows: list[Row], accuracy: float) -> list[Row]:
+    """Return each printed estimate beside its true value. ``rows`` are all those of classes.csv."""
+    shares = {one["name"]: one["share"] for one in printed["classes"]}
+    sizes = Counter(class_of(row["id"]) for row in rows)
+    found = [{"name": "accuracy", "printed": printed["accuracy"], "true": accuracy}]
+    for name, size in sorted(sizes.items()):
+        found.append({"name": f"share of {name}", "printed": shares.get(name), "true": size / len(rows)})
+    return found
+
+
+def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[str]) -> Row:
     began, shown, waits = time.monotonic(), [], []
     with labelling(work, flags) as page:
 
@@ -169,32 +195,60 @@ def ours(work: Path, labels: int, pause: float, flags: list[str]) -> Row:
                 timed("labels", [offer | {"label": class_of(offer["id"])}])
             timed("summary")
         page.ask("classify", {})
-        while not page.state_after(1)["classified"]:
+        while not (printed := page.state_after(1)["classified"]):
             pass
         seconds = time.monotonic() - began
     with (work / "classes.csv").open(encoding="utf-8-sig", newline="") as file:
-        rows = [row for row in csv.DictReader(file) if not row["label"]]
+        table = list(csv.DictReader(file))
+    rows = [row for row in table if not row["label"]]
+    right = [row["class"] == class_of(row["id"]) for row in rows if row["id"] in sample]
     files = {file.stat().st_ino: file.stat().st_size for file in (work / "run").rglob("*")}
     details = {
         "seconds to the first image": shown[0],
         "seconds of an answer, 90th percentile": np.quantile(waits, 0.9),
         "% decided by the cheap encoder": 100 * np.mean([row.get("decided_by") == "cheap" for row in rows]),
         "mean confidence in %": 100 * np.mean([float(row["confidence"]) for row in rows]),
+        "accuracy in % on the frozen networks' images": 100 * np.mean(right),
         "GB of memory": page.memory / 1e9,
         "MB of the run, with its vectors": sum(files.values()) / 1e6,
     }
     scores = accuracies([class_of(row["id"]) for row in rows], [row["class"] for row in rows])
-    return scores | {"seconds": seconds, "details": details}
+    checked = intervals(printed, table, scores["accuracy"])
+    return scores | {"seconds": seconds, "details": details, "steps": page.steps, "intervals": checked}
+
+
+def comparison(sides: dict[str, Row]) -> str:
+    lines = [["", "seconds", "T", "accuracy", "balanced", "measured on"]]
+    for name, side in sides.items():
+        scores = [f"{100 * side[key]:.1f}" for key in ("accuracy", "balanced")]
+        images = f"{side['sample']:,} random images; time scaled" if side.get("sample") else "all images"
+        lines.append([name, *seconds_and_t(side["seconds"], sides), *scores, images])
+    return harness.markdown(lines)
+
+
+def seconds_and_t(seconds: float, sides: dict[str, Row]) -> list[str]:
+    return [f"{seconds:.0f}", f"{seconds / sides['frozen DINOv2, random labels']['seconds']:.2f}"]
+
+
+def interval_line(name: str, printed: Row | None, true: float) -> list[str]:
+    if printed is None:
+        return [name, "none", f"{100 * true:.1f}", ""]
+    low, high = printed["low"], printed["high"]
+    text = f"{100 * printed['value']:.1f} ({100 * low:.1f} to {100 * high:.1f})"
+    return [name, text, f"{100 * true:.1f}", "yes" if low <= true <= high else "no"]
 
 
 def tables(sides: dict[str, Row]) -> str:
-    unit = sides["frozen DINOv2, random labels"]["seconds"]
-    lines = [["", "seconds", "T", "accuracy", "balanced"]]
-    for name, side in sides.items():
-        scores = [f"{100 * side[key]:.1f}" for key in ("accuracy", "balanced")]
-        lines.append([name, f"{side['seconds']:.0f}", f"{side['seconds'] / unit:.2f}", *scores])
-    details = [[name, f"{value:.2f}"] for name, value in sides["stopgrad"]["details"].items()]
-    return f"{harness.markdown(lines)}\n{harness.markdown([['stopgrad', ''], *details])}"
+    own = sides["stopgrad"]
+    details = [[name, f"{value:.2f}"] for name, value in own["details"].items()]
+    steps = [[name, *seconds_and_t(seconds, sides)] for name, seconds in own["steps"].items()]
+    checked = [interval_line(**one) for one in own["intervals"]]
+    parts = (
+        [["stopgrad", ""], *details],
+        [["step, as the page shows it", "seconds", "T"], *steps],
+        [["in %", "printed", "true", "within the interval"], *checked],
+    )
+    return "\n".join([comparison(sides), *map(harness.markdown, parts)])
 
 
 def main() -> None:
@@ -202,21 +256,38 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("work", type=Path, help="a new folder for the copies and the run")
     parser.add_argument("--images", type=int, help="use only so many")
+    parser.add_argument("--sample", type=int, help="run the frozen networks on only so many")
+    parser.add_argument("--rivals", type=Path, help="take their rows from the results.json of an earlier try")
     parser.add_argument("--labels", type=int, default=100)
     parser.add_argument("--pause", type=float, default=3, help="seconds that a person takes for a label")
     parser.add_argument("--time", help="passed on to stopgrad label")
     parser.add_argument("--weights", help="likewise")
     given = parser.parse_args()
     files = flattened(given.folder, given.work / "photos", given.images)
-    if len(files) < 2 * given.labels:
-        parser.error(f"{len(files)} images in subfolders are too few for {given.labels} labels")
-    sides = {}
-    for name, load in (("DINOv2", dino), ("ResNet-18", resnet)):  # first, so that no download is timed
-        sides.update(frozen(name, load(), files, given.labels))
+    sample = files[: given.sample]
+    if len(sample) < 2 * given.labels:
+        parser.error(f"{len(sample)} images in subfolders are too few for {given.labels} labels")
+    sides, task = {}, [given.folder.name, len(files), len(sample), given.labels]
+
+    def keep() -> None:
+        write_text(given.work / "results.json", json.dumps({"task": task, "sides": sides}))
+
+    if given.rivals is None:
+        for name, load in (("DINOv2", dino), ("ResNet-18", resnet)):  # first, so that no download is timed
+            sides.update(frozen(name, load(), sample, given.labels, len(files)))
+    elif (earlier := json.loads(given.rivals.read_bytes()))["task"] == task:
+        sides = {name: side for name, side in earlier["sides"].items() if name != "stopgrad"}
+    else:
+        parser.error(f"{given.rivals} is for other images or another number of labels")
+    keep()
+    print(comparison(sides), flush=True)
     flags = [f"--{name}={value}" for name in ("time", "weights") if (value := getattr(given, name))]
-    sides["stopgrad"] = ours(given.work, given.labels, given.pause, flags)
+    sides["stopgrad"] = ours(given.work, given.labels, given.pause, flags, {file.name for file in sample})
+    keep()
     title = f"# {given.folder.name}: {len(files):,} images, {given.labels} labels"
     about = " ".join([f"{harness.machine('torch', 'timm')}. {given.pause:g} seconds a label.", *flags])
+    if given.rivals is not None:
+        about += " The frozen networks were timed in an earlier run."
     print(page := f"{title}\n\n{about}\n\n{tables(sides)}")
     if given.write:
         harness.save(f"whole_folder_{given.folder.name}", page, sides)
