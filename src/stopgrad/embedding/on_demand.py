@@ -25,6 +25,7 @@ from stopgrad.embedding.output_cache import OutputCache
 from stopgrad.embedding.squares import Squares
 from stopgrad.embedding.vector_store import Records, VectorStore
 from stopgrad.errors import UsageError
+from stopgrad.evaluation.vector_files import rows_at_once
 from stopgrad.progress import phase
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.memory import freed_memory_kept
@@ -150,6 +151,16 @@ class CheapVectors(VectorCache):
     def novel(self, rows: Ints) -> Tensor:
         """Return which of these rows are unlike all that the head knows, so their vectors may mislead."""
         return super().of(rows)[:, -1] > 1
+
+    def take_over(self, earlier: "CheapVectors", matrix: Tensor) -> None:
+        """Store the vectors of the same images whose head has become this one by `CheapHead.then`."""
+        known, step = np.flatnonzero(earlier.known), rows_at_once(len(matrix))
+        for start in range(0, len(known), step):
+            rows = known[start : start + step]
+            records, outputs = earlier.records(rows), VectorCache.of(earlier, rows)
+            records["key"], records["content"] = self._keys[rows], NO_CONTENT
+            outputs[:, : len(matrix)] = outputs[:, : len(matrix)] @ matrix
+            self._store.add(self._folder, records, outputs.numpy())
 
 
 class FolderVectors:
