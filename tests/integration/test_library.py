@@ -1,6 +1,7 @@
 """The jobs on Python objects. Each call must leave the state of this program as it was."""
 
 import copy
+import json
 import logging
 import os
 import random
@@ -46,7 +47,9 @@ SET_BY_IMPORTS = ("TORCHINDUCTOR_CACHE_DIR", "KMP_")
 def backbone(seed, activation=nn.ReLU):
     with torch.random.fork_rng():
         torch.manual_seed(seed)
-        return nn.Sequential(nn.Conv2d(3, 8, 3), nn.BatchNorm2d(8), activation(), nn.AdaptiveAvgPool2d(1))
+        return nn.Sequential(
+            nn.Conv2d(3, 8, 3), nn.BatchNorm2d(8), activation(), nn.Dropout(0.2), nn.AdaptiveAvgPool2d(1)
+        )
 
 
 MODEL = backbone(0).eval()
@@ -190,14 +193,51 @@ def test_classify_reads_labels_as_adapt_does(adapted, folder, tmp_path):
         classify(labels={0: "y", 1: "x"})
 
 
-def test_a_finished_run_resumes_only_with_its_folder(of_folder, folder, tmp_path):
+def test_a_finished_run_resumes_only_with_its_folder(of_folder, folder, tmp_path, caplog):
     moved = shutil.copytree(folder, tmp_path / "moved")
     assert sg.adapt(moved, of_folder, resume=True, quiet=True)["knn"] == 1
+    Image.fromarray(~PIXELS[0]).save(moved / "new.png")
+    assert sg.adapt(moved, of_folder, resume=True, quiet=True)["knn"] == 1
+    assert "without this change: 1 image added (new.png)" in caplog.text
+    (moved / "new.png").replace(moved / "05.png")
+    with pytest.raises(UsageError, match=r"other content \(05.png\)"):
+        sg.adapt(moved, of_folder, resume=True, quiet=True)
     (other := tmp_path / "other").mkdir()
     for i, pixels in enumerate(~PIXELS):
         Image.fromarray(pixels).save(other / f"{i:02}.png")
     with pytest.raises(UsageError, match="had other images"):
         sg.adapt(other, of_folder, resume=True, quiet=True)
+
+
+def test_a_finished_run_resumes_only_with_its_labels(adapted, tmp_path):
+    run = shutil.copytree(adapted, tmp_path / "run")
+    again = sg.Adapter(out=run, resume=True, supervised=True, **ADAPT)
+    assert again.fit(PIXELS, LABELS).summary_["knn"] == sg.adapt(out=run, resume=True)["knn"] == 1
+    with pytest.raises(UsageError, match="48 images with another label"):
+        again.fit(PIXELS, 1 - LABELS)
+    splits = json.loads(RunFolder(run).splits.read_bytes())
+    splits["images"]["label"][0] = None
+    RunFolder(run).splits.write_text(json.dumps(splits), "utf-8")
+    with pytest.raises(UsageError, match="1 image labelled"):
+        again.fit(PIXELS, LABELS)
+
+
+@pytest.mark.parametrize("model", [MODEL, "resnet18"], ids=["module", "name"])
+def test_a_model_that_would_be_ignored_is_refused(model, of_folder, folder, tmp_path):
+    for job in (sg.embed, sg.probe, sg.export, sg.load_encoder, sg.classify, sg.duplicates, sg.compare):
+        with pytest.raises(UsageError, match=r"^model: "):
+            job(of_folder, model=model)
+    with pytest.raises(UsageError, match=r"^model: "):
+        sg.load_encoder(of_folder / "exported", model=model)
+    with pytest.raises(UsageError, match=r"^model: "):
+        sg.label(folder, out=tmp_path / "run", weights="patches", model=model, browser=False, block=False)
+
+
+def test_results_have_attributes(trained, adapted, tmp_path):
+    assert sg.export(adapted, out=tmp_path).model == str(tmp_path / "model.safetensors")
+    assert sg.diagnose(trained).verdict == Run(trained).diagnosis.verdict
+    table = sg.compare(trained, adapted, data=np.concatenate([PIXELS, ~PIXELS]), model=MODEL).table
+    assert set(table["path"]) == {str(trained), str(adapted)}
 
 
 def test_the_callers_number_types_change_no_result():
@@ -245,7 +285,7 @@ def test_a_backbone_starts_from_its_weights_and_loads_into_another(trained):
         sg.load_encoder(trained, model=nn.Flatten())
 
 
-def test_a_backbone_resumes_exactly(trained, tmp_path):
+def test_a_backbone_with_dropout_resumes_exactly(trained, tmp_path):
     steps, stopping = count(), copy.deepcopy(MODEL)
 
     def stop(module, inputs):

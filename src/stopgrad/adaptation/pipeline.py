@@ -19,7 +19,7 @@ from stopgrad.files import write_text
 from stopgrad.progress import display
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.folder import run_logger
-from stopgrad.runs.images import as_it_began, log_read, store_splits, what_was_read
+from stopgrad.runs.images import as_it_began, check_ended, log_read, store_splits, what_was_read
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch, on_first, peers
 from stopgrad.runs.seen_labels import keep_inherited
@@ -58,6 +58,8 @@ def run(
     fabric = launch(settings)
     resumed, ended = fabric.broadcast((folder.config.exists(), folder.summary.exists()))
     if resumed and ended:
+        with peers(fabric):
+            on_first(fabric, partial(check_ended, folder, settings.data))
         return dict(Run(folder.path).summary) if fabric.is_global_zero else {}
     with freed_memory_kept(), peers(fabric), display() as shown, as_it_began(folder):
         inputs, cache = Inputs.open(settings, fabric), Cache(folder.features, fabric)

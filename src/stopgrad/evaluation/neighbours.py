@@ -55,13 +55,16 @@ def nearest_neighbours(vectors: Floats, queries: Ints, k: int) -> tuple[Ints, Fl
     Returns:
         (Q, k) row numbers, nearest first, and (Q, k) cosine similarities in [-1, 1].
     """
-    unit = normalised(vectors)
-    similarity = unit[queries] @ unit.T
-    similarity = np.where(np.isfinite(similarity), np.clip(similarity, -1.0, 1.0), -np.inf)
-    similarity[np.arange(len(queries)), queries] = -np.inf
-    k = max(0, min(k, int(np.isfinite(unit).all(axis=1).sum()) - 1))
-    order = np.argsort(-similarity, axis=1, kind="stable")[:, :k]
-    return order.astype(np.int64), np.take_along_axis(similarity, order, axis=1)
+    import torch  # here, because the explorer draws maps without it
+
+    from stopgrad.evaluation._nearest import nearest
+
+    finite = np.flatnonzero(np.isfinite(vectors).all(axis=1))
+    units = torch.from_numpy(normalised(vectors[finite]))
+    places = torch.from_numpy(np.searchsorted(finite, queries))
+    count = max(0, min(k, len(finite) - 1))
+    cosines, rows = nearest(units[places], units, count, exclude=places, units=True)
+    return finite[rows.numpy()], cosines.clamp(-1, 1).numpy()
 
 
 def spread_queries(vectors: Floats, labels: Ints | None, count: int) -> Ints:

@@ -12,6 +12,7 @@ from stopgrad.data.sources.settings import NONE
 from stopgrad.errors import is_url
 from stopgrad.explorer.labelling import LabelPage
 from stopgrad.jobs.arguments import Data, job
+from stopgrad.networks._given import unused_model
 from stopgrad.progress import display
 from stopgrad.record.in_memory import LabelsLike
 
@@ -28,6 +29,8 @@ def open_page(
     if anchored and isinstance(labels, str | Path) and labels != NONE and not is_url(labels):
         labels = Path(labels).expanduser().absolute()
     if (new := new_run_for(run, data, device, **adapting)) is not None:
+        if model is not None:
+            raise unused_model(run)
         work = Labelling.of_new_run(replace(new, out=new.out.absolute()) if anchored else new, labels)
         with display() as shown:
             if shown.visible and not new.is_finished:

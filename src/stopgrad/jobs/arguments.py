@@ -17,7 +17,7 @@ from stopgrad.data.sources import (
 )
 from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.data.sources.objects import ImagesLike, as_data, is_object, labels_in_order
-from stopgrad.errors import names_checked
+from stopgrad.errors import UsageError, names_checked
 from stopgrad.networks._given import as_model
 from stopgrad.progress import display
 from stopgrad.runs.images import run_data, with_changes
@@ -49,6 +49,8 @@ def job(labels: bool = False) -> Callable[[Callable[P, R]], Callable[P, R]]:
             with names_checked(), state_kept(), ExitStack() as names:
                 if isinstance(given.get("model"), nn.Module):
                     given["model"] = names.enter_context(as_model(given["model"]))
+                elif given.get("model") is not None and given.keys() & {"run", "path"}:
+                    raise UsageError("model: a run knows its network; give only your own torch.nn.Module")
                 table = given.get("labels") if labels else None
                 if is_object(images := given.get("data")) or not isinstance(table, str | Path | None):
                     with display(not given.get("quiet")):

@@ -1,7 +1,6 @@
 """The jobs that hand a run's encoder to other programs."""
 
 from pathlib import Path
-from typing import Any
 
 from torch import nn
 
@@ -16,13 +15,26 @@ from stopgrad.errors import ReadFailure, UsageError, local_input, local_output
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
 from stopgrad.files import link_if_equal
 from stopgrad.jobs.arguments import data_settings, job
+from stopgrad.networks._given import refuse_unused
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.progress import display
 from stopgrad.report.answer import student_command
+from stopgrad.results import Result
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
+
+
+class ExportResult(Result):
+    """The files of an export, and the largest difference between their vectors and those of the run."""
+
+    run: str
+    format: Format
+    model: str
+    description: str
+    max_difference: float
+    notes: list[str]
 
 
 @job()
@@ -33,7 +45,7 @@ def export(
     data: str | Path | None = None,
     *,
     model: nn.Module | None = None,
-) -> dict[str, Any]:
+) -> ExportResult:
     """Write a run's encoder in a format for other programs, and check the files by reading them back.
 
     Args:
@@ -66,14 +78,14 @@ def export(
     written = export_encoder(loaded.encoder, folder, format, info, _example_files(loaded, data))
     if out is None:
         link_if_equal(weights_file(loaded.folder.checkpoint), written.model)
-    return {
-        "run": str(run),
-        "format": format,
-        "model": str(written.model),
-        "description": str(written.description),
-        "max_difference": written.max_difference,
-        "notes": written.notes(),
-    }
+    return ExportResult(
+        run=str(run),
+        format=format,
+        model=str(written.model),
+        description=str(written.description),
+        max_difference=written.max_difference,
+        notes=written.notes(),
+    )
 
 
 def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Place]:
@@ -109,7 +121,9 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
     local_input(path)
     path = Path(path)
     if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
-        return read_encoder(path)
+        exported = read_encoder(path)
+        refuse_unused(exported.settings.name, path)
+        return exported
     if not RunFolder(path).config.is_file():
         raise UsageError(
             f"{path}: no run and no exported encoder here; give the folder that you chose with --out"

@@ -38,6 +38,17 @@ def template_of(name: str) -> nn.Module:
     return template
 
 
+def refuse_unused(name: str, run: object) -> None:
+    """Raise `UsageError` if a module was given for a run whose encoder has another ``name``."""
+    if _given.get() is not None and not name.startswith(MODULE):
+        raise unused_model(run)
+
+
+def unused_model(run: object) -> UsageError:
+    """Return the error for a ``model`` that would be ignored."""
+    return UsageError(f"model: {run} was not trained with your own module; remove model, or use sg.pretrain")
+
+
 def _as_vectors(module: nn.Module, inputs: object, output: object) -> Tensor:
     """Flatten (B, D, 1, 1), which torchvision's networks give without their last layer."""
     if not isinstance(output, Tensor):

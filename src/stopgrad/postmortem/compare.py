@@ -9,7 +9,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from torch import Tensor, nn
 
@@ -32,18 +32,22 @@ from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
-from stopgrad.errors import UsageError, local_input
+from stopgrad.errors import UsageError, local_input, require
 from stopgrad.evaluation.intervals import interval_of_mean
 from stopgrad.evaluation.measures import materialise, view_quality
-from stopgrad.networks._given import as_model
+from stopgrad.networks._given import MODULE, as_model, unused_model
 from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.progress import display, phase
 from stopgrad.resize import Fit
+from stopgrad.results import Result
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import seen_images
+
+if TYPE_CHECKING:
+    from pandas import DataFrame
 
 IMAGES = 1000
 """Maximum number of images that runs are compared on."""
@@ -76,6 +80,19 @@ class Compared:
         return self.verdict not in (None, *COMPARABLE), float("inf") if score is None else -score
 
 
+class Ranking(Result):
+    """The result of `compare`."""
+
+    ranking: list[dict[str, Any]]
+    images: dict[str, Any] | None
+    reliability: dict[str, Any]
+
+    @property
+    def table(self) -> "DataFrame":
+        """A row for each run or file, the best first. It needs pandas."""
+        return require("pandas", "data").DataFrame(self.ranking)
+
+
 def compare(
     *paths: str | Path,
     data: ImagesLike = None,
@@ -83,7 +100,7 @@ def compare(
     device: str = "auto",
     quiet: bool = False,
     model: nn.Module | None = None,
-) -> dict[str, Any]:
+) -> Ranking:
     """Rank runs, checkpoints or files of vectors by `stopgrad.quality`, without labels.
 
     All runs and checkpoints see the same images with the same augmentations, each at its own image size.
@@ -123,15 +140,18 @@ def compare(
             f"{files[0]}: a file of vectors cannot be compared with a run, because the images and views "
             "differ; compare runs with runs, and files with files"
         )
-    module = nullcontext() if model is None else as_model(model)
-    with state_kept(), display(not quiet), module, as_data(data) as name:
-        found, images = (_of_files(files), None) if files else _of_runs(places, name, data_dir, device)
+    if model is not None and (files or not any(map(_needs_module, places))):
+        raise unused_model(places[0])
+    with state_kept(), display(not quiet), as_data(data) as name:
+        found, images = (_of_files(files), None) if files else _of_runs(places, name, data_dir, device, model)
     ranked = sorted(found, key=lambda one: one.order)
-    return {
-        "ranking": [_row(one, ranked[0]) for one in ranked],
-        "images": images,
-        "reliability": dict(RELIABILITY),
-    }
+    rows = [_row(one, ranked[0]) for one in ranked]
+    return Ranking(ranking=rows, images=images, reliability=dict(RELIABILITY))
+
+
+def _needs_module(path: Path) -> bool:
+    encoder = read_yaml(RunFolder.existing(path).config).get("encoder", {})
+    return str(encoder.get("name")).startswith(MODULE)
 
 
 def _row(one: Compared, first: Compared) -> dict[str, Any]:
@@ -177,7 +197,11 @@ def _is_checkpoint(path: Path) -> bool:
 
 
 def _of_runs(
-    paths: Sequence[Path], data: str | Path | None, data_dir: str | Path | None, device: str
+    paths: Sequence[Path],
+    data: str | Path | None,
+    data_dir: str | Path | None,
+    device: str,
+    model: nn.Module | None,
 ) -> tuple[list[Compared], dict[str, Any]]:
     """Judge runs and checkpoints on the same images; also return which images these are."""
     folders = [RunFolder.existing(path) for path in paths]
@@ -217,7 +241,8 @@ def _of_runs(
     found = []
     with phase("Comparing", len(paths)) as comparing, listed_once():
         for path in paths:
-            loaded = load_run(path, device, "fp32")
+            with as_model(model) if model is not None and _needs_module(path) else nullcontext():
+                loaded = load_run(path, device, "fp32")
             encoder, embedder = loaded.encoder, loaded.embedder
             seen, partition = images(loaded.reading, embedder.resize.fit)
             check_size(source.name, len(seen), encoder.width)

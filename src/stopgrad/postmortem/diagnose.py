@@ -7,7 +7,7 @@ import math
 from pathlib import Path
 
 from stopgrad.errors import UsageError, local_input, local_output
-from stopgrad.postmortem.diagnosed import Diagnosed, Document
+from stopgrad.postmortem.diagnosed import Diagnosed, DiagnosisResult, Document
 from stopgrad.report.diagnosed import check_page, write_diagnosis
 from stopgrad.run import Run, RunFolder
 
@@ -22,7 +22,7 @@ def diagnose(
     image_size: int | None = None,
     device: str = "auto",
     plot: str | Path | None = None,
-) -> Document:
+) -> DiagnosisResult:
     """Find out what is wrong with the file or folder at ``path``, if anything.
 
     Args:
@@ -76,7 +76,7 @@ def diagnose(
     if page is not None:
         source = {**found.source, "worst_of": f"{len(whole['files'])} in {place}"} if whole else found.source
         write_diagnosis(page, found.diagnosis, source, found.series)
-    return {**found.document(), **whole}
+    return DiagnosisResult(found.document() | whole)
 
 
 def _of_run(path: Path, key: str | None) -> Diagnosed:

@@ -5,8 +5,23 @@ from typing import Any
 
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.series import Series
+from stopgrad.results import Result
 
 Document = dict[str, Any]
+
+
+class DiagnosisResult(Result):
+    """The result of `diagnose`. Only that of a folder has ``files``."""
+
+    source: Document
+    verdict: str
+    confidence: float
+    first_bad_step: int | None
+    cause: str | None
+    measures: Document
+    evidence: list[Document]
+    fixes: list[Document]
+    files: list[Document]
 
 
 @dataclass(frozen=True)

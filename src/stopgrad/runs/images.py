@@ -10,17 +10,17 @@ from typing import Any
 from pydantic import ValidationError
 
 from stopgrad.config import messages
-from stopgrad.data.sources import Dataset, DataSettings
+from stopgrad.data.sources import Dataset, DataSettings, load_all
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
-from stopgrad.data.sources.objects import has_given_labels
+from stopgrad.data.sources.objects import are_given, has_given_labels
 from stopgrad.data.sources.objects.labels import tables_folder
 from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
 from stopgrad.data.sources.storage import is_folder
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
-from stopgrad.progress import display
+from stopgrad.progress import display, warn
 from stopgrad.resize import Fit
 from stopgrad.run import RunFolder
 
@@ -58,6 +58,24 @@ def size_facts(dataset: Dataset) -> dict[str, int]:
 def as_it_began(folder: RunFolder) -> AbstractContextManager[None]:
     """Return a context in which data are loaded as the run in ``folder`` had them, if there is one."""
     return following(Kept.read(folder.splits) if folder.config.exists() else None, exactly=True)
+
+
+def check_ended(folder: RunFolder, settings: DataSettings) -> None:
+    """Raise `UsageError` unless a run that has ended is the result for these images and labels.
+
+    A folder may have grown, as it may while a run is stopped. This gives a warning.
+    """
+    kept, objects = Kept.read(folder.splits), are_given(settings)
+    if kept is None or not (objects or folder_of(settings)):
+        return
+    with run_data(folder, settings, settings) as complete, following(kept, exactly=True):
+        found = load_all(complete).found
+    assert found is not None
+    if added := ", ".join(kept.changes(found)[1]):
+        problem = f"--resume: the run in {folder.path} has ended without this change: {added}"
+        if objects:
+            raise UsageError(f"{problem}; choose another --out")
+        warn(problem)
 
 
 def resumed_data(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.method import Learner
+from stopgrad.networks._given import refuse_unused
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.run import RunFolder
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner
@@ -80,6 +81,7 @@ def load_run(
     else:
         learner = build_learner(settings, facts)
         encoder = learner.encoder
+    refuse_unused(encoder.settings.name, path)
     networks = nn.ModuleDict({"encoder": encoder}) if learner is None else learner
     restore_weights(networks, content["learner"], path)
     numbers: str = precision or settings.precision

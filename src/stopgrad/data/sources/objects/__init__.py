@@ -85,6 +85,11 @@ def names_objects(settings: DataSettings) -> bool:
     return settings.name.startswith(f"{PYTHON}:")
 
 
+def are_given(settings: DataSettings) -> bool:
+    """Whether this call has given the objects that settings name."""
+    return settings.name.removeprefix(f"{PYTHON}:") in _named.get({})
+
+
 def has_given_labels(settings: DataSettings) -> bool:
     """Whether this call has given a label for each of these images. These replace a run's table."""
     opened = _named.get({}).get(settings.name.removeprefix(f"{PYTHON}:"))
