@@ -20,6 +20,7 @@ from stopgrad.data.sources.objects import ImagesLike, as_data, is_object, labels
 from stopgrad.errors import UsageError, names_checked
 from stopgrad.networks._given import as_model
 from stopgrad.progress import display
+from stopgrad.record._for_data_sets import labels_by_content
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import LoadedRun
 
@@ -46,7 +47,7 @@ def job(labels: bool = False) -> Callable[[Callable[P, R]], Callable[P, R]]:
         def with_names(*args: P.args, **kwargs: P.kwargs) -> R:
             call = signature.bind(*args, **kwargs)
             given = call.arguments
-            with names_checked(), state_kept(), ExitStack() as names:
+            with names_checked(), state_kept(), labels_by_content(), ExitStack() as names:
                 if isinstance(given.get("model"), nn.Module):
                     given["model"] = names.enter_context(as_model(given["model"]))
                 elif given.get("model") is not None and given.keys() & {"run", "path"}:

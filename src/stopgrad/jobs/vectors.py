@@ -27,6 +27,7 @@ from stopgrad.evaluation.probes import NOT_FEW, probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.arguments import Data, data_settings, job
 from stopgrad.progress import display
+from stopgrad.record._for_data_sets import labels_by_content
 from stopgrad.results import Result
 from stopgrad.run import Run
 from stopgrad.runs.images import what_was_read
@@ -67,7 +68,11 @@ def probe(
         UsageError: if the run, the data or the labels are missing.
     """
     loaded = load_run(Path(run), device)
-    with listed_once(), data_settings(loaded, data, data_dir, labels) as settings:
+    with (
+        listed_once(),
+        labels_by_content(loaded.folder),
+        data_settings(loaded, data, data_dir, labels) as settings,
+    ):
         dataset = load_dataset(settings).with_labelled(loaded.settings.evaluation.labelled)
     read, skipped = what_was_read(dataset), [asdict(file) for file in dataset.skipped]
     if dataset.probe.labels is None or dataset.test.labels is None:

@@ -5,7 +5,8 @@ import glob
 import re
 from array import array
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextvars import ContextVar
 from itertools import chain, compress
 from pathlib import Path
 
@@ -49,6 +50,10 @@ Images = dict[Folder, dict[str, int]]
 """For each folder, the row of each of its images by name."""
 Column = list[str | None]
 """A value, or none, for each row of the index."""
+recorded_table = ContextVar[Callable[[Place, Store, DataSettings], LabelTable | None] | None](
+    "recorded_table", default=None
+)
+"""Reads a table whose images are known by their content. The jobs set it, since the record lies above."""
 _MASKS = "masks; they are read if data.layout is set"
 
 
@@ -81,17 +86,13 @@ def find_folder(settings: DataSettings) -> Found:
         tiles, checks, left_out = cut(index, rows, settings)
         grey = rows[index.checks.forms[rows, 0] == 1].tolist()
         notes += suggested_bands(tiles, grey) or channel_notes
-        table = table_of(index.store, index.tables, rows.tolist(), settings, tiles)
+        table = _table(index, rows.tolist(), settings, tiles)
         members = {
             one: array("q", chain.from_iterable(map(tiles.rows_of, own))) for one, own in members.items()
         }
         store, rows, skipped = tiles, np.arange(len(tiles)), [*skipped, *left_out]
     else:
-        store, checks, table = (
-            index.store,
-            index.checks,
-            table_of(index.store, index.tables, rows.tolist(), settings),
-        )
+        store, checks, table = index.store, index.checks, _table(index, rows.tolist(), settings)
         notes += [*channel_notes, *suggested_tiles(index, rows)]
     notes += [*layout.notes, *table.notes]
     if "label" not in table.columns:
@@ -227,6 +228,15 @@ def without_label_rasters(settings: DataSettings, labels: str | Path | None, roo
     rasters = [file for file in label_files(_named(str(labels), root)) if file.suffix.lower() in RASTERS]
     inside = [glob.escape(path) for file in rasters if (path := relative(file, root))]
     return settings.but(exclude=tuple(dict.fromkeys([*settings.exclude, *inside])))
+
+
+def _table(index: Index, rows: list[int], settings: DataSettings, tiles: Tiles | None = None) -> LabelTable:
+    """Match the rows of a table with the images: by content if that is recorded, and otherwise by name."""
+    if rows and settings.labels not in (None, NONE) and (read := recorded_table.get()):
+        file = _named(str(settings.labels), index.store.root)
+        if (table := read(file, index.store if tiles is None else tiles, settings)) is not None:
+            return table
+    return table_of(index.store, index.tables, rows, settings, tiles)
 
 
 def table_of(
