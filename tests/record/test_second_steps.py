@@ -11,11 +11,12 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.collection.channels import _names_in
 from stopgrad.collection.images import Source
+from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.run import Run
 
 from ..layouts.test_table_kinds import workbook
-from .conftest import COUNT, EACH, adapt, coin, fill, paint, pixels, read, table_of
+from .conftest import COUNT, EACH, adapt, coin, fill, number_of, opened, paint, pixels, read, table_of
 
 
 def column(name, table="c.csv"):
@@ -155,3 +156,53 @@ def test_a_later_run_is_not_scored_on_inherited_labels(taught, run, study):
     for figures in (summary, sg.probe("heir"), sg.refit("heir", table, "again")):
         assert figures["linear_probe"] > 0.5
         assert figures["linear_probe_20"] is figures["linear_probe_20_raw"] is None
+
+
+@pytest.mark.parametrize("taught", [COUNT // 2, COUNT])
+def test_a_training_is_not_scored_on_its_teachers_labels(taught, run, study):
+    sg.refit(run, table_of(range(taught), lambda i: coin(i // EACH), "first.csv"), "taught")
+    splits = ("test", "val", "train", "train")
+    table = table_of(range(COUNT), lambda i: coin(i // EACH), split=lambda i: splits[i % 4])
+    summary = sg.pretrain(
+        data=study / "data",
+        labels=table,
+        teacher={"weights": "taught"},
+        model="convnet-s",
+        epochs=1,
+        out="student",
+        quiet=True,
+    )
+    assert f"{taught // 4} test images not scored" in "\n".join(summary["read"]["notes"])
+    assert summary["linear_probe_20"] is summary["teacher"]["linear_probe_20"] is None
+    if taught == COUNT:
+        assert summary["knn"] is summary["teacher"]["knn"] is Run("student").epochs[-1].get("knn") is None
+    else:
+        assert set(np.load("student/evaluation.npz")["ids"]) == {f"{i}.png" for i in range(taught, COUNT, 4)}
+        assert summary["teacher"]["knn"] > 0.5
+
+
+def swap_and_replace():
+    """Reverse the names of the first 20 images, and put a new picture under the next name."""
+    paint("data", [*reversed(range(20)), 500], first=0)
+
+
+@pytest.mark.parametrize("form", [{"headings": ("file", "class")}, {"asked": lambda _: "chosen"}])
+def test_adapt_finds_the_images_of_a_recorded_table_by_content(form):
+    paint("data", range(40))
+    opened(table := table_of(range(40), coin, patient=lambda i: f"P{i // 3}", **form))
+    swap_and_replace()
+    kept = Kept.read(adapt("data", "new", labels=table) / "splits.json")
+    numbers = [number_of(f"data/{name}") for name in kept.ids]
+    assert kept.labels == [None if number == 500 else coin(number) for number in numbers]
+    splits = {(number // 3, split) for number, split in zip(numbers, kept.split, strict=True)}
+    assert len(splits) == len(dict(splits))
+
+
+def test_probe_finds_the_images_of_the_runs_table_by_content(monkeypatch):
+    adapt(paint("data", range(40)), "new", labels=table_of(range(40), coin))
+    swap_and_replace()
+    monkeypatch.setattr("stopgrad.jobs.vectors.probe_with_copies", lambda _, __, data, *___: {"all": data})
+    partition = sg.probe("new")["all"].partition
+    for row, label in enumerate(partition.label):
+        number = number_of(f"data/{partition.store.name(row)}")
+        assert [*partition.names, None][label] == (None if number == 500 else coin(number))

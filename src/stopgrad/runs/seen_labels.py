@@ -1,5 +1,6 @@
 """Recognise the images whose labels have shaped a run's encoder, so that no accuracy is measured on them."""
 
+import copy
 import json
 import os
 import posixpath
@@ -14,12 +15,12 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from stopgrad.data.sources import Dataset, DataSettings, Part
+from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage, open_raster
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import folder_of, is_own
 from stopgrad.data.sources.labels._other_folders import may_be_copies
-from stopgrad.data.sources.labels.usual_names import composed
+from stopgrad.data.sources.labels.usual_names import composed, counted
 from stopgrad.data.sources.objects import PYTHON
 from stopgrad.data.sources.objects.store import OF_PIXELS, Objects, pixel_checksum
 from stopgrad.data.sources.splits.holdout import TRAIN
@@ -100,6 +101,11 @@ def inherited(run: Run) -> list[Lesson]:
         raise UsageError(f"{file}: damaged; delete it to look at the earlier runs again") from error
 
 
+def to_inherit(folder: RunFolder, settings: Mapping[str, Any]) -> list[Lesson]:
+    """Return `inherited` for a run with these settings, which may not have begun yet."""
+    return inherited(Run(folder.path)) if folder.config.is_file() else _of_sources(settings, set())
+
+
 def keep_inherited(folder: RunFolder, lessons: Sequence[Lesson] | None = None) -> None:
     """Store `inherited` in a run whose settings are written, since the earlier runs may be removed."""
     if lessons := inherited(Run(folder.path)) if lessons is None else lessons:
@@ -149,11 +155,12 @@ def _checksums_of(kept: Kept | None) -> dict[str, int]:
 class _Search:
     """Finds the images of lessons in a part: by checksum, or by name if the picture may be the same.
 
-    A part that was loaded into memory needs its ``partition``, which knows the files.
+    A part that was loaded into memory needs its ``partition``, which knows the files. Without a run, all
+    checksums are computed.
     """
 
     def __init__(
-        self, loaded: LoadedRun, settings: DataSettings, part: Part, partition: Partition | None = None
+        self, loaded: LoadedRun | None, settings: DataSettings, part: Part, partition: Partition | None = None
     ) -> None:
         self._store = part.store if partition is None else partition.store
         self._loaded, self._settings, self._part = loaded, settings, part
@@ -189,11 +196,11 @@ class _Search:
 
     @cached_property
     def _kept(self) -> Kept | None:
-        return Kept.read(self._loaded.folder.splits)
+        return None if self._loaded is None else Kept.read(self._loaded.folder.splits)
 
     @cached_property
     def _is_own(self) -> bool:
-        return is_own(self._loaded.settings.data, self._kept, self._settings)
+        return self._loaded is not None and is_own(self._loaded.settings.data, self._kept, self._settings)
 
     @cached_property
     def _checksums(self) -> NDArray[np.int64]:
@@ -232,7 +239,9 @@ class _Search:
 
     def _by_name(self, lesson: Lesson) -> Mask:
         """Return the images that have the name of a lesson's, unless that is known to be another picture."""
-        places = {_place(self._settings), *([_place(self._loaded.settings.data)] if self._is_own else ())}
+        places = {_place(self._settings)}
+        if self._loaded is not None and self._is_own:
+            places.add(_place(self._loaded.settings.data))
         if lesson.data in places and self._is_cut_otherwise(lesson):  # other tiles of the same pixels
             scenes = set(map(file_of, lesson.checksums))
             return np.array([file_of(name) in scenes for name in self._names], bool)
@@ -268,6 +277,42 @@ def _stem(name: str) -> str:
 def with_their_groups(chosen: Tensor, groups: Tensor | None) -> Tensor:
     """Return the images, bool (N,), that are chosen or share a group with a chosen one."""
     return chosen if groups is None else torch.isin(groups, groups[chosen])
+
+
+def in_lessons(lessons: Sequence[Lesson], settings: DataSettings, dataset: Dataset, part: Part) -> Tensor:
+    """Return which images of a data set's part, bool (N,), belong to the lessons."""
+    search = _Search(None, settings, part, dataset.partition)
+    return torch.from_numpy(search.find(lessons, np.ones(len(part), bool)))
+
+
+def without_lessons(lessons: Sequence[Lesson], settings: DataSettings, dataset: Dataset) -> Dataset:
+    """Leave the images of the lessons, and their groups, out of the validation and the test part.
+
+    A part of which nothing would remain loses its labels instead, so that it gives no accuracy.
+    """
+    if not lessons or dataset.test.labels is None:
+        return dataset
+    parts, notes = [], []
+    for name, part in (("validation", dataset.val), ("test", dataset.test)):
+        seen = with_their_groups(in_lessons(lessons, settings, dataset, part), part.groups)
+        parts.append(_unlabelled(part) if seen.all() else part.take(torch.nonzero(~seen)[:, 0]))
+        if count := int(seen.sum()):
+            images = counted(count, f"{name} image")
+            notes.append(f"{images} not scored, since an earlier run has learned them or their group")
+    (val, test), partition = parts, dataset.partition
+    if partition is not None:
+        partition = replace(partition, notes=tuple(dict.fromkeys([*partition.notes, *notes])))
+    if test.labels is None:  # the run is then judged without labels throughout
+        val = _unlabelled(val)
+    return replace(dataset, val=val, test=test, partition=partition)
+
+
+def _unlabelled(part: Part) -> Part:
+    if isinstance(part, ArrayPart):
+        return replace(part, labels=None)
+    part = copy.copy(part)
+    part.labels = None
+    return part
 
 
 def without_seen(loaded: LoadedRun, settings: DataSettings, dataset: Dataset) -> Dataset:

@@ -26,6 +26,7 @@ from stopgrad.runs.folder import check_resumed, holds_run
 from stopgrad.runs.images import as_it_began
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch, peers
+from stopgrad.runs.seen_labels import to_inherit
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.starting_weights import Start, read_start, saved_start
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint, restore_weights
@@ -89,6 +90,7 @@ def run(
             restore_weights(
                 template_of(settings.encoder.name), saved_start(folder.start).encoder, folder.start
             )
+    lessons = to_inherit(folder, settings.model_dump(mode="json"))
     fabric = launch(settings)  # no process writes before all have read the folder
     limit = None
     with freed_memory_kept(), peers(fabric), display(show_progress) as shown, as_it_began(folder):
@@ -105,7 +107,7 @@ def run(
         for line in start.doubts if start is not None and fabric.is_global_zero else ():
             shown.note(line)
         with phase("Loading the images"):
-            session = Session.open(settings, fabric, start)
+            session = Session.open(settings, fabric, start, lessons)
         if checkpoint is not None:
             _check_images(DataFacts(*checkpoint["data"]), session.facts)
         return _run(session, folder, checkpoint, check, limit, comparison_time(seconds))

@@ -6,7 +6,7 @@ All choices are made on training and validation images. The test part is read on
 import logging
 import math
 import statistics
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from itertools import pairwise
 from typing import Any, Literal
@@ -25,7 +25,15 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.intervals import gain, interval_of_mean
 from stopgrad.evaluation.measures import Embedder, Embedding, materialise, measure_learner, view_quality
 from stopgrad.evaluation.passes import Passes
-from stopgrad.evaluation.probes import ACCURACIES, BALANCED, Probed, figures_of, probe_encoders, probe_teacher
+from stopgrad.evaluation.probes import (
+    ACCURACIES,
+    BALANCED,
+    NOT_FEW,
+    Probed,
+    figures_of,
+    probe_encoders,
+    probe_teacher,
+)
 from stopgrad.evaluation.published import Prepared, compare_with_published, published_start
 from stopgrad.evaluation.shares import ALONE
 from stopgrad.method import Learner
@@ -33,6 +41,7 @@ from stopgrad.parts.target_modules import TeacherTarget
 from stopgrad.progress import phase
 from stopgrad.run import Run, RunFolder
 from stopgrad.runs.results import save_embedding, save_export, write_summary
+from stopgrad.runs.seen_labels import Lesson, in_lessons, without_lessons
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.summary import Learned, Outcome, learned
 from stopgrad.training.plan import SHOWN
@@ -63,6 +72,7 @@ def evaluate_run(
     diverged_at: int | None,
     compiled: str | None,
     comparison: float = comparison_time(None),
+    lessons: Sequence[Lesson] = (),
 ) -> dict[str, Any]:
     """Measure a trained learner on the test part, write all result files, and return the summary.
 
@@ -79,6 +89,7 @@ def evaluate_run(
         compiled: the compile mode of this process's training steps; None if they were not compiled, or if
             there were none.
         comparison: seconds for the comparison with the frozen network.
+        lessons: the labels that the starting weights or the teacher have learned.
     """
     own, device = settings.evaluation, embedder.device
     bare: Candidate = "untrained" if "untrained" in learners else "start"
@@ -107,6 +118,9 @@ def evaluate_run(
     finite = bool(torch.isfinite(embedding.h).all())
     names = [*learners, "teacher"] if taught else [*learners]
     figures = dict(zip(names, figures_of([*vectors, *taught], dataset, own, device), strict=True))
+    if dataset.test.labels is not None and in_lessons(lessons, settings.data, dataset, dataset.probe).any():
+        for name in figures.keys() - {"untrained"}:
+            figures[name] |= NOT_FEW
     for name, value in qualities.items():
         figures[name] |= {"quality": float(value.mean())}
     if bare in figures:
@@ -128,7 +142,7 @@ def evaluate_run(
         rescues=[asdict(rescue) for rescue in read_rescues(folder)[0]],
         trained=figures["trained"],
         start=figures.get("start", figures.get("teacher")),
-        published=_published(result, settings, device, comparison) if finite else None,
+        published=_published(result, settings, device, comparison, lessons) if finite else None,
         teacher=figures.get("teacher"),
         untrained=figures.get("untrained"),
         raw_pixels=None if pixels is None else {"knn": pixels.knn},
@@ -144,13 +158,14 @@ def evaluate_run(
 
 
 def _published(
-    result: Prepared, settings: RunSettings, device: torch.device, seconds: float
+    result: Prepared, settings: RunSettings, device: torch.device, seconds: float, lessons: Sequence[Lesson]
 ) -> dict[str, Any] | None:
     """Compare the exported encoder with the frozen network, on images that are not shrunk."""
     if (published := published_start(settings)) is None:
         return None
     try:
         originals = load_dataset(settings.data.but(image_size=None), in_memory=False)
+        originals = without_lessons(lessons, settings.data, originals)
         passes = Passes(device, settings.data.workers)
         return compare_with_published(result, published, originals, settings.evaluation, passes, seconds)
     except UsageError as error:  # the training must not be lost because a file has moved since it began

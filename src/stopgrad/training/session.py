@@ -1,6 +1,6 @@
 """Build the objects of a run from its settings: data, networks and starting weights."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -18,6 +18,7 @@ from stopgrad.networks.whitening import first_convolution, whiten_first_layer
 from stopgrad.progress import phase
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner, follow_online
 from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.seen_labels import Lesson, without_lessons
 from stopgrad.starting_weights import Start
 from stopgrad.training.plan import CALIBRATED
 from stopgrad.training.solved_layers import solve_encoder
@@ -40,16 +41,21 @@ class Session:
     learner: Learner
     embedder: Embedder
     start: Start | None = None
+    lessons: Sequence[Lesson] = ()
+    """The labels that the starting weights or the teacher have learned. Their images are not scored."""
 
     @classmethod
-    def open(cls, settings: RunSettings, fabric: Fabric, start: Start | None = None) -> "Session":
+    def open(
+        cls, settings: RunSettings, fabric: Fabric, start: Start | None = None, lessons: Sequence[Lesson] = ()
+    ) -> "Session":
         """Load the data and build everything that the settings name; see `build_learner` for the weights."""
         with fabric.rank_zero_first():  # it may have to download, or to index a folder
             dataset = load_dataset(settings.fitted_data)
         dataset.fill_cache()
         if not settings.evaluation.hold_out and not settings.data.limit and dataset.name in NO_VALIDATION:
             dataset = _training_on_validation(dataset)
-        return cls.of(settings, fabric, dataset, start)
+        dataset = without_lessons(lessons, settings.data.but(**dataset.decided), dataset)
+        return replace(cls.of(settings, fabric, dataset, start), lessons=lessons)
 
     @classmethod
     def of(
