@@ -84,6 +84,14 @@ def test_dots_blank_images_and_shared_borders_are_no_copies():
     assert groups([*dots, *blank, *framed]) == []
 
 
+def test_copies_of_drawings_on_white_are_found():
+    drawings = [Image.new("L", (105, 105), 255) for _ in range(12)]
+    for seed, drawing in enumerate(drawings):
+        ImageDraw.Draw(drawing).line(np.random.default_rng(seed).integers(20, 85, 10).tolist(), 0, 4)
+    copies = [drawing.resize((80, 80)) for drawing in drawings]
+    assert groups(drawings + copies) == [[i, i + 12] for i in range(12)]
+
+
 def test_the_smallest_folders():
     assert groups([picture(0)]) == groups([picture(0), picture(1)]) == []
     assert groups([picture(0)] * 2) == groups([picture(0), picture(0).resize((60, 60))]) == [[0, 1]]

@@ -18,6 +18,8 @@ NEAR = 0.96
 """Correlation of their edges above which two images are near copies (docs/measurements/folders.md)."""
 BLACK, WITHIN = 2, 0.7
 """Grey level below which a pixel may be a border, and the correlation that the edges away from it need."""
+FLAT = 2e-4
+"""Difference of neighbouring pixels, in standard deviations of their image, below which there is no edge."""
 _PAIRS, _AT_ONCE, _STEPS = 32, 4096, 4
 
 
@@ -61,8 +63,9 @@ def likeness(first: list[Tensor], second: list[Tensor]) -> Tensor:
     solve = torch.linalg.solve(slopes @ slopes.mT + 1e-3 * torch.eye(3), slopes)
     moved, edges, most = _inner(moving), _edges(fixed), 2 * MARGIN / SIDE
     within = _edges(fixed.where(away, torch.nan))
-    # drawings have hardly any edges away from their black lines
-    unknown = (within.abs() > 1e-3).float().mean(1) < 0.2
+    # Drawings have hardly any edges away from their black lines.
+    # Normalised, rounding errors would pass for edges.
+    unknown = (_steps(fixed.where(away, torch.nan)).abs() > FLAT).float().mean(1) < 0.2
 
     def correlation(other: Tensor) -> Tensor:
         agree = (within * _edges(other.where(away, torch.nan))).sum(1) > WITHIN
@@ -143,7 +146,11 @@ def _inner(greys: Tensor) -> Tensor:
 
 
 def _edges(x: Tensor) -> Tensor:
-    return normalize(torch.cat([x.diff(dim=1).flatten(1), x.diff(dim=2).flatten(1)], dim=1).nan_to_num())
+    return normalize(_steps(x))
+
+
+def _steps(x: Tensor) -> Tensor:
+    return torch.cat([x.diff(dim=1).flatten(1), x.diff(dim=2).flatten(1)], dim=1).nan_to_num()
 
 
 def _standard(vectors: Tensor) -> Tensor:
