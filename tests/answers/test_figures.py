@@ -7,7 +7,7 @@ import torch
 from stopgrad.adaptation.labels import USUAL
 from stopgrad.answers import choice, trust
 from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.held_out import Stretched
+from stopgrad.answers.held_out import Stretched, hold_out
 from stopgrad.answers.labels import CHOSEN, CONFIRMED, GIVEN, RANDOM, SKIPPED, Entry, Labels
 from stopgrad.answers.model import lead
 from stopgrad.answers.regression import fit_values
@@ -33,7 +33,7 @@ def shares_of(figures):
 
 @pytest.mark.parametrize(
     ("count", "wrong", "headline"),
-    [(20, 0, "83 to 100 %"), (100, 0, "96 to 100 %"), (50, 4, "81 to 98 %"), (400, 32, "92 % (89 to 94 %)")],
+    [(20, 0, "83 to 100 %"), (100, 0, "96 to 100 %"), (50, 4, "77 to 99 %"), (400, 32, "92 % (88 to 95 %)")],
 )
 def test_a_wide_interval_is_the_headline(count, wrong, headline):
     truth = np.arange(1000) % 2
@@ -50,7 +50,8 @@ def test_a_grown_folder_has_no_figures_until_the_new_images_are_sampled():
     more = choice.draw(labels_of(truth, random=first), lots, grown["random_needed"])
     assert more.min() >= 300
     accuracy = assessed(truth, truth % 2, lots, random=[*first, *more])["accuracy"]
-    assert accuracy["low"] < 0.5 < accuracy["high"] < 0.75
+    assert accuracy["low"] < 0.5 < accuracy["high"]
+    assert (accuracy["value"], accuracy["images"]) == (40 / (40 + len(more)), 40 + len(more))
 
 
 def test_a_sample_of_the_users_own_does_not_stand_for_later_images():
@@ -160,6 +161,28 @@ def test_a_coin_for_each_patient_gives_confidence_only_within_labelled_patients(
     figures = trust.assess(labels, fit.left_out, np.ones(240, bool), fit.by_groups)
     assert figures["new_groups"]["low"] < 0.5 < 0.9 < figures["accuracy"]["low"]
     assert refitted(LOOKS, labels_of(COINS, given=range(144)), PATIENT)[1] < 0.62
+
+
+def test_the_order_of_images_and_patients_changes_no_held_out_class():
+    def held_out(order, names):
+        fit = fit_classes(Space(LOOKS[order]), labels_of(COINS[order], given=range(240)), groups=names[order])
+        return fit.by_groups.predicted[order.argsort()].tolist()
+
+    assert held_out(np.arange(240), PATIENT) == held_out(np.arange(240) * 7 % 240, PATIENT * 7 % 40)
+
+
+@pytest.mark.parametrize("each", [1, 4])
+def test_fair_coins_lie_above_chance_as_rarely_as_the_interval_promises(each):
+    groups, random, claims = torch.arange(64) // each, np.random.default_rng(0), 0
+    space, unseen = Space(noise(64, 4)[groups] + 0.2 * noise(128, 4)[64:]), np.ones(64, bool)
+    for _ in range(300):
+        labels = labels_of(random.integers(2, size=64)[groups], given=range(64))
+        held = hold_out(space, labels, groups=groups)
+        scores = held.scores if each == 1 else held.by_groups
+        predicted = scores.argmax(1)[held.rows.argsort()].numpy()
+        by_groups = None if each == 1 else trust.ByGroups(predicted, groups)
+        claims += trust.assess(labels, predicted, unseen, by_groups)["cross_validated"]["low"] > 0.5
+    assert claims <= 0.025 * 300
 
 
 def test_a_patient_of_whom_the_encoder_has_learned_one_image_is_not_new():

@@ -1,6 +1,7 @@
 """State machines: whatever a person does, in any order, no label is lost and no figure flatters."""
 
 import csv
+import itertools
 import os
 import shutil
 from pathlib import Path
@@ -17,7 +18,7 @@ from stopgrad.answers import choice
 from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.collection.images import Source
 
-from .conftest import COUNT, EACH, number_of, opened, paint, read, table_of, write
+from .conftest import COUNT, EACH, coin, number_of, opened, paint, read, table_of, write
 
 seeds = st.integers(0, 999).map(np.random.default_rng)
 
@@ -153,16 +154,13 @@ class CoinFlips(Labelling):
 
     count, begun = COUNT, 48
 
-    def __init__(self, scratch, study, at_a_time, scored):
-        self.at_a_time, self.scored = at_a_time, scored
+    def __init__(self, scratch, study, at_a_time, toss, scored):
+        self.at_a_time, self.toss, self.scored = at_a_time, toss, scored
         super().__init__(scratch)
         self.run = shutil.copytree(study / "run", "run")
 
     def truth(self, number):
-        """Half of the first patients get heads, and so on. Otherwise one side alone would beat 50 %."""
-        block, at = divmod(number, self.begun)
-        order = np.random.default_rng(block).permutation(self.begun // self.at_a_time)
-        return ("heads", "tails")[order[at // self.at_a_time] % 2]
+        return coin(1000 * self.toss + number // self.at_a_time)
 
     corrected = truth
 
@@ -173,15 +171,28 @@ class CoinFlips(Labelling):
         result = sg.suggest(self.run, 4, out, "data", labels=self.table, random=20)
         return {name: asked for asked in (CHOSEN, RANDOM) for name in result[asked]}
 
-    @initialize()
-    def begin(self):
-        self.type_answers(then_rename=None)
-
     @rule()
     def refit(self):
         sg.refit(self.run, self.table, out := self.fresh(""), "data")
         self.run = out
-        self.scored.add("refit")
+
+    @initialize(data=st.data())
+    def take_every_step_once(self, data):
+        """Hypothesis switches rules off at random, so a few short examples would leave some out."""
+        rng = np.random.default_rng(self.toss)
+        steps = {
+            "type": lambda: self.type_answers(then_rename=None),
+            "page": lambda: self.answer_in_the_page(rng, old_copy_is_saved=False),
+            "suggest": lambda: self.suggest(new_file=True),
+            "refit": self.refit,
+            "save": lambda: self.save_as_a_spreadsheet(rng, ";", csv.QUOTE_ALL),
+            "rename": lambda: self.rename(rng, swap=True),
+            "add": self.add_images,
+        }
+        for name in data.draw(st.permutations(list(steps))):
+            steps[name]()
+            self.each_label_is_on_its_image_with_its_group()
+            self.classify_claims_no_skill()
 
     @invariant()
     def classify_claims_no_skill(self):
@@ -192,8 +203,9 @@ class CoinFlips(Labelling):
             if result[figure]:
                 self.scored.add(figure)
                 assert result[figure]["low"] <= 0.5
-        if self.at_a_time == 1:
-            assert np.mean([float(row["confidence"]) for row in rows if not row["label"]]) < 0.7
+        tossed = {number // self.at_a_time for number in self.given}
+        new = [row for row in rows if self.files[row["id"]] // self.at_a_time not in tossed]
+        assert np.mean([float(row["confidence"]) for row in new]) < 0.7
 
 
 def explore(machine, examples, steps):
@@ -207,8 +219,9 @@ def test_no_order_of_steps_loses_a_label(tmp_path):
     explore(lambda: Labelling(tmp_path), 20, 15)
 
 
+@pytest.mark.parametrize(("examples", "steps"), [(2, 3), pytest.param(5, 8, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("at_a_time", [EACH, 1], ids=["a coin for each patient", "for each image"])
-def test_no_order_of_commands_claims_a_skill(at_a_time, tmp_path, study):
-    scored = set()
-    explore(lambda: CoinFlips(tmp_path, study, at_a_time, scored), 4, 6)
-    assert scored >= {"refit", "cross_validated", "new_groups"}
+def test_no_order_of_commands_claims_a_skill(at_a_time, examples, steps, tmp_path, study):
+    scored, tosses = set(), itertools.count()
+    explore(lambda: CoinFlips(tmp_path, study, at_a_time, next(tosses), scored), examples, steps)
+    assert scored >= {"cross_validated", "new_groups"}

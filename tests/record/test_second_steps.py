@@ -175,7 +175,9 @@ def test_a_training_is_not_scored_on_its_teachers_labels(taught, run, study):
     assert f"{taught // 4} test images not scored" in "\n".join(summary["read"]["notes"])
     assert summary["linear_probe_20"] is summary["teacher"]["linear_probe_20"] is None
     if taught == COUNT:
-        assert summary["knn"] is summary["teacher"]["knn"] is Run("student").epochs[-1].get("knn") is None
+        assert (
+            summary["knn"] is summary["teacher"]["knn"] is Run(Path("student")).epochs[-1].get("knn") is None
+        )
     else:
         assert set(np.load("student/evaluation.npz")["ids"]) == {f"{i}.png" for i in range(taught, COUNT, 4)}
         assert summary["teacher"]["knn"] > 0.5

@@ -61,8 +61,13 @@ def solve(
 
 
 def group_folds(classes: Tensor, groups: Tensor) -> Tensor | None:
-    """Return folds (L,) that keep each group together; None for one group, or if each has one label."""
-    return folds(classes, groups) if 1 < len(groups.unique()) < len(groups) else None
+    """Return folds (L,) that keep each group together; None for one group, or if each has one label.
+
+    Where that is cheap, each group is a fold. Folds that are balanced by the labels score above chance.
+    """
+    if not 1 < len(groups.unique()) < len(groups):
+        return None
+    return groups if len(groups) <= SUPPORT else folds(classes, groups)
 
 
 def from_other_folds(
@@ -71,20 +76,32 @@ def from_other_folds(
     """Return the prediction (L, T) of each target from those outside its ``fold`` (L,), as by `solve`."""
     held = [fold == number for number in fold.unique()]
     if len(rows) <= SUPPORT:
-        solutions = [solve(space, rows[~own], targets[~own], ridge)[:2] for own in held]
-    else:  # one pass gives the sums for all folds; the support is used without its labels
-        support, solutions = rows[:SUPPORT], []
-        sums = [_sums(space, rows[own], targets[own].double(), support) for own in held]
-        moments = _penalty(space.kernel(support, support).double(), ridge) + sum(one for one, _ in sums)
-        products = sum(one for _, one in sums)
-        for own_moments, own_products in sums:
-            solutions.append((support, torch.linalg.solve(moments - own_moments, products - own_products)))
+        return _without_each(space, rows, targets.double(), ridge, held, queries)
+    # one pass gives the sums for all folds; the support is used without its labels
+    support = rows[:SUPPORT]
+    sums = [_sums(space, rows[own], targets[own].double(), support) for own in held]
+    moments = _penalty(space.kernel(support, support).double(), ridge) + sum(one for one, _ in sums)
+    products = sum(one for _, one in sums)
     predicted = torch.empty(targets.shape)
-    for own, (support, weights) in zip(held, solutions, strict=True):
-        batches = rows[own].split(SUPPORT)
-        kernels = (kernel_at(space, some, support, queries) for some in batches)
-        predicted[own] = torch.cat([kernel @ weights.float() for kernel in kernels])
+    for own, (own_moments, own_products) in zip(held, sums, strict=True):
+        weights = torch.linalg.solve(moments - own_moments, products - own_products).float()
+        kernels = (kernel_at(space, some, support, queries) for some in rows[own].split(SUPPORT))
+        predicted[own] = torch.cat([kernel @ weights for kernel in kernels])
     return predicted
+
+
+def _without_each(
+    space: Space, rows: Tensor, targets: Tensor, ridge: float, held: list[Tensor], queries: Tensor | None
+) -> Tensor:
+    """Do `from_other_folds` with one inverse: the formula for leaving one out also holds for blocks."""
+    kernel = space.kernel(rows, rows).double()
+    inverse = torch.cholesky_inverse(torch.linalg.cholesky(kernel + ridge * torch.eye(len(rows))))
+    weights, asked = inverse @ targets, kernel_at(space, rows, rows, queries).double()
+    predicted = asked @ weights
+    for own in held:
+        errors = torch.linalg.solve(inverse[own][:, own], weights[own])
+        predicted[own] -= asked[own] @ inverse[own].T @ errors
+    return predicted.float()
 
 
 def kernel_at(space: Space, rows: Tensor, support: Tensor, queries: Tensor | None) -> Tensor:

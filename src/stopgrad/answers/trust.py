@@ -178,14 +178,33 @@ class _Test(NamedTuple):
         if not self.is_valid or not images.any():
             return None
         groups = None if self.groups is None else self.groups[torch.from_numpy(images)]
-        return share_right(self.predicted[images] == self.labels.index[images], groups, self.sample)
+        of_labels = float(images.sum() / self.labels.known.sum())
+        return share_right(
+            self.predicted[images] == self.labels.index[images], groups, self.sample, of_labels
+        )
 
 
-def share_right(right: Mask, groups: Tensor | None, sample: RandomSample | None = None) -> Estimate:
-    """Return an accuracy. Its interval allows for the images' groups, and for the gaps of their sample."""
+def share_right(
+    right: Mask, groups: Tensor | None, sample: RandomSample | None = None, of_labels: float = 0
+) -> Estimate:
+    """Return an accuracy. Its interval allows for the images' groups, and for the gaps of their sample.
+
+    ``of_labels`` is their share of the labels from which they were predicted.
+    """
     weight = 1.0 if groups is None else image_weight(torch.from_numpy(right), groups)
-    interval = proportion(weight * int(right.sum()), weight * len(right))
+    weight /= _mutual_errors(float(right.mean()), of_labels)
+    _, low, high = proportion(weight * int(right.sum()), weight * len(right))
+    interval = Interval(float(right.mean()), low, high)
     return {**_estimate(sample.widened(interval) if sample else interval), "images": len(right)}
+
+
+def _mutual_errors(accuracy: float, share: float) -> float:
+    """Return by what factor an accuracy varies more, because its images are a ``share`` of all labels.
+
+    Each is predicted from the others, so two similar images of different classes are wrong together. For coin
+    flips that all score each other, this doubles the variance. The factor falls with the spread of the hits.
+    """
+    return 1 + share * 2 * math.sqrt(accuracy * (1 - accuracy))
 
 
 def image_weight(right: Tensor, groups: Tensor) -> float:
