@@ -1,8 +1,11 @@
 """The cascade of `classify` against `--exact`, and the CPU time of both encoders against frozen DINOv2.
 
-RUN was adapted to a folder of files named CLASS--NAME, as `whole_folder` leaves it. It is copied, and the
-cascade is used however small the folder is. Labels are those of random images, at least one of each class.
-Scored are the images without a label that the run has not seen.
+Each RUN was adapted to a part of a folder of files named CLASS--NAME, as `whole_folder` leaves it. It is
+copied, and its saved vectors are used. Labels are those of random images, at least one of each class. The
+head's images and the labelled ones have both vectors, and all others are scored.
+
+For a rare class, all its images but 1 % of the folder are hidden from the cheap head, the classifiers and the
+gate, and two have a label. The hidden ones are scored too. The full encoder has seen some of them.
 """
 
 import shutil
@@ -10,19 +13,59 @@ import time
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory, mkdtemp
+from typing import NamedTuple
 
 import numpy as np
 import torch
 
-import stopgrad as sg
 from benchmarks import harness
-from benchmarks.adapt.whole_folder import accuracies, class_of, dino, embedded
-from stopgrad.collection import cascade
+from benchmarks.adapt.whole_folder import class_of, dino, embedded
+from stopgrad.adaptation.cheap_head import head_for
+from stopgrad.answers.cascade import Pairs, fit_cascade
+from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.labels import Labels
+from stopgrad.answers.model import lead
+from stopgrad.answers.space import Space
 from stopgrad.collection.images import Source
-from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
-from stopgrad.embedding.on_demand import VectorCache
+from stopgrad.embedding.cheap import CheapHead, CheapNetwork, EarlyLayers, sources_of, with_cheap_encoder
+from stopgrad.embedding.on_demand import FullVectors, VectorCache
 
 ROUNDS = 3
+RARE = 0.01
+COLUMNS = (
+    "images", "exact", "cascade minus exact", "worst draw", "due to cheap vectors", "% passed on",
+    "confidence minus accuracy", "the same, exact", "unfamiliar passed on",
+)  # fmt: skip
+
+
+class Images(NamedTuple):
+    """The early ``features``, ``full`` vectors and classes of a folder, and the head's images."""
+
+    features: torch.Tensor
+    widths: list[int]
+    full: torch.Tensor
+    truth: np.ndarray
+    of_head: np.ndarray
+
+    @classmethod
+    def of(cls, source: Source, head: CheapHead) -> "Images":
+        """Compute the features, and the full vectors that the run lacks."""
+        part, encoder = source.images.part, source.loaded.encoder
+        layers = EarlyLayers(sources_of(encoder)[head.source], encoder.image_size, head.size)
+        rows, features = layers.of(part, encoder.settings.resize)
+        full, ids = FullVectors(source.loaded, part), np.array(part.ids)[rows]
+        truth = np.unique([class_of(name) for name in ids], return_inverse=True)[1]
+        return cls(
+            features, layers.source.widths(), full.of(full.complete(rows)), truth, np.isin(ids, head.ids)
+        )
+
+    def cheap(self, present: np.ndarray) -> tuple[torch.Tensor, torch.Tensor]:
+        """Return the held-out cheap vectors and their novelty, from a head for the ``present`` images."""
+        seen = self.of_head & present
+        head = head_for(self.features[seen], self.full[seen], [], self.widths, source=0, size=0)
+        outputs = CheapNetwork(torch.nn.Identity(), head)(self.features[:, : len(head.centre)])
+        outputs[seen, :-1] = head.held_out
+        return outputs[:, :-1], outputs[:, -1]
 
 
 def speeds(source: Source, head: CheapHead, scratch: Path) -> str:
@@ -46,37 +89,94 @@ def speeds(source: Source, head: CheapHead, scratch: Path) -> str:
     return harness.markdown([["", "CPU ms an image", "relative speed"], *lines])
 
 
-def compared(source: Source, head: CheapHead, count: int, draws: int) -> str:
-    lines = [["draw", "", "accuracy", "balanced", "mean confidence", "% by the full encoder"]]
-    for seed in range(draws):
-        names = np.random.default_rng(seed).permutation(source.images.part.ids).tolist()
-        one_of_each = {class_of(name): name for name in reversed(names)}.values()
-        labels = {name: class_of(name) for name in (*names[:count], *one_of_each)}
-        for way in ("cascade", "exact"):
-            table = sg.classify(source.run, labels=labels, exact=way == "exact", quiet=True).table
-            table = table[~table["id"].isin([*labels, *head.ids])]
-            in_full = (table["decided_by"] == "full").mean() if "decided_by" in table else 1
-            scores = accuracies(table["id"].map(class_of), table["class"]).values()
-            figures = (*scores, table["confidence"].mean(), in_full)
-            lines.append([seed, way, *(f"{100 * figure:.1f}" for figure in figures)])
-    return harness.markdown(lines)
+def drawn(truth: np.ndarray, count: int, seed: int, rare: int | None = None) -> tuple[np.ndarray, np.ndarray]:
+    """Return which images are in the folder, and which have a label."""
+    order = np.random.default_rng(seed).permutation(len(truth))
+    own, others = order[truth[order] == rare], order[truth[order] != rare]
+    one_of_each = others[np.unique(truth[others], return_index=True)[1]]
+    present = [*others, *own[: max(2, round(RARE * len(others)))]]
+    labelled = [*others[:count], *one_of_each, *own[:2]]
+    return np.isin(np.arange(len(truth)), present), np.isin(np.arange(len(truth)), labelled)
+
+
+def trial(
+    images: Images, present: np.ndarray, labelled: np.ndarray, cheap: torch.Tensor, novelty: torch.Tensor
+) -> dict[str, float]:
+    """Fit both classifiers, and score them on the images that have not had both vectors."""
+    full, truth, paired = images.full, images.truth, (images.of_head & present) | labelled
+    names = tuple(map(str, range(truth.max() + 1)))
+    labels = Labels(names, np.where(labelled, truth, -1)[present], np.full(present.sum(), ""))
+    exact = fit_classes(Space(full[present]), labels).model.predict(full)
+    pairs = Pairs(np.flatnonzero(paired[present]), full[paired], cheap[paired], novelty[paired])
+    ours, in_full, by_cheap = exact, exact, torch.zeros(len(full), dtype=torch.bool)
+    if (cascade := fit_cascade(pairs, labels, np.ones(present.sum(), bool))) is not None:
+        scores, by_cheap = cascade.gate.route(cascade.model, cheap, novelty)
+        scores = scores.where(by_cheap[:, None], cascade.model.scores(full))
+        ours = {"class": scores.argmax(1), "confidence": cascade.fit.confidence(lead(scores))}
+        in_full = cascade.model.predict(full)
+    scored, usual, passed = ~paired, ~paired & present, ~by_cheap.numpy()
+
+    def balanced(outputs: dict[str, torch.Tensor]) -> float:
+        right = outputs["class"].numpy() == truth
+        return 100 * np.mean([right[scored & (truth == one)].mean() for one in np.unique(truth[scored])])
+
+    def overconfidence(outputs: dict[str, torch.Tensor]) -> float:
+        return 100 * (outputs["confidence"].numpy() - (outputs["class"].numpy() == truth))[usual].mean()
+
+    unfamiliar = scored & in_full["unfamiliar"].numpy()
+    return {
+        "exact": balanced(exact),
+        "gain": balanced(ours) - balanced(exact),
+        "cheap gain": balanced(ours) - balanced(in_full),
+        "passed": 100 * passed[usual].mean(),
+        "over": overconfidence(ours),
+        "exact over": overconfidence(exact),
+        "unfamiliar": unfamiliar.sum(),
+        "caught": passed[unfamiliar].sum(),
+    }
+
+
+def line(trials: list[dict[str, float]]) -> list[str]:
+    of = {key: np.array([one[key] for one in trials]) for key in trials[0]}
+    gains = [f"{value:+.1f}" for value in (of["gain"].mean(), of["gain"].min(), of["cheap gain"].mean())]
+    over = [f"{of[key].mean():+.1f}" for key in ("over", "exact over")]
+    caught = f"{of['caught'].sum()} of {of['unfamiliar'].sum()}"
+    return [f"{of['exact'].mean():.1f}", *gains, f"{of['passed'].mean():.0f}", *over, caught]
+
+
+def compared(name: str, images: Images, count: int, draws: int) -> list[list[str]]:
+    """Return a line for the folder as it is, and one for which its largest classes are rare in turn."""
+    cheap = images.cheap(np.ones(len(images.truth), bool))
+    usual, thinned = [trial(images, *drawn(images.truth, count, seed), *cheap) for seed in range(draws)], []
+    for seed, rare in enumerate(np.argsort(-np.bincount(images.truth), kind="stable")[:draws]):
+        present, labelled = drawn(images.truth, count, seed, rare)
+        thinned.append(trial(images, present, labelled, *images.cheap(present)))
+    return [[name, *line(usual)], [f"{name}, a rare class", *line(thinned)]]
 
 
 def main() -> None:
     parser = harness.options(__doc__)
-    parser.add_argument("run", type=Path)
+    parser.add_argument("runs", type=Path, nargs="+", metavar="RUN")
     parser.add_argument("--labels", type=int, default=100)
-    parser.add_argument("--draws", type=int, default=3)
-    given, cascade.LARGE = parser.parse_args(), 0
-    with TemporaryDirectory() as scratch:
-        source = Source.find(shutil.copytree(given.run, Path(scratch, "run")), None, "cpu")
-        if (head := CheapHead.read(source.loaded.folder)) is None:
-            parser.error("this run has no cheap head")
-        tables = compared(source, head, given.labels, given.draws), speeds(source, head, Path(scratch))
-    about = f"{len(source.images.part):,} images, {len(head.ids):,} for the head, {given.labels} labels"
-    print(page := "\n".join([f"# {given.run.name}: {about}\n", harness.machine("torch") + "\n", *tables]))
+    parser.add_argument("--draws", type=int, default=8)
+    parser.add_argument("--speed", action="store_true", help="time the encoders instead")
+    given, lines, tables = parser.parse_args(), [], []
+    for run in given.runs:
+        name = run.resolve().parent.name if run.name == "run" else run.name
+        with TemporaryDirectory() as scratch:
+            source = Source.find(shutil.copytree(run, Path(scratch, "run")), None, "cpu")
+            if (head := CheapHead.read(source.loaded.folder)) is None:
+                parser.error(f"{run} has no cheap head")
+            if given.speed:
+                tables.append(f"## {name}\n\n{speeds(source, head, Path(scratch))}")
+            else:
+                lines += compared(name, Images.of(source, head), given.labels, given.draws)
+    if lines:
+        about = f"Balanced accuracy in %, from {given.labels} labels; means of up to {given.draws} draws.\n"
+        tables = [about, harness.markdown([COLUMNS, *lines])]
+    print(page := "\n".join(["# The cascade\n", harness.machine("torch") + "\n", *tables]))
     if given.write:
-        harness.save(f"cascade_{given.run.name}", page)
+        harness.save("cascade_speed" if given.speed else "cascade", page)
 
 
 if __name__ == "__main__":

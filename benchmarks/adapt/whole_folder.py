@@ -209,7 +209,7 @@ def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[st
         "% decided by the cheap encoder": 100 * np.mean([row.get("decided_by") == "cheap" for row in rows]),
         "mean confidence in %": 100 * np.mean([float(row["confidence"]) for row in rows]),
         "accuracy in % on the frozen networks' images": 100 * np.mean(right),
-        "GB of memory": page.memory / 1e9,
+        "GB of memory, shared pages counted for each process": page.memory / 1e9,
         "MB of the run, with its vectors": sum(files.values()) / 1e6,
     }
     scores = accuracies([class_of(row["id"]) for row in rows], [row["class"] for row in rows])

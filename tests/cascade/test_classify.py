@@ -22,7 +22,7 @@ LABELS = {f"{i:03}.png": "abc"[i % 3] for i in range(24)}
 
 @pytest.fixture(autouse=True)
 def _small_folders_are_large(monkeypatch):
-    for name, value in {"LARGE": 100, "PAIRS": 60, "FRESH": 10}.items():
+    for name, value in {"LARGE": 100, "PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
         monkeypatch.setattr(cascade, name, value)
 
 
@@ -62,6 +62,17 @@ def test_an_exact_classifier_stays_exact(cheap_run):
     assert sg.classify(cheap_run, labels=LABELS, exact=True)["decided_by"] is None
     assert sg.classify(cheap_run, classifier=cheap_run)["decided_by"] is None
     assert not (cheap_run / "cheap-vectors").exists()
+
+
+def test_the_classifier_of_a_small_folder_is_a_cascade_on_a_large_one(cheap_run, waves, tmp_path):
+    few = shutil.copytree(waves, tmp_path / "few", ignore=shutil.ignore_patterns("1*", "0[4-9]*"))
+    assert sg.classify(cheap_run, data=few, labels=LABELS)["decided_by"] is None
+    result = sg.classify(cheap_run, classifier=cheap_run)
+    assert result["decided_by"]["cheap"] > 100
+    assert vectors_of(cheap_run).full.known.sum() < 120
+    exact = sg.classify(cheap_run, classifier=cheap_run, exact=True)
+    assert (exact.table["class"] != result.table["class"]).sum() <= 2
+    assert sg.classify(cheap_run, classifier=cheap_run).table.equals(result.table)
 
 
 def test_damage_that_shows_only_at_full_size_skips_the_image(cheap_run, monkeypatch):

@@ -14,6 +14,7 @@ from stopgrad.adaptation.cheap_head import ridge_regression
 from stopgrad.collection.images import Source
 from stopgrad.embedding import compute
 from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.embedding.output_cache import OutputCache
 
 ALL = np.arange(150)
 
@@ -40,7 +41,7 @@ def test_cheap_vectors_predict_the_full_ones_of_new_images(cheap_run):
     assert len(new) == 150 - len(vectors.cheap.head.ids) == 100
     full, cheap = (cache.of(cache.complete(new)) for cache in (vectors.full, vectors.cheap))
     assert (cheap - full).square().sum() < 0.3 * (full - full.mean(0)).square().sum()
-    assert vectors.cheap.novel(new).float().mean() < 0.2
+    assert (vectors.cheap.novelty(new) > 1).float().mean() < 0.2
 
 
 def test_full_vectors_are_those_of_embed_and_are_shared_with_it(cheap_run, waves, tmp_path):
@@ -50,6 +51,18 @@ def test_full_vectors_are_those_of_embed_and_are_shared_with_it(cheap_run, waves
     full = vectors_of(cheap_run).full
     torch.testing.assert_close(full.of(full.complete(ALL[::-1])), expected.flip(0), atol=1e-3, rtol=1e-3)
     assert sg.embed(cheap_run, tmp_path / "v.npz", waves, quiet=True)["reused"] == 150
+
+
+def test_the_vectors_of_a_stopped_embedding_are_used(cheap_run):
+    full, before = vectors_of(cheap_run).full, set(cheap_run.glob("known-vectors/*"))
+    rows = full.complete(ALL[~full.known][:3])
+    expected, stopped = full.of(rows), OutputCache(cheap_run / "vectors/images.npz")
+    stopped.add(full.records(rows), expected.numpy())
+    for piece in set(cheap_run.glob("known-vectors/*")) - before:
+        piece.unlink()
+    again = vectors_of(cheap_run).full
+    shutil.rmtree(stopped.folder)
+    assert torch.equal(again.of(rows), expected)
 
 
 def test_each_round_is_saved_at_once_and_is_not_repeated(cheap_run, monkeypatch):
@@ -78,4 +91,4 @@ def test_moved_changed_and_damaged_files(cheap_run, waves, tmp_path):
     rows = after.complete(ALL[:4])
     assert (rows.tolist(), ALL[after.computed].tolist(), list(after.unreadable)) == ([0, 1, 3], [1], [2])
     assert torch.equal(after.of(rows[[0, 2]]), before.of(rows[[0, 2]]))
-    assert after.novel(rows).tolist() == [False, True, False]
+    assert (after.novelty(rows) > 1).tolist() == [False, True, False]

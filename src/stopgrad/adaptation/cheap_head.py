@@ -37,22 +37,26 @@ def fit_cheap_head(encoder: Encoder, images: Part, vectors: Tensor) -> CheapHead
         rows, features = layers.of(images.take(taken), encoder.settings.resize)
         if len(rows) < FEWEST:
             return None
-        ids, full = list(images.take(taken[rows]).ids), vectors[taken[rows]]
-        widths = layers.source.widths()
+        ids = list(images.take(taken[rows]).ids)
+        return head_for(features, vectors[taken[rows]], ids, layers.source.widths(), number, size)
 
-        def head_of(names: tuple[str, ...]) -> CheapHead:
-            used = features[:, : sum(widths[: len(names)])]
-            centre, bias = used.mean(0), full.mean(0)
-            scale = equal_layers(used - centre, widths[: len(names)])
-            used = (used - centre) * scale
-            weight, held_out = ridge_regression(used, full)
-            axes, limit = usual_features(used)
-            fitted = used @ weight + bias
-            return CheapHead(
-                number, size, names, centre, scale, weight, bias, axes, limit, ids, fitted, held_out
-            )
 
-        shallow, deep = head_of(SHALLOW), head_of(LAYERS)
+def head_for(
+    features: Tensor, full: Tensor, ids: list[str], widths: Sequence[int], source: int, size: int
+) -> CheapHead:
+    """Fit a head to the features (N, F) of `LAYERS` with these ``widths``, or to their `SHALLOW` part."""
+
+    def head_of(names: tuple[str, ...]) -> CheapHead:
+        used = features[:, : sum(widths[: len(names)])]
+        centre, bias = used.mean(0), full.mean(0)
+        scale = equal_layers(used - centre, widths[: len(names)])
+        used = (used - centre) * scale
+        weight, held_out = ridge_regression(used, full)
+        axes, limit = usual_features(used)
+        fitted = used @ weight + bias
+        return CheapHead(source, size, names, centre, scale, weight, bias, axes, limit, ids, fitted, held_out)
+
+    shallow, deep = head_of(SHALLOW), head_of(LAYERS)
     return shallow if explained(shallow.held_out, full) >= NEARLY * explained(deep.held_out, full) else deep
 
 

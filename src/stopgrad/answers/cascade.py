@@ -1,10 +1,10 @@
 """A classifier that takes cheap vectors, and asks for the full vector only where another class is possible.
 
-A class is possible if its score is within that class's margin of the best. The margins come from images that
-have both vectors, as in class-conditional conformal prediction. The full vector's class stands in for a
-label. Each class has its own margin, so that a rare one is not given up for the frequent ones.
+A `Student` predicts the classifier's scores. A class is possible if its score is within that class's margin
+of the best. The margins come from images that have both vectors: the full vector's class stands in for a
+label, and all classes count alike, so that a rare one is not given up for the frequent ones.
 
-Shapes: N images, P of them with both vectors, L labelled ones, D width of the vectors, T classes.
+Shapes: N images, P of them with both vectors, M examples of the student, D width of the vectors, T classes.
 """
 
 from typing import NamedTuple
@@ -14,18 +14,21 @@ import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
+from stopgrad.answers._student import Student, predict
 from stopgrad.answers.classifier import Fit, fit_from
 from stopgrad.answers.held_out import HeldOut, Stretched, hold_out
 from stopgrad.answers.labels import Ints, Labels, Mask
-from stopgrad.answers.model import BATCH, Model
+from stopgrad.answers.model import BATCH, Model, lead
 from stopgrad.answers.space import Space
 
-AGREEMENT = 0.98
-"""Share of each class's images for which the cheap vector must leave that class possible."""
-WELL_KNOWN = 25
-"""Number of images from which a class's own margin is trusted. With fewer, it nears the widest one needed."""
-FAMILIAR = 0.97
-"""Share of the familiar images whose cheap vectors count as near enough to a label."""
+DISAGREEMENT, CONFIDENCE = (0.015, 0.005), (0.9, 1.0)
+"""Share of a class that cheap vectors may give to others, for a classifier with this mean confidence.
+
+If the classifier is always right, each disagreement is a mistake. Otherwise, many of them correct one."""
+RARITY = 0.15
+"""How much a margin grows, in mean leads, with the logarithm of its class's rarity."""
+ALARM = 0.3
+"""Chance to be unfamiliar from which an image gets its full vector."""
 LEAST_DECIDED = 0.2
 """Share of the images that cheap vectors must decide to be used at all."""
 
@@ -33,32 +36,42 @@ LEAST_DECIDED = 0.2
 class Pairs(NamedTuple):
     """The sorted ``rows`` (P,) that have both vectors (P, D). They include all labelled and learned images.
 
-    No cheap vector may come from a head that has seen its image. ``novel`` (P,) marks those not to trust.
+    No cheap vector may come from a head that has seen its image. A ``novelty`` (P,) above 1 marks those not
+    to trust.
     """
 
     rows: Ints
     full: Tensor
     cheap: Tensor
-    novel: Tensor
+    novelty: Tensor
 
 
 class Gate(NamedTuple):
     """Says for each image alone whether its cheap vector decides.
 
     Attributes:
+        mean, examples, weights: (D,), (M, D) and (M, T), of the `Student`.
         margins: (T,), how far each class must be behind the best to be ruled out.
-        nearness: the least cosine with the nearest labelled image.
+        alarm: (5, 3), from the `_signs` of a cheap vector to a high estimate of the full one's `_excess`.
         calibration: replaces that of the `Model` for the answers of the cascade.
     """
 
+    mean: Tensor
+    examples: Tensor
+    weights: Tensor
     margins: Tensor
-    nearness: Tensor
+    alarm: Tensor
     calibration: Tensor
 
-    def decides(self, scores: Tensor, nearness: Tensor, novel: Tensor) -> Tensor:
-        """Return where (N,) cheap vectors with these scores (N, T) and `nearness_of` are enough."""
-        possible = _behind(scores) <= self.margins
-        return (possible.sum(1) == 1) & (nearness >= self.nearness) & ~novel
+    def route(self, model: Model, cheap: Tensor, novelty: Tensor) -> tuple[Tensor, Tensor]:
+        """Return the scores (N, T) of cheap vectors, and where (N,) they are enough."""
+        scores = predict(cheap - self.mean, self.examples, self.weights)
+        return scores, self.decides(scores, _signs(model, cheap, novelty))
+
+    def decides(self, scores: Tensor, signs: Tensor) -> Tensor:
+        """Return where (N,) only one class is possible, and the image looks familiar."""
+        familiar = (signs[:, 0] <= 1) & (signs @ self.alarm <= 0).all(1)
+        return (_slack(scores, self.margins) > 0) & familiar
 
 
 class Cascade(NamedTuple):
@@ -84,20 +97,17 @@ def fit_cascade(
         None if groups is None else groups[rows],
         stretched and stretched._replace(inherited=stretched.inherited[pairs.rows]),
     )
-    full, cheap = hold_out(space, *of_pairs), hold_out(space, *of_pairs, queries=pairs.cheap)
+    full = hold_out(space, *of_pairs)
     model = fit_from(space, labels, _among_all(full, rows, groups)).model
-
-    scores = model.scores(pairs.cheap).index_copy(0, cheap.rows, cheap.scores)
-    classes = model.scores(pairs.full).index_copy(0, full.rows, full.scores).argmax(1)
-    nearness, support = nearness_of(model, pairs.cheap), full.solution.support
-    nearness[support] = _cosines(model, pairs.cheap[support]).fill_diagonal_(-1).amax(1)
-    familiar = ~model.predict(pairs.full)["unfamiliar"]
-    gate = Gate(margins_for(scores, classes), nearness[familiar].quantile(1 - FAMILIAR), model.calibration)
-    if gate.decides(scores, nearness, pairs.novel).float().mean() < LEAST_DECIDED:
+    student, seen = _taught(model, pairs, full.solution.support)
+    # a label also shapes the scores of the student's other examples, so it is held out of these too
+    cheap = hold_out(space, *of_pairs, queries=student)
+    seen.full[full.rows], seen.cheap[cheap.rows] = full.scores, cheap.scores
+    if (gate := _gate(model, pairs, student, seen)) is None:
         return None
 
     def delivered(of_cheap: Tensor, of_full: Tensor) -> Tensor:
-        decided = gate.decides(of_cheap, nearness[full.rows], pairs.novel[full.rows])
+        decided = gate.decides(of_cheap, seen.signs[full.rows])
         return of_cheap.where(decided[:, None], of_full)
 
     # full vectors are the better witnesses against a label
@@ -108,28 +118,84 @@ def fit_cascade(
     return Cascade(model, gate._replace(calibration=fit.model.calibration), fit)
 
 
-def margins_for(scores: Tensor, classes: Tensor) -> Tensor:
-    """Return the margins (T,) from the cheap scores (P, T) and the full vectors' classes (P,)."""
-    needed = _behind(scores)[torch.arange(len(classes)), classes].numpy()
-    widest, margins = needed.max(), []
-    for number in range(scores.shape[1]):
-        of_class = needed[classes.numpy() == number]
-        margin = np.quantile(of_class, AGREEMENT, method="higher") if len(of_class) else widest
-        margins.append(np.interp(len(of_class), (0, WELL_KNOWN), (widest, margin)))
-    return torch.tensor(margins, dtype=torch.float32)
+def fit_gate(model: Model, pairs: Pairs, random: Mask) -> Gate | None:
+    """Return a gate for a finished model; None if cheap vectors do not serve.
+
+    The student learns from all pairs, and the ``random`` (P,) ones set the limits.
+    """
+    student, seen = _taught(model, pairs)
+    return _gate(model, pairs, student, _Seen(*(column[random] for column in seen)))
 
 
-def nearness_of(model: Model, vectors: Tensor) -> Tensor:
-    """Return each vector's cosine (N,) with the nearest labelled image."""
-    return torch.cat([_cosines(model, some).amax(1) for some in vectors.split(BATCH)])
+class _Seen(NamedTuple):
+    """Both kinds of scores (P, T), the `_signs` of the cheap vectors, and the `_excess` of the full ones."""
+
+    full: Tensor
+    cheap: Tensor
+    signs: Tensor
+    excess: Tensor
 
 
-def _cosines(model: Model, vectors: Tensor) -> Tensor:
-    return normalize(vectors - model.mean) @ normalize(model.support).T
+def _taught(model: Model, pairs: Pairs, support: Tensor | None = None) -> tuple[Student, _Seen]:
+    full = model.scores(pairs.full)
+    student = Student(pairs.full, pairs.cheap, full.argmax(1))
+    cheap = student.held_out(torch.arange(len(full)), full[student.rows])
+    signs = _signs(model, pairs.cheap, pairs.novelty, support)
+    return student, _Seen(full, cheap, signs, _excess(model, pairs.full, support))
+
+
+def _gate(model: Model, pairs: Pairs, student: Student, seen: _Seen) -> Gate | None:
+    weights = student.weights(model.scores(pairs.full[student.rows]))
+    confidence = float(model.confidence(lead(seen.full)).mean())
+    allowed = float(np.interp(confidence, CONFIDENCE, DISAGREEMENT))
+    margins, alarm = margins_for(seen.cheap, seen.full, allowed), _alarm(seen.signs, seen.excess)
+    gate = Gate(student.mean, student.examples, weights, margins, alarm, model.calibration)
+    return gate if gate.decides(seen.cheap, seen.signs).float().mean() >= LEAST_DECIDED else None
+
+
+def margins_for(cheap: Tensor, full: Tensor, allowed: float) -> Tensor:
+    """Return the narrowest margins (T,) at which scores (P, T) differ in this share of the average class."""
+    classes, usual_lead = full.argmax(1), lead(full).mean().clamp(min=1e-6)
+    sizes = classes.bincount(minlength=full.shape[1]).float()
+    for_rarity = RARITY * usual_lead * (sizes.mean() / (sizes + 1)).log()
+    # where the full vector itself is torn between two classes, either is about as often right
+    gaps = _behind(full).gather(1, cheap.argmax(1, keepdim=True))[:, 0]
+    losses = (gaps / usual_lead).clamp(max=1) / sizes[classes] / sizes.count_nonzero()
+    slack, clearest_first = _slack(cheap, for_rarity).sort(descending=True)
+    too_many = losses[clearest_first].cumsum(0) > allowed
+    margins: Tensor = for_rarity + slack.where(too_many, 0).max()
+    return margins.clamp(min=0)
+
+
+def _slack(scores: Tensor, margins: Tensor) -> Tensor:
+    """Return by how much (N,) all classes but the best are outside their margins."""
+    return (_behind(scores) - margins).scatter(1, scores.argmax(1, keepdim=True), torch.inf).amin(1)
 
 
 def _behind(scores: Tensor) -> Tensor:
     return scores.amax(1, keepdim=True) - scores
+
+
+def _alarm(signs: Tensor, excess: Tensor) -> Tensor:
+    """Fit a linear regression, and raise its intercept until only the share `ALARM` lies above it."""
+    weights: Tensor = torch.linalg.lstsq(signs.double(), excess.double(), driver="gelsd").solution.float()
+    weights[-1] += (excess - signs @ weights).quantile(1 - ALARM, dim=0)
+    return weights
+
+
+def _signs(model: Model, cheap: Tensor, novelty: Tensor, support: Tensor | None = None) -> Tensor:
+    """Return (N, 5): the novelty, the `_excess` of the cheap vectors, and 1."""
+    return torch.column_stack([novelty, _excess(model, cheap, support), torch.ones(len(cheap))])
+
+
+def _excess(model: Model, vectors: Tensor, support: Tensor | None) -> Tensor:
+    """Return `Model.excess` (N, 3). The rows ``support`` are the model's, and are not near to themselves."""
+    centred, labelled = vectors - model.mean, normalize(model.support).T
+    excess = torch.cat([model.excess(some, normalize(some) @ labelled) for some in centred.split(BATCH)])
+    if support is not None:
+        cosines = normalize(centred[support]) @ labelled
+        excess[support] = model.excess(centred[support], cosines.fill_diagonal_(-1))
+    return excess
 
 
 def _among_all(held: HeldOut, rows: Tensor, groups: Tensor | None) -> HeldOut:

@@ -14,11 +14,11 @@ from torch.nn.functional import one_hot
 from stopgrad.answers.labels import Labels, Mask
 from stopgrad.answers.ridge import (
     SUPPORT,
+    Queries,
     Solution,
     from_other_folds,
     group_folds,
     in_turns,
-    kernel_at,
     solve,
 )
 from stopgrad.answers.space import Space
@@ -77,12 +77,12 @@ def in_unseen_groups(unseen: Mask, groups: Tensor | None) -> Mask:
 
 def hold_out(
     space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None,
-    stretched: Stretched | None = None, queries: Tensor | None = None,
+    stretched: Stretched | None = None, queries: Queries | None = None,
 ) -> HeldOut:  # fmt: skip
     """Fit all labels, and score each without itself and without its group; `UsageError` for one class.
 
     ``unseen`` (N,) are the images whose labels have not shaped the encoder, by default all. ``groups`` (N,)
-    numbers the scenes or patients. With ``queries`` (N, D), each image is scored by that vector instead.
+    numbers the scenes or patients. With ``queries``, these are scored instead of the images' vectors.
     """
     if len(labels.classes) < 2:
         raise UsageError(
@@ -104,7 +104,7 @@ def hold_out(
 
 
 def _unlearned(
-    held: HeldOut, space: Space, labels: Labels, stretched: Stretched, queries: Tensor | None
+    held: HeldOut, space: Space, labels: Labels, stretched: Stretched, queries: Queries | None
 ) -> HeldOut:
     """Replace the scores of learned labels by those of folds that each solve the matrix again."""
     undo = stretched.matrix.double().inverse().float()
@@ -128,9 +128,12 @@ def _unlearned(
             taught = outside[learned[tested[outside]]]
             matrix = stretched.solve(vectors[taught], truth[taught]) if len(taught) else torch.eye(len(undo))
             again = Space(vectors @ matrix)
-            asked = None if queries is None else queries[rows] @ undo @ matrix
             solution = solve(again, outside, targets[tested[outside]], ridge)
-            scores[tested[inside]] = kernel_at(again, inside, solution.support, asked) @ solution.weights
+            if queries is None:
+                kernel = again.kernel(inside, solution.support)
+            else:
+                kernel = queries.times(undo @ matrix).kernel(again, rows[inside], solution.support)
+            scores[tested[inside]] = kernel @ solution.weights
             fair[tested[inside]] = True
         return scores, fair
 

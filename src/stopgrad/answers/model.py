@@ -86,14 +86,19 @@ class Model(nn.Module):
         """Return the chance (N,) that the best class is right, from its `lead` (N,)."""
         return chance_of(leads, self.calibration, len(self.classes))
 
+    def excess(self, centred: Tensor, cosines: Tensor) -> Tensor:
+        """Return how far (N, 3) vectors with these cosines (N, S) lie beyond each limit of `familiar`."""
+        own, theirs = centred.norm(dim=1, keepdim=True), self.support.norm(dim=1)
+        far = (own**2 + theirs**2 - 2 * own * theirs * cosines).amin(1).clamp(min=0).sqrt()
+        apart = (2 - 2 * cosines.amax(1)).clamp(min=0).sqrt()
+        farthest, widest, shortest = self.familiar.unbind()
+        return torch.stack([far - farthest, apart - widest, shortest - own[:, 0]], dim=1)
+
     def forward(self, vectors: Tensor) -> tuple[Tensor, ...]:
         """Return the `outputs`."""
         centred = vectors - self.mean
         scores, cosines = self._scores_and_cosines(centred)
-        own, theirs = centred.norm(dim=1, keepdim=True), self.support.norm(dim=1)
-        far = (own**2 + theirs**2 - 2 * own * theirs * cosines).amin(1) > self.familiar[0] ** 2
-        apart = 2 - 2 * cosines.amax(1) > self.familiar[1] ** 2
-        unfamiliar = far | apart | (own[:, 0] < self.familiar[2])
+        unfamiliar = self.excess(centred, cosines).amax(1) > 0
         if not self.classes:
             scale, mean, half = self.calibration.unbind()
             value = scale * scores[:, 0] + mean

@@ -4,7 +4,7 @@ Shapes: L labelled images, S of them that support the solution, A anchors, T tar
 Source: Rasmussen and Williams 2006, sections 5.4.2 (leaving one out) and 8.3.1 (a subset of regressors).
 """
 
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import numpy as np
 import torch
@@ -25,12 +25,22 @@ class Solution(NamedTuple):
     left_out: Tensor
 
 
+class Queries(Protocol):
+    """Stands in for the images of a space when they are scored, as their cheap vectors do."""
+
+    def kernel(self, space: Space, rows: Tensor, support: Tensor) -> Tensor:
+        """Return what takes the place of `Space.kernel`."""
+
+    def times(self, matrix: Tensor) -> "Queries":
+        """Return the same for vectors that are multiplied by a matrix."""
+
+
 def solve(
-    space: Space, rows: Tensor, targets: Tensor, ridge: float, queries: Tensor | None = None
+    space: Space, rows: Tensor, targets: Tensor, ridge: float, queries: Queries | None = None
 ) -> Solution:
     """Fit ``targets`` (L, T) at the images ``rows`` (L,), of which the first `SUPPORT` are the support.
 
-    ``queries`` are other vectors of all images of the space, from which ``left_out`` is predicted instead.
+    With ``queries``, ``left_out`` is predicted from these.
     """
     targets, support = targets.double(), rows[:SUPPORT]
     kernel, identity = space.kernel(support, support).double(), torch.eye(len(support))
@@ -40,7 +50,7 @@ def solve(
         errors = weights / inverse.diag()[:, None]
         if queries is None:
             return Solution(support, weights.float(), (targets - errors).float())
-        asked = space.kernel_of(queries[rows], support).double()
+        asked = queries.kernel(space, rows, support).double()
         influence = (asked * inverse).sum(1, keepdim=True)  # of each target on its own prediction
         return Solution(support, weights.float(), (asked @ weights - influence * errors).float())
 
@@ -54,7 +64,7 @@ def solve(
         if queries is None:
             left_out.append(wanted - errors)
         else:
-            asked = space.kernel_of(queries[some], support).double()
+            asked = queries.kernel(space, some, support).double()
             influence = (asked * torch.cholesky_solve(features.T, factor).T).sum(1, keepdim=True)
             left_out.append(asked @ weights - influence * errors)
     return Solution(support, weights.float(), torch.cat(left_out).float())
@@ -71,7 +81,7 @@ def group_folds(classes: Tensor, groups: Tensor) -> Tensor | None:
 
 
 def from_other_folds(
-    space: Space, rows: Tensor, targets: Tensor, ridge: float, fold: Tensor, queries: Tensor | None = None
+    space: Space, rows: Tensor, targets: Tensor, ridge: float, fold: Tensor, queries: Queries | None = None
 ) -> Tensor:
     """Return the prediction (L, T) of each target from those outside its ``fold`` (L,), as by `solve`."""
     held = [fold == number for number in fold.unique()]
@@ -91,7 +101,7 @@ def from_other_folds(
 
 
 def _without_each(
-    space: Space, rows: Tensor, targets: Tensor, ridge: float, held: list[Tensor], queries: Tensor | None
+    space: Space, rows: Tensor, targets: Tensor, ridge: float, held: list[Tensor], queries: Queries | None
 ) -> Tensor:
     """Do `from_other_folds` with one inverse: the formula for leaving one out also holds for blocks."""
     kernel = space.kernel(rows, rows).double()
@@ -104,9 +114,9 @@ def _without_each(
     return predicted.float()
 
 
-def kernel_at(space: Space, rows: Tensor, support: Tensor, queries: Tensor | None) -> Tensor:
+def kernel_at(space: Space, rows: Tensor, support: Tensor, queries: Queries | None) -> Tensor:
     """Return the kernel of some images with the support, from their ``queries`` if there are any."""
-    return space.kernel(rows, support) if queries is None else space.kernel_of(queries[rows], support)
+    return space.kernel(rows, support) if queries is None else queries.kernel(space, rows, support)
 
 
 def _penalty(kernel: Tensor, ridge: float) -> Tensor:

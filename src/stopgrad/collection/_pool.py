@@ -56,23 +56,23 @@ class Vectors(Protocol):
 class Cheap(NamedTuple):
     """The cheap ``vectors`` (P, D) of a pool, which are 0 where not ``known`` (P,).
 
-    ``held_out`` and ``of_head`` are those of `held_out_vectors`. ``novel`` (P,) vectors may mislead.
+    ``held_out`` and ``of_head`` are those of `held_out_vectors`. ``novelty`` (P,) is that of `Pairs`.
     """
 
     known: Mask
     vectors: Tensor
     held_out: Tensor
     of_head: Mask
-    novel: Tensor
+    novelty: Tensor
 
     @classmethod
     def of(cls, cache: CheapVectors, rows: Ints) -> "Cheap":
         """Read the vectors that some rows have."""
         known = cache.known[rows]
         found = cache.of(rows[known])
-        vectors, novel = torch.zeros(len(rows), found.shape[1]), torch.zeros(len(rows), dtype=torch.bool)
-        vectors[known], novel[known] = found, cache.novel(rows[known])
-        return cls(known, vectors, *held_out_vectors(cache.head, vectors), novel)
+        vectors, novelty = torch.zeros(len(rows), found.shape[1]), torch.zeros(len(rows))
+        vectors[known], novelty[known] = found, cache.novelty(rows[known])
+        return cls(known, vectors, *held_out_vectors(cache.head, vectors), novelty)
 
 
 @dataclass(frozen=True, eq=False)
@@ -222,7 +222,7 @@ class Supply:
         vectors = full = self.full.of(rows[exact])
         if self.cheap is not None:
             cheap = Cheap.of(self.cheap, rows)
-            self._novel, self._of_head[rows] = rows[cheap.novel.numpy()], cheap.of_head
+            self._novel, self._of_head[rows] = rows[cheap.novelty.numpy() > 1], cheap.of_head
             vectors = cheap.vectors.clone()
             vectors[exact] = full
         if earlier is not None and np.array_equal(earlier.rows, rows):

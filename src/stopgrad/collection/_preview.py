@@ -55,7 +55,7 @@ def scored_as_cascade(pool: Pool, known: Known) -> Scored:
     if not can_fit(rows := pool.rows[places], known):
         return Scored()
     inside, full = known.take(rows), pool.vectors[places]
-    pairs = Pairs(np.arange(len(rows)), full, pool.cheap.held_out[places], pool.cheap.novel[places])
+    pairs = Pairs(np.arange(len(rows)), full, pool.cheap.held_out[places], pool.cheap.novelty[places])
     cascade = fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups)
     if cascade is None:  # `classify` will use no cheap vector
         return _scored(fit_classes(Space(full), inside.labels, ~inside.learned, inside.groups), rows, known)

@@ -12,8 +12,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.answers.cascade import Gate, Pairs, fit_cascade, nearness_of
-from stopgrad.answers.labels import Ints, Mask
+from stopgrad.answers.cascade import Gate, Pairs, fit_cascade, fit_gate
+from stopgrad.answers.choice import Lots
+from stopgrad.answers.labels import Ints, Mask, lots_of
 from stopgrad.answers.model import Model
 from stopgrad.collection.fitting import Answers, Routed, applied, from_fit, stretched_of
 from stopgrad.collection.images import Collection, Source
@@ -30,6 +31,8 @@ LARGE = 2000
 """Number of images from which cheap vectors are used."""
 PAIRS, FRESH = 400, 100
 """Least numbers of images that get both vectors: in all, and among those that the run has not seen."""
+LIKELIEST = 80
+"""Number of further ones in a folder without labels: the likeliest of each class, so that none is missing."""
 
 
 class Cascaded(NamedTuple):
@@ -78,11 +81,14 @@ def held_out_vectors(head: CheapHead, cheap: Tensor) -> tuple[Tensor, Mask]:
 
 def paired_rows(known: Known, of_head: Mask) -> Ints:
     """Return the rows that need both vectors: those of the head, those with labels, and some random ones."""
-    paired = of_head | known.labels.known | known.learned
-    others = np.flatnonzero(~of_head)
-    by_lot = others[np.argsort(known.lots[others], kind="stable")]
+    return np.flatnonzero(_random_pairs(known.lots, of_head) | known.labels.known | known.learned)
+
+
+def _random_pairs(lots: Lots, of_head: Mask) -> Mask:
+    paired, others = of_head.copy(), np.flatnonzero(~of_head)
+    by_lot = others[np.argsort(lots[others], kind="stable")]
     paired[by_lot[: max(FRESH, PAIRS - int(of_head.sum()))]] = True
-    return np.flatnonzero(paired)
+    return paired
 
 
 class Cascading:
@@ -103,12 +109,9 @@ class Cascading:
         collection = embedded_cheaply(self._source, self._cheap)
         known = of_source.take(collection.rows)
         held_out, of_head = held_out_vectors(self._cheap.head, collection.vectors)
-        paired = paired_rows(known, of_head)
-        rows = collection.rows[paired]
-        if not self._completed(rows, "Embedding labelled and random images in full"):
+        if (pairs := self._pairs(collection, held_out, paired_rows(known, of_head))) is None:
             return self.fitted(of_source)
         with phase("Classifying", kept=False):
-            pairs = Pairs(paired, self._full.of(rows), held_out[paired], self._cheap.novel(rows))
             stretched = stretched_of(collection, known)
             cascade = fit_cascade(pairs, known.labels, ~known.learned, known.groups, stretched)
         if cascade is None:
@@ -120,20 +123,38 @@ class Cascading:
             collection, from_fit(cascade.fit, collection, known, routed)._replace(model=cascade.model)
         )
 
-    def applied(self, model: Model, gate: Gate) -> Cascaded:
-        """Apply a saved cascade."""
+    def applied(self, model: Model, gate: Gate | None) -> Cascaded | None:
+        """Apply a saved model. Without a gate, one is fitted here; None if the cheap vectors do not serve."""
         collection = embedded_cheaply(self._source, self._cheap)
+        if gate is None:
+            held_out, of_head = held_out_vectors(self._cheap.head, collection.vectors)
+            random = _random_pairs(lots_of(collection.ids), of_head)
+            likeliest = model.scores(held_out).topk(max(1, LIKELIEST // len(model.classes)), dim=0).indices
+            paired = np.union1d(np.flatnonzero(random), likeliest.numpy())
+            if (pairs := self._pairs(collection, held_out, paired)) is None:
+                return self.applied(model, None)
+            if (gate := fit_gate(model, pairs, random[paired])) is None:
+                return None
         if (routed := self._routed(collection, model, gate)) is None:
             return self.applied(model, gate)
         collection = self._delivered(collection, routed)
         return Cascaded(collection, applied(model, collection, routed))
 
+    def _pairs(self, collection: Collection, held_out: Tensor, paired: Ints) -> Pairs | None:
+        """Compute the full vectors of some positions in the collection; None as for `_completed`."""
+        rows = collection.rows[paired]
+        if not self._completed(rows, "Embedding a sample in full"):
+            return None
+        return Pairs(paired, self._full.of(rows), held_out[paired], self._cheap.novelty(rows))
+
     def _routed(self, collection: Collection, model: Model, gate: Gate) -> Routed | None:
         """Find the images that need their full vector, and compute it; None as for `_completed`."""
-        cheap, novel = collection.vectors, self._cheap.novel(collection.rows)
-        by_cheap = gate.decides(model.scores(cheap), nearness_of(model, cheap), novel).numpy()
-        rest = collection.rows[~by_cheap]
-        return Routed(gate, by_cheap) if self._completed(rest, "Embedding uncertain images in full") else None
+        scores, by_cheap = gate.route(model, collection.vectors, self._cheap.novelty(collection.rows))
+        rest = collection.rows[~by_cheap.numpy()]
+        if not self._completed(rest, "Embedding uncertain images in full"):
+            return None
+        scores[~by_cheap] = model.scores(self._full.of(rest))
+        return Routed(gate, by_cheap.numpy(), scores)
 
     def _completed(self, rows: Ints, title: str) -> bool:
         """Compute full vectors. False: damage has shown only at full size, so begin again without those."""

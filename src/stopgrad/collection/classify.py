@@ -10,7 +10,7 @@ from torch import nn
 
 from stopgrad.collection._batches import check_batches, compare_batches
 from stopgrad.collection._geo_files import check_layers, write_layers
-from stopgrad.collection.cascade import Cascading, may_cascade
+from stopgrad.collection.cascade import Cascading, is_large, may_cascade
 from stopgrad.collection.class_maps import draw_scenes
 from stopgrad.collection.classified import Classified
 from stopgrad.collection.counts import count_columns
@@ -43,6 +43,7 @@ from stopgrad.record.known import Known
 from stopgrad.shell import quote
 
 OUT, COUNTS = "--out", "--counts"
+UNSURE = "the cheap encoder is unsure of nearly all these images, so all passed the full one"
 Outputs = dict[str, Place]
 """The tables to write, by their flags."""
 
@@ -111,7 +112,7 @@ def classify(
         collection, answers = outcome.collection, outcome.answers
         compare_batches(collection, answers, outcome.known, outcome.notes)
         if answers.is_new:
-            _keep(outcome)
+            _keep(outcome, exact)
         table = {"id": collection.ids, **collection.positions, **answers.columns}
         maps = _write(outcome, table, outputs)
         if outcome.known is not None:
@@ -209,7 +210,7 @@ def _fitted(source: Source, known: Known, exact: bool, notes: list[str]) -> tupl
     if not exact and may_cascade(source, known):
         if (cascaded := Cascading(source).fitted(known)) is not None:
             return cascaded
-        notes.append("the cheap encoder is unsure of nearly all these images, so all passed the full one")
+        notes.append(UNSURE)
     collection = source.embedded()
     return collection, fitted(collection, known.take(collection.rows))
 
@@ -233,8 +234,11 @@ def _from_saved(
     if not saved.model.classes and purpose.question:
         notes.append(f"the column 'value' predicts '{purpose.question}'")
     _check_maps(source, outputs)
-    if saved.gate is not None and not exact:
-        return Outcome(*Cascading(source).applied(saved.model, saved.gate), purpose, file, notes)
+    wants_gate = not saved.exact and bool(saved.model.classes) and is_large(source)
+    if not exact and (saved.gate is not None or wants_gate):
+        if (cascaded := Cascading(source).applied(saved.model, saved.gate)) is not None:
+            return Outcome(*cascaded, purpose, file, notes)
+        notes.append(UNSURE)
     collection = source.embedded()
     return Outcome(collection, applied(saved.model, collection), purpose, file, notes)
 
@@ -254,11 +258,11 @@ def _no_labels(source: Source, notes: list[str]) -> UsageError:
     )
 
 
-def _keep(outcome: Outcome) -> None:
+def _keep(outcome: Outcome, exact: bool) -> None:
     """Save the new model. A note names the copy of the earlier one, unless that only had fewer labels."""
     model, purpose = outcome.answers.model, outcome.purpose
     loaded = outcome.collection.source.loaded
-    outcome.replaced = save_model(model, purpose, outcome.file, loaded, outcome.answers.gate)
+    outcome.replaced = save_model(model, purpose, outcome.file, loaded, outcome.answers.gate, exact)
     if outcome.replaced is None:
         return
     about = ""

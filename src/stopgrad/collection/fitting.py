@@ -43,10 +43,11 @@ class Answers(NamedTuple):
 
 
 class Routed(NamedTuple):
-    """The gate of a cascade, and the images for which it has let the cheap vector decide."""
+    """The gate of a cascade, where it has let the cheap vector decide, and the deciding scores (N, T)."""
 
     gate: Gate
     by_cheap: Mask
+    scores: torch.Tensor
 
 
 def fitted(collection: Collection, known: Known) -> Answers:
@@ -67,7 +68,8 @@ def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | No
     with phase("Classifying", kept=False):
         columns = _columns(fit.model, collection, routed)
         if fit.by_groups is not None:
-            confidence = fit.confidence(lead(fit.model.scores(collection.vectors)))
+            scores = fit.model.scores(collection.vectors) if routed is None else routed.scores
+            confidence = fit.confidence(lead(scores))
             columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
     for row in np.flatnonzero(labels.known):
         columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
@@ -150,11 +152,9 @@ def _columns(model: Model, collection: Collection, routed: Routed | None = None)
     """Return the table as if no image had a label."""
     outputs, deciders = model.predict(collection.vectors), {}
     if routed is not None:
-        leads = lead(model.scores(collection.vectors))
-        outputs["confidence"] = chance_of(leads, routed.gate.calibration, len(model.classes))
-        outputs["unfamiliar"][routed.by_cheap] = (
-            False  # the gate has judged these; the limits are for full vectors
-        )
+        outputs["class"] = routed.scores.argmax(1)
+        outputs["confidence"] = chance_of(lead(routed.scores), routed.gate.calibration, len(model.classes))
+        outputs["unfamiliar"][routed.by_cheap] = False  # the limits are for full vectors
         deciders[DECIDED_BY] = np.where(routed.by_cheap, CHEAP, FULL).tolist()
     columns = {name: output.tolist() for name, output in outputs.items()}
     flags = [UNFAMILIAR if strange else None for strange in columns.pop("unfamiliar")]

@@ -37,6 +37,8 @@ class Saved(NamedTuple):
     encoder: str
     run: str
     gate: Gate | None = None
+    exact: bool = True
+    """False if a large folder may get a cascade, even without a saved gate."""
 
     @classmethod
     def read(cls, path: Path) -> "Saved":
@@ -50,9 +52,11 @@ class Saved(NamedTuple):
                 model = Model(
                     about["classes"], **{name: file.get_tensor(name).clone() for name in Model.TENSORS}
                 )
-            limits = {name: torch.tensor(values) for name, values in dict(about.get("gate", {})).items()}
-            gate = Gate(**limits) if limits else None
-            return cls(model, Purpose(**about.get("purpose", {})), about["encoder"], about["run"], gate)
+                gate = None
+                if about.get("cascade"):
+                    gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
+            purpose = Purpose(**about.get("purpose", {}))
+            return cls(model, purpose, about["encoder"], about["run"], gate, about.get("exact", True))
         except UsageError:
             raise
         except (SafetensorError, KeyError, TypeError, ValueError) as error:
@@ -70,7 +74,12 @@ class Saved(NamedTuple):
 
 
 def save_model(
-    model: Model, purpose: Purpose, path: Path, loaded: LoadedRun, gate: Gate | None = None
+    model: Model,
+    purpose: Purpose,
+    path: Path,
+    loaded: LoadedRun,
+    gate: Gate | None = None,
+    exact: bool = True,
 ) -> Path | None:
     """Write a model. Return the copy of another one that it has replaced."""
     about: dict[str, object] = {
@@ -78,10 +87,13 @@ def save_model(
         "encoder": _digest(loaded),
         "run": str(loaded.folder.path),
     }
-    about = CLASSIFIER.stamped({**about, "purpose": asdict(purpose)})
+    about = CLASSIFIER.stamped(
+        {**about, "purpose": asdict(purpose), "cascade": gate is not None, "exact": exact}
+    )
+    tensors = model.state_dict()
     if gate is not None:
-        about["gate"] = {name: values.tolist() for name, values in gate._asdict().items()}
-    tensors = {name: tensor.contiguous().clone() for name, tensor in model.state_dict().items()}
+        tensors |= {f"gate.{name}": tensor for name, tensor in gate._asdict().items()}
+    tensors = {name: tensor.contiguous().clone() for name, tensor in tensors.items()}
     content = save(tensors, {"stopgrad": json.dumps(about)})
     kept = _copy_of(path) if path.exists() and path.read_bytes() != content else None
     with whole_file(path) as temporary:

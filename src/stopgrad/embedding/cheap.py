@@ -126,13 +126,6 @@ class EarlyLayers(nn.Module):
 class CheapNetwork(nn.Module):
     """Images (N, C, S, S) in [0, 1] -> (N, D + 1): the vectors, and a novelty that is usually below 1."""
 
-    centre: Tensor
-    scale: Tensor
-    weight: Tensor
-    bias: Tensor
-    axes: Tensor
-    limit: Tensor
-
     def __init__(self, layers: EarlyLayers, head: CheapHead) -> None:
         super().__init__()
         self.layers = layers
@@ -141,9 +134,9 @@ class CheapNetwork(nn.Module):
 
     def forward(self, images: Tensor) -> Tensor:
         """Return the vectors with their novelty."""
-        features = (self.layers(images) - self.centre) * self.scale
-        novel = novelty(features, self.axes) / self.limit
-        return torch.cat([features @ self.weight + self.bias, novel[:, None]], dim=1)
+        centre, scale, weight, bias, axes, limit = self.buffers(recurse=False)
+        features = (self.layers(images) - centre) * scale
+        return torch.column_stack([features @ weight + bias, novelty(features, axes) / limit])
 
 
 def novelty(features: Tensor, axes: Tensor) -> Tensor:

@@ -127,6 +127,7 @@ class FullVectors(VectorCache):
             unknown = np.flatnonzero(~self.known).tolist()
             self._read_contents([row for row in unknown if adapted is None or ids[row] in adapted])
         for output in OutputCache.below(loaded.folder.path / "vectors"):
+            output.copy_unfinished_into(self._store, self._folder, self._keys)
             output.copy_new_into(self._store, self._folder)
 
     def _read_contents(self, rows: list[int]) -> None:
@@ -148,9 +149,9 @@ class CheapVectors(VectorCache):
         """Return the vectors of rows that are `known`."""
         return super().of(rows)[:, :-1].contiguous()
 
-    def novel(self, rows: Ints) -> Tensor:
-        """Return which of these rows are unlike all that the head knows, so their vectors may mislead."""
-        return super().of(rows)[:, -1] > 1
+    def novelty(self, rows: Ints) -> Tensor:
+        """Return how unlike the head's images these rows are. Above 1, their vectors may mislead."""
+        return super().of(rows)[:, -1]
 
     def take_over(self, earlier: "CheapVectors", matrix: Tensor) -> None:
         """Store the vectors of the same images whose head has become this one by `CheapHead.then`."""

@@ -68,6 +68,17 @@ class OutputCache:
             for own, vectors in new:
                 store.add(folder, own, vectors)
 
+    def copy_unfinished_into(self, store: VectorStore, folder: Path, keys: Ints) -> None:
+        """Give ``store`` the vectors of ``keys`` that a stopped or running command has saved so far."""
+        self.store.collect(self.folder)
+        places = self.store.find(keys[store.find(keys) < 0])
+        places = places[places >= 0]
+        records = self.store.records()[places]
+        with suppress(FileNotFoundError):  # the command has just finished, so they are in its output
+            for vectors in self.store.blocks_at(places) if len(places) else ():
+                store.add(folder, records[: len(vectors)], vectors)
+                records = records[len(vectors) :]
+
     @contextmanager
     def locked(self) -> Iterator[None]:
         """While open, other commands for the same file wait. The lock ends with the process."""
