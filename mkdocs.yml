@@ -24,6 +24,8 @@ hooks: [docs/hooks.py]
 exclude_docs: |
   hooks.py
   results/ledger.html
+  /tutorials/*
+  !/tutorials/*.ipynb
 plugins:
   - search
   - offline # the search works from the disk too
@@ -56,6 +58,7 @@ nav:
   - Start: index.md
   - how_it_works.md
   - Tutorials:
+      - tutorials/classes.ipynb
       - tutorials/methods.ipynb
       - tutorials/collapse.ipynb
   - Guides:

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import nbclient
 import nbformat
+import numpy as np
 import pytest
+from PIL import Image
 
 TUTORIALS = Path(__file__).parents[1] / "docs/tutorials"
 
@@ -18,12 +20,13 @@ def outputs(notebook):
     return [output for cell in code_cells(notebook) for output in cell.outputs]
 
 
-def printed_with(steps, name, folder):
-    """Run a tutorial with fewer steps, and return what it prints."""
+def printed_with(size, name, folder, setup=""):
+    """Run a tutorial with fewer steps or images, and return what it prints."""
     notebook = nbformat.read(TUTORIALS / name, as_version=4)
     first = code_cells(notebook)[0]
-    first.source, changed = re.subn(r"STEPS = \d+", f"STEPS = {steps}", first.source)
+    first.source, changed = re.subn(r"(STEPS|IMAGES) = \d+", rf"\1 = {size}", first.source)
     assert changed == 1
+    first.source += f"\n{setup}"
     nbclient.execute(notebook, cwd=str(folder))
     return "".join(output.get("text", "") for output in outputs(notebook))
 
@@ -50,3 +53,19 @@ def test_the_monitor_tells_the_broken_runs_apart(tmp_path):
     printed = printed_with(100, "collapse.ipynb", tmp_path)
     assert "no predictor: complete-collapse" in printed
     assert "no stop-gradient: target-leak" in printed
+
+
+@pytest.mark.ci
+def test_few_labels_classify_a_folder(tmp_path):
+    """Stripes stand in for EuroSAT. The README's test runs the pretrained networks."""
+    random = np.random.default_rng(0)
+    for period in (4, 8, 16):
+        (folder := tmp_path / "EuroSAT_RGB" / f"Stripes{period}").mkdir(parents=True)
+        for number in range(50):
+            stripes = np.sin(2 * np.pi * (np.arange(32) / period + random.random()))[:, None]
+            pixels = 100 + 60 * stripes + random.integers(0, 50, (32, 32, 3))
+            Image.fromarray(pixels.astype(np.uint8)).save(folder / f"{number}.jpg")
+    offline = "import stopgrad.adaptation.sources as sources; sources.DEFAULTS = {}"
+    printed = printed_with(140, "classes.ipynb", tmp_path, offline)
+    assert int(re.search(r"true accuracy: (\d+)%", printed)[1]) >= 90, printed
+    assert len((tmp_path / "classes.csv").read_text().splitlines()) == 1 + 140
