@@ -74,16 +74,23 @@ class Folder:
         return right.mean(), np.mean([right[self.test_truth == one].mean() for one in set(self.test_truth)])
 
     def labelling(self, seed):
-        """Answer the page. Return `checked` for these labels, after a refit, and with a large sample."""
+        """Answer the page. Return `checked` for these labels, after a refit, and with a large sample.
+
+        Also return the confidence minus the accuracy before the first random label.
+        """
         lots, entries = np.random.default_rng(seed).random(self.size), {}
         while len(entries) < ANSWERS:
+            if len(entries) <= choice.BEFORE_RANDOM:
+                early = Labels.of(entries, self.size)
             for row, asked, _ in choice.next_round(self.space, Labels.of(entries, self.size), lots):
                 entries[row] = Entry(str(self.truth[row]), asked)
         labels = Labels.of(entries, self.size)
         for row in choice.draw(labels, lots, LARGE_SAMPLE - labels.labelled_as(RANDOM).sum()):
             entries[row] = Entry(str(self.truth[row]), RANDOM)
         more = Labels.of(entries, self.size)
-        return self.checked(labels, lots), self.checked(labels, lots, refit=True), self.checked(more, lots)
+        checks = self.checked(labels, lots), self.checked(labels, lots, refit=True), self.checked(more, lots)
+        classes, confidence = self.predicted(fit_classes(self.space, early).model, self.train)
+        return checks, np.mean((confidence - (classes == self.truth))[~early.known])
 
     def checked(self, labels, lots, refit=False):
         """Return how intervals and confidences fit the folder, in the order of `CHECKS`."""
@@ -138,15 +145,18 @@ def table(head, rows):
 
 
 def trust_page(paths):
-    found = {}
+    found, early = {}, {}
     for path in paths:
         ours = Folder(np.load(path), "ours")
-        found[path.stem] = np.mean([ours.labelling(seed) for seed in range(LABELLINGS)], axis=0).T
+        checks, excess = zip(*map(ours.labelling, range(LABELLINGS)), strict=True)
+        found[path.stem] = np.mean(checks, axis=0).T
+        early[path.stem] = np.mean(excess), np.abs(excess).mean()
         print(path.stem, flush=True)
     return (
         f"# Trust\n\n{machine('scikit-learn')}\n\nMeans of {LABELLINGS} labellings in %: after {ANSWERS} "
         f"answers / then after refit / or with {LARGE_SAMPLE} random images.\n\n"
-        f"{table(['set', *CHECKS], found)}"
+        f"{table(['set', *CHECKS], found)}\nAfter {choice.BEFORE_RANDOM} chosen labels alone:\n\n"
+        f"{table(['set', *CHECKS[-2:]], early)}"
     )
 
 

@@ -148,6 +148,14 @@ def test_the_confidence_allows_for_classes_that_have_no_label_yet():
     assert said["confidence"].mean() == pytest.approx(accuracy, abs=0.07)
 
 
+def test_it_does_so_when_each_chosen_image_was_of_a_new_class():
+    truth = np.arange(500) % 100
+    vectors = noise(100, 16)[truth] + 0.3 * noise(600, 16)[100:]
+    labels = Labels.of({row: Entry(str(row), CHOSEN) for row in range(20)}, 500)
+    said = fit_classes(Space(vectors), labels).model.predict(vectors[20:])
+    assert said["confidence"].mean() == pytest.approx(np.mean(said["class"].numpy() == truth[20:]), abs=0.07)
+
+
 PATIENT = torch.arange(240) // 6
 LOOKS = noise(40)[PATIENT] + 0.2 * noise(280)[40:]
 COINS = np.random.default_rng(0).integers(2, size=40)[PATIENT]

@@ -14,11 +14,26 @@ PRIOR_LEADS, PRIOR_LABELS = np.array([0.0, 0.6]), 10
 """Two leads at which the prior says how often a class is right, and as how many labels each counts."""
 LEAST_SLOPE = 0.1
 """Keeps the order of the images, even if the labels show no skill."""
+TYPICAL_LEAD = 0.02
+"""Chosen images are typical ones. They are right as often as other images whose lead is so much larger."""
 
 
-def usual_prior(classes: int) -> tuple[float, float]:
-    """Return how often the best class is usually right at the `PRIOR_LEADS`. Many classes make ties worse."""
-    return min(0.4, 1.2 / classes**0.5), 0.95
+def usual_prior(classes: int, unnamed: float = 0) -> tuple[float, float]:
+    """Return how often the best class is usually right at the `PRIOR_LEADS`. Many classes make ties worse.
+
+    The share ``unnamed`` of the images is of none of the classes. Such images have a large lead less often.
+    """
+    return min(0.4, 1.2 / classes**0.5) * (1 - unnamed), 0.95 * (1 - unnamed / 2)
+
+
+def unnamed_share(sizes: Tensor, chosen: float) -> float:
+    """Estimate the share of the images whose class has no label yet, from the classes' ``sizes`` (T,).
+
+    For random labels it is the share that are alone in their class (Good-Turing). The share ``chosen`` of the
+    labels was picked to differ; with only these, the square of that estimate is nearer the truth.
+    """
+    alone = (sizes == 1).sum() / (sizes.sum() + 1)
+    return float(alone ** (1 + chosen))
 
 
 def fit_curve(leads: Tensor, right: Tensor, prior: tuple[float, float]) -> Tensor:

@@ -10,9 +10,9 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from stopgrad.answers.calibration import fit_curve, shrunk, usual_prior
+from stopgrad.answers.calibration import TYPICAL_LEAD, fit_curve, shrunk, unnamed_share, usual_prior
 from stopgrad.answers.held_out import HeldOut, Stretched, hold_out
-from stopgrad.answers.labels import GIVEN, Ints, Labels, Mask
+from stopgrad.answers.labels import CHOSEN, GIVEN, Ints, Labels, Mask
 from stopgrad.answers.model import Model, chance_of, lead
 from stopgrad.answers.space import Space
 from stopgrad.answers.trust import FEWEST, ByGroups, image_weight
@@ -97,15 +97,17 @@ def _curve(
     """Calibrate on the ``fair`` (L,) ones of the held-out scores (L, T).
 
     The only label of a class is always wrong when it is held out. It counts all the same, because it stands
-    for the classes that have no label yet (Good and Turing's estimate of unseen species).
+    for the classes that have no label yet. Few held-out leads are large, so the prior allows for them too.
     """
     truth, classes = torch.from_numpy(labels.index)[rows], len(labels.classes)
     leads, right, sizes = lead(scores), scores.argmax(1) == truth, truth.bincount()
     if not _can_calibrate(fair):
         return fit_curve(leads[fair], right[fair], (1 / classes, 1 / classes))
+    chosen = torch.from_numpy(labels.labelled_as(CHOSEN))[rows].float()
+    leads, unnamed = leads + TYPICAL_LEAD * chosen, unnamed_share(sizes, float(chosen.mean()))
     if labels.labelled_as(GIVEN).sum() == len(rows) == classes:  # one example of each class, on purpose
-        fair = torch.zeros_like(fair)
-    curve = fit_curve(leads[fair], right[fair], usual_prior(classes))
+        fair, unnamed = torch.zeros_like(fair), 0
+    curve = fit_curve(leads[fair], right[fair], usual_prior(classes, unnamed))
     testable = fair & (sizes[truth] > 1)
     if testable.sum() < FEWEST:
         return curve
