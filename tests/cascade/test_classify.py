@@ -24,6 +24,7 @@ LABELS = {f"{i:03}.png": "abc"[i % 3] for i in range(24)}
 def _small_folders_are_large(monkeypatch):
     for name, value in {"LARGE": 100, "PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
         monkeypatch.setattr(cascade, name, value)
+    monkeypatch.setattr("stopgrad.collection._shift.COMPARED", 10)
 
 
 def vectors_of(run):

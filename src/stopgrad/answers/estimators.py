@@ -3,6 +3,7 @@
 Shapes: N vectors, D their width, T classes.
 """
 
+import copy
 import warnings
 from collections.abc import Callable, Hashable
 from numbers import Integral
@@ -19,12 +20,14 @@ from torch import Tensor
 
 from stopgrad._caller import state_kept
 from stopgrad.answers import choice, trust
+from stopgrad.answers.alignment import aligned, obstacle
 from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.answers.calibration import probabilities
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
 from stopgrad.answers.model import Model, lead
 from stopgrad.answers.regression import fit_values
+from stopgrad.answers.shift import Shift, lowered, measure_shift
 from stopgrad.answers.space import Space
 from stopgrad.errors import UsageError
 
@@ -68,6 +71,18 @@ class _FewLabels:
     def unfamiliar(self, X: ArrayLike) -> Mask:
         """Return which vectors (N,) are far from all labelled ones. Do not rely on their predictions."""
         return self._outputs(X)["unfamiliar"]
+
+    def shift(self, X: ArrayLike) -> Shift:
+        """Return how far the vectors (N, D), taken together, are from those of `fit`.
+
+        Examples:
+            >>> vectors = np.random.default_rng(0).normal(size=(200, 50))
+            >>> fitted = Classifier().fit(vectors, vectors[:, 0] > 0)
+            >>> fitted.shift(vectors).shifted, fitted.shift(vectors + 1).shifted
+            (False, True)
+        """
+        vectors = self._later_vectors(X)
+        return measure_shift(self._model, vectors)
 
     def score(self, X: ArrayLike, y: ArrayLike, sample_weight: ArrayLike | None = None) -> float:
         """Return the accuracy, or the R2 of a regression, on the rows that have a label."""
@@ -177,11 +192,40 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         numbers = self._outputs(X)["class"]
         return np.asarray(self.classes_[numbers])
 
-    def predict_proba(self, X: ArrayLike) -> Floats:
-        """Return the probabilities (N, T) of ``classes_``. The largest is the calibrated confidence."""
+    def predict_proba(self, X: ArrayLike, *, shift: Shift | None = None) -> Floats:
+        """Return the probabilities (N, T) of ``classes_``. The largest is the calibrated confidence.
+
+        No row depends on the others. Give the result of `shift` to lower the confidence as `classify` does.
+        """
         vectors = self._later_vectors(X)
         scores = self._model.scores(vectors)
-        return probabilities(scores, self._model.confidence(lead(scores))).numpy()
+        confidence = self._model.confidence(lead(scores))
+        if shift is not None:
+            confidence = lowered(confidence, shift, len(self.classes_))
+        return probabilities(scores, confidence).numpy()
+
+    @state_kept()
+    def align(self, X: ArrayLike) -> Self:
+        """Return a new classifier for shifted vectors (N, D), and for later ones of the same origin.
+
+        This assumes that all classes occur, in roughly the old shares. The result has no ``figures_``, since
+        no label measures it. Where aligning cannot help, this warns and returns an unchanged copy.
+
+        Examples:
+            >>> other_lab = fitted.align(new_vectors)  # doctest: +SKIP
+            >>> other_lab.predict(new_vectors[:1])  # doctest: +SKIP
+        """
+        vectors = self._later_vectors(X).float()
+        result, model = copy.deepcopy(self), copy.deepcopy(self._model).float()
+        shift = measure_shift(model, vectors)
+        if reason := obstacle(model, vectors, shift):
+            warnings.warn(f"the classifier was not aligned: {reason}", stacklevel=3)
+            return result
+        result._model = aligned(model, Space(vectors), shift).double()
+        result.transduction_ = result.predict(X)
+        for about_labels in ("figures_", "doubt_", "doubtful_"):
+            vars(result).pop(about_labels, None)
+        return result
 
 
 class Regressor(_FewLabels, RegressorMixin, BaseEstimator):

@@ -27,6 +27,9 @@ from stopgrad.evaluation.cross_validation import folds
 
 RIDGE, RIDGES = 0.04, (0.2, 1.0)
 """The ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
+BALANCE, PLENTY = 1 / 3, 30
+"""A label weighs the size of its class, at most PLENTY, to the power -BALANCE. Without class weights, the
+large classes win wherever the evidence is weak, as it is under another lamp."""
 ENOUGH = 200
 """Number of labels unseen by the encoder that calibrate well enough without the others."""
 
@@ -67,7 +70,9 @@ def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
 
 def _targets_and_ridge(labels: Labels, rows: Tensor) -> tuple[Tensor, float]:
     ridge = float(np.clip(RIDGE * len(rows) / len(labels.classes), *RIDGES))
-    return one_hot(torch.from_numpy(labels.index)[rows], len(labels.classes)), ridge
+    truth = torch.from_numpy(labels.index)[rows]
+    weights = truth.bincount()[truth].clamp(max=PLENTY) ** -BALANCE
+    return one_hot(truth, len(labels.classes)) * (weights / weights.mean())[:, None], ridge
 
 
 def in_unseen_groups(unseen: Mask, groups: Tensor | None) -> Mask:

@@ -103,6 +103,10 @@ def classify(
         typer.Option("--exact", help="Pass all images through the full encoder, also in a large folder."),
     ] = False,
     batch: Batch = None,
+    align: Annotated[
+        bool,
+        typer.Option("--align", help="Adjust the saved classifier to images of another lab or camera."),
+    ] = False,
 ) -> None:
     """Give every image a class, from a few labels or with the saved classifier."""
     with at_work(quiet):
@@ -111,7 +115,7 @@ def classify(
         images = with_sets(data, sets, tile)
         result = job(
             run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
-            exact=exact, batch=batch,
+            exact=exact, batch=batch, align=align,
         )  # fmt: skip
     show(result, as_json, lines_of(result) + _remarks(result))
 

@@ -10,7 +10,8 @@ PARTS, CLASSES, CONFUSIONS = 12, 12, 3
 def lines_of(result: dict[str, Any]) -> list[str]:
     """Return the tables of classes and counts, and the facts below them."""
     how = f"from {result['labels']:,} labels" if result["fitted"] else "with the saved classifier"
-    lines = [f"{result['images']:,} images in {result['out']}, {how}", ""]
+    lines = _shift(result["shift"]) if result.get("shift") else []
+    lines += [f"{result['images']:,} images in {result['out']}, {how}", ""]
     if result["classes"]:
         lines += _classes(result["classes"], result["scored_on"])
     for way, parts in result["counts"].items():
@@ -19,6 +20,12 @@ def lines_of(result: dict[str, Any]) -> list[str]:
     if batches := result.get("batches"):
         lines += _batches(batches)
     return lines + [f"{name:<17}{text}" for name, text in _facts(result).items()]
+
+
+def _shift(figures: dict[str, Any]) -> list[str]:
+    facts = [("side by side", figures["picture"])] if figures["picture"] else []
+    facts += zip(("next", "or"), figures["next"], strict=False)
+    return [*figures["says"], *(f"{name:<17}{text}" for name, text in facts), ""]
 
 
 def _classes(classes: list[dict[str, Any]], scored_on: str | None) -> list[str]:

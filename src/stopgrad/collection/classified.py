@@ -2,6 +2,7 @@
 
 from stopgrad.answers.batches import BatchFigures
 from stopgrad.answers.trust import ClassFigures, Confusion, Estimate
+from stopgrad.collection._shift import ShiftFigures
 from stopgrad.collection.counts import Counts
 from stopgrad.results import TableResult
 
@@ -37,6 +38,12 @@ class Classified(TableResult):
     """Of a regression: the cross-validated ``mean_absolute`` error and ``r2``."""
     decided_by: dict[str, int] | None
     """Of a cascade: how many classes come from the "cheap" encoder, the "full" one, and a "label"."""
+    shifted: bool | None
+    """Whether the images differ from those of the saved classifier; None if a new one was fitted."""
+    shift: ShiftFigures | None
+    """Its ``distance``, a ``picture``, the ``next`` commands, and why an alignment was ``declined``."""
+    aligned: bool
+    """Whether ``classifier`` is an aligned one."""
     labels: int
     unfamiliar: int
     doubtful: int

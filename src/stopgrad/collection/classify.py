@@ -10,6 +10,8 @@ from torch import nn
 
 from stopgrad.collection._batches import check_batches, compare_batches
 from stopgrad.collection._geo_files import check_layers, write_layers
+from stopgrad.collection._shift import Comparison, NewImages, compare, next_commands, report_shift
+from stopgrad.collection._side_by_side import examples_of
 from stopgrad.collection.cascade import Cascading, is_large, may_cascade
 from stopgrad.collection.class_maps import draw_scenes
 from stopgrad.collection.classified import Classified
@@ -40,6 +42,7 @@ from stopgrad.jobs.arguments import job
 from stopgrad.progress import display, phase
 from stopgrad.record.in_memory import LabelsLike, is_in_memory
 from stopgrad.record.known import Known
+from stopgrad.run import RunFolder
 from stopgrad.shell import quote
 
 OUT, COUNTS = "--out", "--counts"
@@ -66,7 +69,7 @@ def classify(
     run: str | Path, out: str | Path | None = None, data: Data = None, *, labels: LabelsLike = None,
     classifier: str | Path | None = None, onnx: str | Path | None = None, device: str = "auto",
     quiet: bool = False, tile: int | None = None, counts: str | Path | None = None,
-    model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None,
+    model: nn.Module | None = None, exact: bool = False, batch: str | int | None = None, align: bool = False,
 ) -> Classified:  # fmt: skip
     """Give every image a class, from however few labels. Measurements get a regression.
 
@@ -90,6 +93,8 @@ def classify(
         exact: pass every image through the full encoder. By default, a cheap one decides the clear cases of
             a large folder.
         batch: the column, or the level of subfolders from 1 on, that names labs or plates to compare.
+        align: adjust the saved classifier to shifted images, and save the result beside it. This assumes that
+            all classes occur, in roughly the old shares. No labels are read.
 
     Returns:
         The figures, such as ``accuracy`` and ``classes``, and the ``table`` with a row for each image.
@@ -102,13 +107,17 @@ def classify(
         >>> result.table.sort_values("confidence").head()  # doctest: +SKIP
     """
     outputs = {flag: place_of(file) for flag, file in ((OUT, out), (COUNTS, counts)) if file is not None}
+    if align and data_changes(data, labels=labels).get("labels") is not None:
+        raise UsageError("--align adjusts a saved classifier, and --labels makes a new one; remove one")
+    if align and classifier is None:
+        classifier = RunFolder.existing(Path(run)).path
     _check(outputs, labels, classifier, onnx)
     changes = data_changes(data, tile=tile, batch=batch)
     with display(not quiet):
         if classifier is None:
             outcome = _from_labels(run, changes, changes.pop("labels", labels), device, outputs, exact)
         else:
-            outcome = _from_saved(Path(classifier), run, changes, device, outputs, exact)
+            outcome = _from_saved(Path(classifier), run, changes, device, outputs, exact, align=align)
         collection, answers = outcome.collection, outcome.answers
         compare_batches(collection, answers, outcome.known, outcome.notes)
         if answers.is_new:
@@ -122,6 +131,10 @@ def classify(
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))
+            if answers.figures.get("shifted") and not answers.figures["aligned"]:
+                outcome.notes.append(
+                    "the ONNX file sees single images, so the shift does not lower its confidence"
+                )
             if DECIDED_BY in table:
                 outcome.notes.append(
                     "the ONNX file always uses the full encoder, so a few classes may differ"
@@ -138,6 +151,9 @@ def classify(
         "fitted": answers.is_new,
         "labels": sum(label is not None for label in answers.columns["label"]),
         **dict.fromkeys(FIGURES),
+        "shifted": None,
+        "shift": None,
+        "aligned": False,
         "confusions": [],
         "counts": {},
         **answers.figures,
@@ -217,7 +233,7 @@ def _fitted(source: Source, known: Known, exact: bool, notes: list[str]) -> tupl
 
 def _from_saved(
     file: Path, run: str | Path, data: dict[str, Any], device: str, outputs: Outputs, exact: bool,
-    source: Source | None = None,
+    source: Source | None = None, align: bool = False,
 ) -> Outcome:  # fmt: skip
     """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these."""
     file, notes = file / FILE if file.is_dir() else file, list[str]()
@@ -235,12 +251,21 @@ def _from_saved(
         notes.append(f"the column 'value' predicts '{purpose.question}'")
     _check_maps(source, outputs)
     wants_gate = not saved.exact and bool(saved.model.classes) and is_large(source)
-    if not exact and (saved.gate is not None or wants_gate):
-        if (cascaded := Cascading(source).applied(saved.model, saved.gate)) is not None:
-            return Outcome(*cascaded, purpose, file, notes)
+    images = NewImages(source, in_cascade=not exact and (saved.gate is not None or wants_gate))
+    found = compare(saved, file, images, align)
+    collection, answers = _applied(found, images, notes)
+    report_shift(found, collection, answers, next_commands(found, source, data, outputs.get(OUT)))
+    return Outcome(collection, answers, found.saved.purpose, found.file, notes)
+
+
+def _applied(found: Comparison, images: NewImages, notes: list[str]) -> tuple[Collection, Answers]:
+    model = found.saved.model
+    gate = None if found.shift.shifted else found.saved.gate  # its limits hold only for the old images
+    if images.in_cascade and (gate is not None or is_large(images.source)):
+        if (cascaded := Cascading(images.source).applied(model, gate)) is not None:
+            return cascaded
         notes.append(UNSURE)
-    collection = source.embedded()
-    return Outcome(collection, applied(saved.model, collection), purpose, file, notes)
+    return images.collection, applied(model, images.collection)
 
 
 def _check_maps(source: Source, outputs: Outputs) -> None:
@@ -261,8 +286,11 @@ def _no_labels(source: Source, notes: list[str]) -> UsageError:
 def _keep(outcome: Outcome, exact: bool) -> None:
     """Save the new model. A note names the copy of the earlier one, unless that only had fewer labels."""
     model, purpose = outcome.answers.model, outcome.purpose
-    loaded = outcome.collection.source.loaded
-    outcome.replaced = save_model(model, purpose, outcome.file, loaded, outcome.answers.gate, exact)
+    source, labels = outcome.collection.source, outcome.answers.columns["label"]
+    examples = examples_of(source.images.part, outcome.collection.rows, labels if model.classes else None)
+    outcome.replaced = save_model(
+        model, purpose, outcome.file, source.loaded, outcome.answers.gate, exact, examples
+    )
     if outcome.replaced is None:
         return
     about = ""

@@ -17,6 +17,7 @@ from safetensors.torch import save
 from stopgrad import jobs
 from stopgrad.answers.cascade import Gate
 from stopgrad.answers.model import Model
+from stopgrad.collection._side_by_side import Thumbnails
 from stopgrad.collection.images import Collection
 from stopgrad.collection.purpose import Purpose
 from stopgrad.errors import UsageError, first_line, require
@@ -39,6 +40,7 @@ class Saved(NamedTuple):
     gate: Gate | None = None
     exact: bool = True
     """False if a large folder may get a cascade, even without a saved gate."""
+    examples: Thumbnails | None = None
 
     @classmethod
     def read(cls, path: Path) -> "Saved":
@@ -56,7 +58,8 @@ class Saved(NamedTuple):
                 if about.get("cascade"):
                     gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
             purpose = Purpose(**about.get("purpose", {}))
-            return cls(model, purpose, about["encoder"], about["run"], gate, about.get("exact", True))
+            exact, examples = about.get("exact", True), dict(about.get("examples", {}))
+            return cls(model, purpose, about["encoder"], about["run"], gate, exact, examples)
         except UsageError:
             raise
         except (SafetensorError, KeyError, TypeError, ValueError) as error:
@@ -80,12 +83,14 @@ def save_model(
     loaded: LoadedRun,
     gate: Gate | None = None,
     exact: bool = True,
+    examples: Thumbnails | None = None,
 ) -> Path | None:
     """Write a model. Return the copy of another one that it has replaced."""
     about: dict[str, object] = {
         "classes": model.classes,
         "encoder": _digest(loaded),
         "run": str(loaded.folder.path),
+        "examples": examples or {},
     }
     about = CLASSIFIER.stamped(
         {**about, "purpose": asdict(purpose), "cascade": gate is not None, "exact": exact}

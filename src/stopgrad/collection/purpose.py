@@ -20,12 +20,14 @@ class Purpose:
         labels: their number.
         cutting: the data settings ``tile`` and, with tiles, ``pixel_size``.
         channels: the names of the bands in use, if the files have any.
+        aligned_from: for an aligned classifier, the SHA-256 of the file that it was made from.
     """
 
     question: str = ""
     labels: int | None = None
     cutting: dict[str, Any] = field(default_factory=dict)
     channels: list[str] = field(default_factory=list)
+    aligned_from: str | None = None
 
     @classmethod
     def of(cls, source: Source, known: Known) -> "Purpose":

@@ -1,0 +1,1 @@
+"""A classifier on images of another lab, lamp or camera."""

@@ -1,0 +1,155 @@
+"""Carry a classifier over to shifted images, without labels of theirs.
+
+1. Both sets of vectors are centred on their own mean, and lose the direction between the two means.
+2. Images that are each other's neighbours across the sets are positive pairs (Haghverdi et al. 2018). The
+   solver of `adapt` keeps what such pairs share.
+3. Ridge regressions learn the classifier's answers on its own images, before and after step 2, and score the
+   new images.
+4. An ordinary `Model` of the new images learns these scores. So it applies to single images and in ONNX.
+
+Shapes: N new images, A images of the classifier, D width of the vectors, T classes.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from scipy.optimize import brentq
+from torch import Tensor
+from torch.nn.functional import normalize, one_hot
+
+from stopgrad.answers.model import Model, lead
+from stopgrad.answers.ridge import SUPPORT, solve
+from stopgrad.answers.shift import Shift
+from stopgrad.answers.space import Space
+from stopgrad.parts.predictors.fixed_point import PairMoments
+
+FEWEST, FEWEST_A_CLASS = 30, 5
+"""Least numbers of new images: in all, and for each class."""
+AFFECTED = 0.8
+"""Least share of the images that must have moved."""
+CONTRAST = (0.1, 0.6), (0.6, 0.23)
+"""Two distances, and the least `class_contrast` at them. A large shift weakens the contrast of any folder."""
+MUTUAL = 10
+"""Two images are a pair if each is among so many neighbours of the other."""
+WHITENING = 30.0
+"""A direction that holds 1 / WHITENING of the variance keeps half of it before neighbours are searched."""
+PAIR_RIDGE, PAIR_POWER = 3.0, 2.0
+RIDGE, SMOOTHING = 0.2, 0.5
+"""The ridges of step 3, in which each class has weight 1, and of step 4."""
+
+ASSUMES = "all classes occur, in roughly the old shares, and that the difference is not what you study"
+MEASUREMENTS = "aligning would move the mean of the measurements to the old one"
+NOT_SHIFTED = "the images show no shift, and aligning would hide a change in the shares of the classes"
+TOO_FEW = "it needs at least {:,} images"
+PARTLY = "only some of the images differ; they may be a new class, or need a folder of their own"
+ONE_SIDED = "the images hardly vary as the classes do; they may be of few classes, or of something else"
+
+
+class _Sets(NamedTuple):
+    """Unit vectors (A, D) and (N, D) after step 1, and the classes (A, T) of the former, one-hot."""
+
+    known: Tensor
+    new: Tensor
+    classes: Tensor
+
+
+def fewest_images(model: Model) -> int:
+    """Return the number of images that an alignment needs."""
+    return max(FEWEST, FEWEST_A_CLASS * len(model.classes))
+
+
+def obstacle(model: Model, vectors: Tensor, shift: Shift) -> str | None:
+    """Return why a model should not be aligned to vectors (N, D), or None."""
+    if not model.classes:
+        return MEASUREMENTS
+    if len(vectors) < fewest_images(model):
+        return TOO_FEW.format(fewest_images(model))
+    if not shift.shifted:
+        return NOT_SHIFTED
+    if shift.affected < AFFECTED:
+        return PARTLY
+    has_contrast = class_contrast(model, vectors) >= np.interp(shift.distance, *CONTRAST)
+    return None if has_contrast else ONE_SIDED
+
+
+def class_contrast(model: Model, vectors: Tensor) -> float:
+    """Return how much vectors (N, D) vary between the classes, as a share of what the model's images do."""
+    if (vectors == vectors[0]).all():
+        return 0.0
+    known, new, classes = _centred(model, vectors)
+    return float(_scores(known, classes, new).var(0).sum() / _scores(known, classes, known).var(0).sum())
+
+
+def aligned(model: Model, space: Space, shift: Shift) -> Model:
+    """Return a classifier for the images of a space. Ask `obstacle` first."""
+    rows = space.anchors[:SUPPORT]
+    known, new, classes = _centred(model, space.vectors[rows])
+    known_modes, new_modes = _shared(_whitened(known), _whitened(new))
+    both = _scores(known, classes, new), _scores(known_modes, classes, new_modes)
+    scores = both[0] / both[0].std() + both[1] / both[1].std()
+    result = Model.of(space, solve(space, rows, scores, SMOOTHING), model.classes, (1, 0))
+    result.calibration = _curve(model, lead(result.scores(space.vectors[rows])), shift)
+    return result
+
+
+def _centred(model: Model, vectors: Tensor) -> _Sets:
+    known = torch.cat([model.anchors, normalize(model.support)])  # so labelled images count twice
+    classes = one_hot(_own_scores(model, known).argmax(1), len(model.classes)).float()
+    direction = normalize(vectors.mean(0) - model.mean, dim=0)
+
+    def across(centred: Tensor) -> Tensor:
+        return normalize(centred - torch.outer(centred @ direction, direction))
+
+    return _Sets(across(known), across(vectors - vectors.mean(0)), classes)
+
+
+def _own_scores(model: Model, units: Tensor) -> Tensor:
+    return model.scores(model.mean + units * model.support.norm(dim=1).mean())
+
+
+def _whitened(units: Tensor) -> Tensor:
+    """Damp the strongest directions, such as that between two stains in one folder."""
+    centred = units - units.mean(0)
+    variances, axes = torch.linalg.eigh(centred.T @ centred)
+    factors = (1 + WHITENING * variances / variances.sum()).rsqrt()
+    whitened: Tensor = centred @ (axes * factors) @ axes.T
+    return whitened
+
+
+def _shared(known: Tensor, new: Tensor) -> tuple[Tensor, Tensor]:
+    """Return both sets in the modes that mutual neighbours share."""
+    cosines = normalize(known) @ normalize(new).T
+    count = min(MUTUAL, *cosines.shape)
+    near_known = cosines >= cosines.topk(count, dim=1).values[:, -1:]
+    near_new = cosines >= cosines.topk(count, dim=0).values[-1:]
+    first, second = (near_known & near_new).nonzero().T
+    moments = PairMoments(known.shape[1]).add(known[first], new[second])
+    modes = moments.solve(PAIR_RIDGE, PAIR_POWER).weight.float()
+    return (normalize(known @ modes), normalize(new @ modes)) if modes.numel() else (known, new)
+
+
+def _scores(known: Tensor, classes: Tensor, new: Tensor) -> Tensor:
+    """Return the scores (N, T) of a linear ridge regression in which all classes weigh the same."""
+    weights = normalize(classes, p=1, dim=0).sum(1, keepdim=True)
+    mean = (weights * known).sum(0) / weights.sum()
+    weighted = weights * (known - mean)
+    moments = weighted.T @ (known - mean) + RIDGE * torch.eye(len(mean))
+    scores: Tensor = (new - mean) @ torch.linalg.solve(moments, weighted.T @ classes)
+    return scores
+
+
+def _curve(model: Model, leads: Tensor, shift: Shift) -> Tensor:
+    """Return a calibration whose mean is the model's usual confidence, less a share for the shift.
+
+    No label can calibrate it, so this is a rule of thumb.
+    """
+    usual = float(model.confidence(lead(_own_scores(model, model.anchors))).mean())
+    lost = min(shift.distance, 0.9)
+    wanted = (1 - lost) * usual + lost / len(model.classes)
+    slope = 1 / float(leads.mean().clamp(min=1e-6))
+
+    def excess(intercept: float) -> float:
+        return float(torch.sigmoid(slope * leads + intercept).mean()) - wanted
+
+    return torch.tensor([slope, brentq(excess, -SUPPORT, 20)])

@@ -1,0 +1,69 @@
+"""Noticing a shift and aligning to it, on vectors of four classes."""
+
+import pickle
+
+import numpy as np
+import pytest
+
+import stopgrad as sg
+
+AXES = np.eye(64)
+OTHER_LAB = 8 * AXES[0] + 12 * AXES[10]
+"""It makes every image look like class 0."""
+TRUTH = np.arange(120) % 4
+
+
+def vectors(classes, seed=1):
+    return 6 * AXES[classes] + 0.7 * np.random.default_rng(seed).normal(size=(len(classes), 64))
+
+
+@pytest.fixture(scope="module")
+def fitted():
+    rows = np.arange(200)
+    return sg.Classifier().fit(vectors(rows % 4, seed=0), np.where(rows < 40, rows % 4, -1))
+
+
+@pytest.mark.parametrize("classes", [TRUTH, TRUTH * 0, TRUTH % 2, TRUTH[:1], TRUTH[:5]])
+def test_other_shares_and_small_folders_are_no_alarm(fitted, classes):
+    shift = fitted.shift(new := vectors(classes))
+    assert not shift.shifted
+    assert (fitted.predict_proba(new, shift=shift) == fitted.predict_proba(new)).all()
+
+
+def test_the_confidence_falls_with_the_shift(fitted):
+    confidences = []
+    for size in (0, 0.35, 1):
+        shift = fitted.shift(new := vectors(TRUTH) + size * OTHER_LAB)
+        chances = fitted.predict_proba(new, shift=shift)
+        assert shift.shifted == (size > 0)
+        assert (chances.argmax(1) == fitted.predict(new)).all()
+        confidences.append(chances.max(1).mean())
+        assert confidences[-1] < fitted.score(new, TRUTH) + 0.05
+    assert confidences[0] > confidences[1] > confidences[2]
+
+
+def test_an_alignment_serves_later_images_of_one_class_and_leaves_the_original(fitted):
+    other = pickle.loads(pickle.dumps(fitted.align(new := vectors(TRUTH) + OTHER_LAB)))
+    assert fitted.score(new, TRUTH) < 0.5
+    assert (other.transduction_ == TRUTH).all()
+    assert not hasattr(other, "figures_")
+    later = vectors(np.full(20, 3), seed=2) + OTHER_LAB
+    assert set(other.predict(later)) == {3}
+    assert not other.shift(later).shifted
+    assert 0.3 < other.predict_proba(later).max(1).mean() < 0.8
+
+
+@pytest.mark.parametrize(
+    ("new", "reason"),
+    [
+        (vectors(TRUTH * 0), "no shift"),
+        (vectors(TRUTH[:12]) + OTHER_LAB, "at least 30"),
+        (vectors(TRUTH * 0 + 2) + OTHER_LAB, "few classes"),
+        (np.tile(OTHER_LAB, (40, 1)), "few classes"),
+        (vectors(np.minimum(np.arange(120) % 10, 4)), "only some"),
+    ],
+)
+def test_aligning_declines_where_it_would_harm(fitted, new, reason):
+    with pytest.warns(UserWarning, match=reason):
+        same = fitted.align(new)
+    assert (same.predict_proba(new) == fitted.predict_proba(new)).all()
