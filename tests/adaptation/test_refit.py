@@ -111,6 +111,21 @@ def test_a_second_refit_forgets_the_first_labels(old, new, images, tmp_path):
     assert set(Run(tmp_path / "again").evaluation.ids) == set(names([*range(40), *range(46, 90)]))
 
 
+def test_a_stopped_refit_embeds_nothing_twice(new, images, tmp_path, monkeypatch):
+    def stop(*_):
+        raise KeyboardInterrupt
+
+    moved, out = shutil.copytree(images, tmp_path / "moved"), tmp_path / "runs" / "out"
+    (moved / "00.png").write_bytes((moved / "00.png").read_bytes() + b"\0")
+    labels = table(tmp_path / "t.csv", [0, 1])
+    with monkeypatch.context() as patch:
+        patch.setattr(refit.Refit, "solve", stop)
+        with pytest.raises(KeyboardInterrupt):
+            sg.refit(new, labels, out, moved)
+    assert sg.refit(new, labels, out, moved)["adapted"]["refit"]["embedded"] == 0
+    assert list(out.parent.iterdir()) == [out]
+
+
 def test_only_labelled_images_without_a_vector_are_embedded(new, images, tmp_path):
     moved = shutil.copytree(images, tmp_path / "moved")
     for name in names([0, 80]):

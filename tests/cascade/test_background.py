@@ -147,6 +147,19 @@ def test_the_button_is_obeyed_while_a_table_is_being_written(idle, monkeypatch):
     assert idle.progress()["classified"] == {"labels": 3}
 
 
+def test_an_improved_encoder_needs_no_second_cheap_pass(idle):
+    idle.work.record.save({row: Entry("abc"[row % 3], "chosen") for row in range(2, 24)}, {})
+    rows, old = np.arange(150), idle.work.supply.cheap
+    idle.refit()
+    assert idle.work.pool.is_complete
+    carried, novel = idle.work.supply.cheap.of(rows), idle.work.supply.cheap.novelty(rows)
+    assert not torch.allclose(carried, old.of(rows), atol=1e-2)
+    shutil.rmtree(idle.work.folder / "cheap-vectors")
+    fresh = idle.work.reopened().supply.cheap
+    torch.testing.assert_close(carried, fresh.of(fresh.complete(rows)), atol=1e-3, rtol=1e-3)
+    torch.testing.assert_close(novel, fresh.novelty(rows), atol=1e-3, rtol=1e-3)
+
+
 def test_an_upload_finds_its_copy_whichever_vector_that_has(idle, waves):
     exact = idle.work.pool.exact
     for row in (exact.argmax(), exact.argmin()):

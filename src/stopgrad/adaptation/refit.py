@@ -27,6 +27,7 @@ from stopgrad.data.sources.objects import names_objects
 from stopgrad.data.sources.splits.splits_file import following
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.cheap import CheapHead
+from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.embedding.run_lookup import RunLookup
 from stopgrad.errors import UsageError
@@ -82,12 +83,14 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
     began = time.time()
     with phase("Reading the labels", kept=False):
         late = LateLabels.read(loaded, _record(loaded, data, labels))
+    # the vectors that only this command computes outlast a stop, since they may take long
+    unfinished = out.resolve().with_name(f".{out.resolve().name}-vectors")
     with _whole_run(out) as (folder, scratch):
         run_logger(folder)
         stored = late.save(folder.label_table)
         dataset = load_dataset(stored, in_memory=False)
         vectors = RunLookup(loaded, late.found.images, scratch)
-        vectors.complete(late.labels >= 0)
+        vectors.complete(late.labels >= 0, unfinished)
         with phase("Solving the head"):
             refit = Refit.solve(loaded, late, vectors)
         dataset = refit.annotated(dataset)
@@ -98,9 +101,11 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
             _save(refit, new, dataset)
             batches = ((part, old @ refit.change.float()) for part, old in vectors.batches())
             keep_vectors(folder, batches, began)
+            _keep_cheap_vectors(loaded, new, refit)
         with phase("Measuring the encoder"):
             summary = _summarise(refit, new, dataset, began) | {"run": str(out)}
             write_text(folder.summary, to_json(summary, indent=2) + "\n")
+    shutil.rmtree(unfinished, ignore_errors=True)
     return summary
 
 
@@ -271,6 +276,16 @@ def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:
     save_export(folder, Prepared(new.encoder, new.facts.mean, new.facts.std), settings, dataset.train)
     if old.sheet.is_file():
         shutil.copyfile(old.sheet, folder.sheet)
+
+
+def _keep_cheap_vectors(old: LoadedRun, new: LoadedRun, refit: Refit) -> None:
+    """Spare the new run a cheap pass over the whole folder."""
+    if not old.folder.cheap_vectors.is_dir():
+        return
+    # in this order, a file that changes in between gets no vector
+    after, before = (FolderVectors(one, refit.vectors.part).cheap for one in (new, old))
+    if after is not None and before is not None:
+        after.take_over(before, refit.change.float())
 
 
 def _save_pictures(refit: Refit, folder: RunFolder, dataset: Dataset) -> tuple[Tensor, list[str]]:

@@ -48,10 +48,15 @@ class FirstLook:
                 return
 
     def of(self, rows: Ints) -> Tensor:
-        """Return the features of `known` rows, each scaled by its spread among them."""
+        """Return the features of `known` rows, each scaled by its spread among them.
+
+        They are rotated into no more columns than there are rows, which keeps all angles and saves time.
+        """
         features = torch.stack([self._features[row] for row in rows.tolist()])
         spread = features.std(0, correction=0)
-        return features / (spread + 0.1 * spread.mean()).clamp(min=1e-12)  # nearly constant ones stay small
+        features /= (spread + 0.1 * spread.mean()).clamp(min=1e-12)  # nearly constant ones stay small
+        rotated: Tensor = torch.linalg.qr(features.T, mode="r").R.T
+        return rotated.contiguous()
 
 
 def _layers(part: Part, sources: Sequence[SourceSettings]) -> EarlyLayers:

@@ -49,19 +49,22 @@ class RunLookup:
         """Which images have a vector, bool (N,)."""
         return torch.from_numpy(self._store.find(self._contents, "content") >= 0)
 
-    def complete(self, needed: Tensor) -> None:
-        """Compute the missing vectors among the images ``needed``, bool (N,)."""
+    def complete(self, needed: Tensor, folder: Path) -> None:
+        """Compute the missing vectors among the images ``needed``, bool (N,), or find them in ``folder``."""
         missing = needed & ~self.known
         if not missing.any():
             return
-        part, out = self.part.take(torch.nonzero(missing)[:, 0]), self._scratch / "missing.npz"
+        part, out = self.part.take(torch.nonzero(missing)[:, 0]), folder / "missing.npz"
+        folder.mkdir(exist_ok=True)
         find = partial(Images, part, None, np.zeros(len(part), np.int8), (), ())
         try:
-            counts = pipeline.run(self._loaded, find, out, None, layer="h", precision="fp32", fast=False)
+            counts = pipeline.run(
+                self._loaded, find, out, None, layer="h", precision="fp32", fast=False, backup=False
+            )
         except pipeline.NothingReadable:
             self.skipped += [Skipped(name, "damaged") for name in part.ids]
             return
-        self.computed += counts["images"]
+        self.computed += counts["images"] - counts["reused"]
         self.skipped += [Skipped(**file) for file in counts["skipped"]]
         OutputCache(out).copy_into(self._store, self._scratch, self._contents)
 

@@ -25,9 +25,12 @@ from stopgrad.errors import UsageError
 from stopgrad.explorer._process import Job, Step, reason_of
 from stopgrad.progress import note
 from stopgrad.record.known import Known
+from stopgrad.runs.memory import trim_heap
 
 SECONDS = 5.0
-"""Length of a step of embedding. Its vectors are saved when it ends."""
+"""Usual length of a step of embedding. Its vectors are saved when it ends."""
+BATCH = 32
+"""A step takes a multiple of this number of images."""
 PAUSE = 0.5
 """Seconds between two looks for new work."""
 POOLING = 0.08
@@ -50,6 +53,7 @@ class Background:
         self._step: Step | None = None
         self._version, self._halted = 0, False
         self._pool_is_old, self._space_is_old, self._pool_due = False, False, 0.0
+        self._paces: dict[type, float] = {}  # images a second, for each kind of vectors
         self._asked_for: Known | None = None
         # images that are Python objects are known only in the caller's context
         self._thread = Thread(target=contextvars.copy_context().run, args=(self._run,), daemon=True)
@@ -159,17 +163,23 @@ class Background:
         is_shown = self._job is None and not task.is_short
         if is_shown and self._task != task.title:
             self._task, self._step = task.title, Step("", task.total - left, task.total, None)
-        task.work(SECONDS, self._stop)
+        # a step that ends by its time limit drops the images that were read ahead
+        count = BATCH * max(1, round(self._paces.get(type(task.vectors), 0) * SECONDS / BATCH))
+        task._replace(rows=task.rows[:count]).work(2 * SECONDS, self._stop)
         self._pool_is_old = True
         self._space_is_old |= not task.is_short
-        if is_shown and (made := int(task.vectors.known[task.rows].sum())):
+        if task.is_short or not (made := int(task.vectors.known[task.rows].sum())):
+            return
+        pace = self._paces[type(task.vectors)] = made / max(time.monotonic() - began, 1e-3)
+        if is_shown:
             left -= made
-            self._step = Step("", task.total - left, task.total, left * (time.monotonic() - began) / made)
+            self._step = Step("", task.total - left, task.total, left / pace)
 
     def _renew_pool(self, work: Labelling) -> None:
         began = time.monotonic()
         work.pool = work.supply.pool(None if self._space_is_old else work.pool)
         self._pool_is_old = self._space_is_old = False
+        trim_heap()
         self._pool_due = began + (time.monotonic() - began) / POOLING
         self._version += 1
 
