@@ -21,6 +21,7 @@ from stopgrad.data.augment import (
     RandomResizedCrop,
     Rotation,
     Solarize,
+    Tint,
 )
 
 B = 32
@@ -36,6 +37,7 @@ EVERY = [
     Grayscale(p=0.5),
     Solarize(),
     LogContrast(strength=0.4),
+    Tint(strength=0.2),
     Brightness(strength=0.3, p=0.5),
     GaussianBlur(kernel=5, p=0.5),
     BoxBlur(p=0.5),

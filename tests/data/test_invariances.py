@@ -1,7 +1,9 @@
 """What ``--ignore`` does to the views."""
 
+import pytest
 import torch
 
+from stopgrad.adaptation.request import settings_for
 from stopgrad.config.resolve import resolve
 from stopgrad.data.augment import QuarterTurns
 from stopgrad.data.invariances import ignoring
@@ -16,6 +18,15 @@ def test_turns_and_flips_give_all_eight_positions_equally_often():
     counts = [int((made == one).flatten(1).all(1).sum()) for one in positions]
     assert sum(counts) == 1600
     assert min(counts) > 160
+
+
+def test_colour_includes_the_white_balance_but_stored_settings_stay(tmp_path):
+    asked = settings_for({"data": {"name": "digits"}, "ignore": "colour"}, None, None, False)
+    views = ignoring(Views(first=(), second=(), size=4), asked.ignore)
+    made = views(torch.full((200, 3, 4, 4), 128, dtype=torch.uint8), torch.arange(200), seed=0, epoch=0)[0]
+    assert (made[:, 0] / made[:, 2]).log().std() == pytest.approx(0.25 * (0.8 * 2 / 3) ** 0.5, rel=0.15)
+    (tmp_path / "old.yaml").write_text(asked.but(ignore=("colour",)).to_yaml(), encoding="utf-8")
+    assert settings_for({}, tmp_path / "old.yaml", None, False).ignore == ("colour",)
 
 
 def test_ignored_colour_leaves_no_channel_ahead():

@@ -64,9 +64,11 @@ def settings_for(
             raise UsageError("adapt: needs --data, a folder of images")
         if out is not None and folder.features.exists():
             raise UsageError(f"--out {out}: already has {folder.features.name}; choose another folder")
-        return asked
+        return asked if changes.get("ignore") is None else _with_tint(asked)
     stored = _read(folder.config)
     before, now = validate_adapt(stored), validate_adapt(merge(stored, given))
+    if "tint" in (before.ignore or ()):
+        now = _with_tint(now)
     now = now.but(data=resumed_data(dict(before.data), dict(now.data)))
     # the plan has put the patch features last, chosen the sizes, and perhaps lowered the number of images
     sources = sorted(now.sources, key=lambda one: one.weights == PATCHES)
@@ -79,6 +81,12 @@ def settings_for(
     if folder.summary.exists() and _are_other_images(folder, before.data, now.data):
         raise UsageError(f"--resume: the run in {out} has ended, and had other images; choose another --out")
     return now
+
+
+def _with_tint(settings: AdaptSettings) -> AdaptSettings:
+    """Let a user's "colour" include the white balance. Stored settings name it, so earlier ones are kept."""
+    named = settings.ignore or ()
+    return settings.but(ignore=read_ignored([*named, "tint"])) if "colour" in named else settings
 
 
 def _are_other_images(folder: RunFolder, before: DataSettings, now: DataSettings) -> bool:

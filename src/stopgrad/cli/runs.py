@@ -42,7 +42,7 @@ Device = Annotated[flags.Device, typer.Option(help="Device to compute on. auto: 
 Ignore = Annotated[
     str | None,
     typer.Option(
-        help="What does not matter in the images. Any of: rotation,flip,colour,brightness,blur,scale."
+        help="What does not matter in the images. Any of: rotation,flip,colour,tint,brightness,blur,scale."
     ),
 ]
 

@@ -11,6 +11,7 @@ from stopgrad.data.augment import (
     Grayscale,
     HorizontalFlip,
     QuarterTurns,
+    Tint,
 )
 from stopgrad.data.augment.op import Sometimes
 from stopgrad.data.views import Views
@@ -24,6 +25,7 @@ def _operations(size: int) -> dict[str, tuple[AnyOp, ...]]:
         "rotation": (QuarterTurns(), Affine(rotation=math.pi / 4, p=0.25)),
         "flip": (HorizontalFlip(),),
         "colour": (ColorJitter(saturation=0.8, hue=0.5), Grayscale(p=0.3)),
+        "tint": (Tint(strength=0.25, p=0.8),),
         "brightness": (ColorJitter(brightness=0.6, contrast=0.5),),
         "blur": (GaussianBlur(kernel=2 * max(1, size // 24) + 1, sigma=(size / 640, size / 56), p=0.5),),
         "scale": (Affine(zoom=(0.7, 1.6)),),

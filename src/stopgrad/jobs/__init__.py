@@ -96,8 +96,8 @@ def adapt(
         weights: one or several sources of features, the main one first: weights as for `pretrain`, or
             "patches". By default DINOv2-small and ResNet-18 from Hugging Face, and the patch features.
         model: the networks of those weights that do not name theirs, in their order.
-        ignore: what does not matter in the images: any of "rotation", "flip", "colour", "brightness", "blur"
-            and "scale", or "none". By default, rotation and flip are guessed from the images.
+        ignore: what does not matter in the images: any of "rotation", "flip", "colour", "tint", "brightness",
+            "blur" and "scale", or "none". By default, rotation and flip are guessed from the images.
         seed: random seed of the views.
         data_dir: folder with the archive or the shards of a named data set.
         device: "auto", "cpu", "cuda" or "mps".

@@ -5,7 +5,7 @@ from typing import Annotated
 from pydantic import Field
 
 from stopgrad.data.augment.blur import BoxBlur, GaussianBlur
-from stopgrad.data.augment.color import Brightness, ColorJitter, Grayscale, LogContrast, Solarize
+from stopgrad.data.augment.color import Brightness, ColorJitter, Grayscale, LogContrast, Solarize, Tint
 from stopgrad.data.augment.damage import Cutout, Erase, GaussianNoise
 from stopgrad.data.augment.draws import Draws
 from stopgrad.data.augment.geometry import Affine, HorizontalFlip, QuarterTurns, RandomResizedCrop, Rotation
@@ -20,6 +20,7 @@ AnyOp = Annotated[
     | ColorJitter
     | Grayscale
     | Solarize
+    | Tint
     | LogContrast
     | Brightness
     | GaussianBlur
@@ -51,4 +52,5 @@ __all__ = [
     "RandomResizedCrop",
     "Rotation",
     "Solarize",
+    "Tint",
 ]

@@ -155,6 +155,29 @@ class Grayscale(Sometimes):
         return grey(images).expand_as(images)
 
 
+class Tint(Sometimes):
+    """Change the white balance: multiply each channel by its own factor; clamped to [0, 1].
+
+    Unlike hue and saturation, this also colours a grey background. It has no effect unless images have three
+    channels.
+    """
+
+    op: Literal["tint"] = "tint"
+    strength: Strength
+    """The factors are drawn from exp(-strength) to exp(strength), and divided by their geometric mean."""
+
+    def parameters(self, draws: Draws, height: int, width: int) -> Params:
+        """``gains``: (B, 3)."""
+        logs = between(draws.uniform("gains", (3,)), (-self.strength, self.strength))
+        return {"gains": (logs - logs.mean(1, keepdim=True)).exp_()}
+
+    def transform(self, images: Tensor, params: Params) -> Tensor:
+        """Tint every image."""
+        if images.shape[1] != 3:
+            return images
+        return images.mul_(params["gains"][..., None, None]).clamp_(0.0, 1.0)
+
+
 class Solarize(Sometimes):
     """Invert the brightest values; torchvision's RandomSolarize."""
 
