@@ -5,6 +5,8 @@ The classifier itself reads cheap vectors badly: they lie nearer to the mean and
 Shapes: P images with both vectors, M of them that are examples, D width of the vectors, T classes.
 """
 
+from collections.abc import Callable
+
 import torch
 from torch import Tensor
 from torch.nn.functional import normalize
@@ -55,6 +57,10 @@ class Student:
     def kernel(self, space: Space, rows: Tensor, support: Tensor) -> Tensor:
         """Predict `Space.kernel`. Scores are linear in it, so this serves every classifier in the space."""
         return self.held_out(rows, space.kernel_of(self._full[self.rows], support))
+
+    def values(self, function: Callable[[Tensor], Tensor], rows: Tensor) -> Tensor:
+        """Predict a function of the full vectors."""
+        return self.held_out(rows, function(self._full[self.rows]))
 
     def times(self, matrix: Tensor) -> "Student":
         """Return the student for vectors that are multiplied by a matrix (D, D)."""

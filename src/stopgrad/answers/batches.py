@@ -66,6 +66,7 @@ class Examples(NamedTuple):
     """Images with their labels, or their measured ``values`` (N,). A group is never on both sides of a fold.
 
     ``learned`` (N,) marks the labels that have shaped the ``vectors`` (N, D). Their batches are not scored.
+    Only ``usable`` (N,) vectors are read, by default all. They include those with a label.
     """
 
     vectors: Tensor
@@ -73,6 +74,7 @@ class Examples(NamedTuple):
     values: Floats | None = None
     groups: Tensor | None = None
     learned: Mask | None = None
+    usable: Mask | None = None
 
     @property
     def truth(self) -> Floats:
@@ -92,8 +94,9 @@ def batch_figures(examples: Examples, batches: Sequence[str | None] | None) -> B
     if len(names) < 2:
         return None
     labelled = np.isfinite(examples.truth) & (batch >= 0)
-    alike, if_mixed = _neighbours(examples.vectors, batch)
-    scores = _Scores.of(examples, batch)
+    used = batch if examples.usable is None else np.where(examples.usable, batch, -1)
+    alike, if_mixed = _neighbours(examples.vectors, used)
+    scores = _Scores.of(examples, used)
     coinciding = list(_coinciding(examples, batch, labelled))
 
     def described(name: str, inside: Mask) -> Batch:

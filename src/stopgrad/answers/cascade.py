@@ -92,7 +92,7 @@ def fit_cascade(
     """
     rows, space = torch.from_numpy(pairs.rows), Space(pairs.full)
     of_pairs = (
-        Labels(labels.classes, labels.index[pairs.rows], labels.asked[pairs.rows]),
+        Labels(labels.classes, labels.index[pairs.rows], labels.asked[pairs.rows], labels.earlier),
         unseen[pairs.rows],
         None if groups is None else groups[rows],
         stretched and stretched._replace(inherited=stretched.inherited[pairs.rows]),

@@ -16,6 +16,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from stopgrad.answers.earlier import prior_of
 from stopgrad.answers.held_out import solve_classes
 from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Ints, Labels
 from stopgrad.answers.model import lead
@@ -78,7 +79,7 @@ def with_random(chosen: Sequence[Offer], labels: Labels, lots: Lots) -> list[Off
     if not chosen:
         return [Offer(row, RANDOM) for row in draw(labels, lots, ROUND).tolist()]
     offers = list(chosen)
-    if labels.known.sum() >= BEFORE_RANDOM:
+    if labels.known.sum() >= (BEFORE_RANDOM if labels.earlier is None else TYPICAL):
         for at, row in enumerate(draw(labels, lots, ROUND // 2).tolist()):
             offers.insert(3 * at, Offer(row, RANDOM))
     return offers
@@ -114,10 +115,13 @@ def _teachers(labels: Labels) -> Tensor:
 def _scores(space: Space, labels: Labels, rows: Tensor, fewest: int) -> Tensor | None:
     """Return the scores of all classes for ``rows``; None with one class, or below ``fewest`` labels."""
     teachers = _teachers(labels)
+    if labels.earlier is not None and len(teachers):
+        return solve_classes(space, labels, teachers).scores(space, rows)
+    if (prior := prior_of(space, labels)) is not None:
+        return prior.scores(space.vectors[rows])
     if len(teachers) < fewest or len(set(labels.index[teachers.numpy()])) < 2:
         return None
-    solution = solve_classes(space, labels, teachers)
-    scores = space.kernel(rows, solution.support) @ solution.weights
+    scores = solve_classes(space, labels, teachers).scores(space, rows)
     taught = np.isin(np.arange(len(labels.classes)), labels.index[teachers.numpy()])
     return scores.where(torch.from_numpy(taught), -torch.inf)
 
@@ -138,6 +142,8 @@ def _cover(space: Space, labels: Labels, candidates: Tensor, count: int) -> Ints
     covered = space.kernel(space.anchors, done).amax(1) if len(done) else alike.amin(0)
     scores = _scores(space, labels, space.anchors, TYPICAL)
     weights = torch.ones(len(covered)) if scores is None else (-lead(scores) / UNCERTAIN).exp()
+    if scores is not None and labels.earlier is not None:  # each class needs an example of its new look
+        weights /= scores.argmax(1).bincount()[scores.argmax(1)]
     gains = torch.cat([(some - covered).relu_() @ weights for some in alike.split(256)])
     taken = list[int]()
     for number in range(len(done) + 1, len(done) + 1 + min(count, len(candidates))):

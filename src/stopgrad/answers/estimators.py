@@ -24,6 +24,7 @@ from stopgrad.answers.alignment import aligned, obstacle
 from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.answers.calibration import probabilities
 from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.earlier import added_to, examples_in
 from stopgrad.answers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
 from stopgrad.answers.model import Model, lead
 from stopgrad.answers.regression import fit_values
@@ -44,8 +45,9 @@ class _FewLabels:
 
     @state_kept()
     def suggest(
-        self, X: ArrayLike, y: ArrayLike | None = None, *, count: int = 10, random: bool = False
-    ) -> Ints:
+        self, X: ArrayLike, y: ArrayLike | None = None, *, count: int = 10, random: bool = False,
+        earlier: "Classifier | None" = None,
+    ) -> Ints:  # fmt: skip
         """Return the rows to label next, the most useful first. The estimator need not be fitted.
 
         Args:
@@ -54,16 +56,16 @@ class _FewLabels:
             count: number of rows; fewer are returned if no more are left.
             random: whether to continue the random sample instead, which measures the accuracy. About a
                 fifth of the rows are kept for it, and are never chosen.
+            earlier: as for `Classifier.fit`.
         """
         if not isinstance(count, Integral) or count < 0:
             raise UsageError(f"count: must be a whole number from 0 on, not {count!r}")
         vectors = check_array(_detached(X), dtype=np.float32, order="C")
-        index, lots = np.full(len(vectors), -1), _lots(len(vectors))
-        if y is not None:
-            known, given = self._labelled(y, len(vectors))
-            index[known] = _numbered(given)[1] if isinstance(self, ClassifierMixin) else 0
-        names = tuple(map(str, range(index.max() + 1)))
-        labels = Labels(names, index, np.where(lots < RESERVED, RANDOM, CHOSEN))
+        known, given = self._labelled([None] * len(vectors) if y is None else y, len(vectors))
+        if not isinstance(self, ClassifierMixin):
+            given, earlier = np.zeros(len(given), int), None
+        lots = _lots(len(vectors))
+        _, labels = _labels(X, known, given, np.where(lots < RESERVED, RANDOM, CHOSEN), earlier)
         if random:
             return choice.draw(labels, lots, count)
         return choice.choose(Space(torch.tensor(vectors)), labels, lots, count)
@@ -150,7 +152,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
     @state_kept()
     def fit(
         self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, random: ArrayLike | None = None,
-        batches: ArrayLike | None = None,
+        batches: ArrayLike | None = None, earlier: "Classifier | None" = None,
     ) -> Self:  # fmt: skip
         """Learn from all vectors, with or without a label.
 
@@ -161,22 +163,23 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             random: the rows that were drawn at random, as numbers or as a mask (N,). Twenty of them give
                 the accuracy and the shares of the classes.
             batches: (N,), such as labs or plates. ``figures_["batches"]`` then compares them.
+            earlier: a classifier of other images, whose labels and classes ``y`` adds to. It stays as it is.
 
         Raises:
             ValueError: for bad input, such as labels of fewer than two classes.
         """
+        earlier = copy.copy(earlier)  # it may be this estimator
         vectors = self._training_vectors(X)
         count = len(vectors)
         known, given = self._labelled(y, count)
-        index, lots = np.full(count, -1), _lots(count)
-        classes, index[known] = _numbered(given)
-        if len(classes) < 2:
+        lots = _lots(count)
+        classes, labels = _labels(X, known, given, _asked(random, lots), earlier)
+        if len(classes) < 2 or not known.any():
             raise UsageError(
                 f"y: needs labels of more than one class; {self.no_label!r} means no label (see no_label)"
             )
-        labels = Labels(tuple(map(str, classes)), index, _asked(random, lots))
         fit = fit_classes(Space(vectors), labels, groups=_group_numbers(groups, count))
-        predicted = np.where(known, index, fit.model.scores(vectors).argmax(1).numpy())
+        predicted = np.where(known, labels.index, fit.model.scores(vectors).argmax(1).numpy())
         self.figures_ = trust.assess(
             labels, fit.left_out, np.ones(count, bool), fit.by_groups, predicted=predicted, lots=lots
         )
@@ -303,6 +306,26 @@ def _is_missing(value: Any) -> bool:
         return bool(value is None or value != value or value == "")
     except TypeError:  # pandas.NA is neither true nor false
         return True
+
+
+def _labels(
+    X: ArrayLike, known: Mask, given: NDArray[Any], asked: NDArray[np.str_], earlier: Classifier | None
+) -> tuple[NDArray[Any], Labels]:
+    """Return the sorted classes, with any earlier ones, and the labels that are ``given`` to some rows."""
+    index, count = np.full(len(known), -1), len(given)
+    if earlier is None:
+        classes, index[known] = _numbered(given) if count else (given, index[:0])
+        return classes, Labels(tuple(map(str, classes)), index, asked)
+    if not isinstance(earlier, Classifier):
+        raise UsageError(f"earlier: must be a fitted sg.Classifier, not {type(earlier).__name__}")
+    earlier._later_vectors(X)  # checks that it is fitted, and the width
+    both = [*given.tolist(), *earlier.classes_.tolist()]
+    has_names = any(isinstance(label, str) for label in both)
+    classes, numbers = _numbered(np.array(both, object if has_names else None))
+    index[known], names = numbers[:count], tuple(map(str, classes))
+    model = copy.copy(earlier._model)
+    model.classes = [names[number] for number in numbers[count:]]  # 1 may have become 1.0
+    return classes, added_to(examples_in(model), Labels(names, index, asked))
 
 
 def _numbered(given: NDArray[Any]) -> tuple[NDArray[Any], Ints]:

@@ -11,9 +11,11 @@ import torch
 from torch import Tensor
 from torch.nn.functional import one_hot
 
+from stopgrad.answers.earlier import LEAST_RIDGE, prior_of
 from stopgrad.answers.labels import Labels, Mask
 from stopgrad.answers.ridge import (
     SUPPORT,
+    Prior,
     Queries,
     Solution,
     from_other_folds,
@@ -65,7 +67,40 @@ class HeldOut(NamedTuple):
 
 def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
     """Fit a score for each class to the labels of ``rows``."""
-    return solve(space, rows, *_targets_and_ridge(labels, rows))
+    return _Task.of(space, labels, rows).solved()
+
+
+class _Task(NamedTuple):
+    """The regression for the labels of ``rows``. Its ``targets`` are what the ``prior`` leaves to explain."""
+
+    space: Space
+    rows: Tensor
+    targets: Tensor
+    ridge: float
+    prior: Prior | None = None
+
+    @classmethod
+    def of(cls, space: Space, labels: Labels, rows: Tensor) -> "_Task":
+        targets, ridge = _targets_and_ridge(labels, rows)
+        if (prior := prior_of(space, labels)) is None:
+            return cls(space, rows, targets, ridge)
+        residuals = targets - targets.float().mean(1, keepdim=True) - prior.scores(space.vectors[rows])
+        return cls(space, rows, residuals, max(ridge, LEAST_RIDGE), prior)
+
+    def solved(self, queries: Queries | None = None) -> Solution:
+        solution = solve(self.space, self.rows, self.targets, self.ridge, queries)
+        return solution._replace(left_out=self._with_prior(solution.left_out, queries), prior=self.prior)
+
+    def by_folds(self, fold: Tensor, queries: Queries | None) -> Tensor:
+        scores = from_other_folds(self.space, self.rows, self.targets, self.ridge, fold, queries)
+        return self._with_prior(scores, queries)
+
+    def _with_prior(self, scores: Tensor, queries: Queries | None) -> Tensor:
+        if self.prior is None:
+            return scores
+        if queries is None:
+            return scores + self.prior.scores(self.space.vectors[self.rows])
+        return scores + queries.values(self.prior.scores, self.rows)
 
 
 def _targets_and_ridge(labels: Labels, rows: Tensor) -> tuple[Tensor, float]:
@@ -95,15 +130,16 @@ def hold_out(
         )
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
     rows = in_turns(labels.index)
-    solution = solve(space, rows, *_targets_and_ridge(labels, rows), queries)
+    task = _Task.of(space, labels, rows)
+    solution = task.solved(queries)
     truth = torch.from_numpy(labels.index)[rows]
     held = HeldOut(rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
     if groups is not None and (fold := group_folds(truth, groups[rows])) is not None:
         held = held._replace(
-            by_groups=from_other_folds(space, rows, *_targets_and_ridge(labels, rows), fold, queries),
+            by_groups=task.by_folds(fold, queries),
             fair_by_groups=torch.from_numpy(in_unseen_groups(unseen, groups))[rows],
         )
-    if stretched is None or held.fair.all():
+    if stretched is None or task.prior is not None or held.fair.all():
         return held
     return _unlearned(held, space, labels, stretched, queries)
 

@@ -24,6 +24,13 @@ class Entry(NamedTuple):
     asked: str = GIVEN
 
 
+class Earlier(NamedTuple):
+    """Labelled images of another folder: ``vectors`` (S, D), and the ``names`` (S,) of their classes."""
+
+    vectors: NDArray[np.float32]
+    names: NDArray[np.str_]
+
+
 @dataclass(frozen=True, eq=False)
 class Labels:
     """``index`` (N,) points into ``classes``, or is -1. ``asked`` (N,) holds values of `ASKED`."""
@@ -31,6 +38,8 @@ class Labels:
     classes: tuple[str, ...]
     index: Ints
     asked: NDArray[np.str_]
+    earlier: Earlier | None = None
+    """What these labels add to. Its classes are among ``classes``, even if no image here has them."""
 
     @classmethod
     def of(cls, entries: Mapping[int, Entry], count: int) -> "Labels":

@@ -55,11 +55,14 @@ class Model(nn.Module):
             _familiar(normalize(support), normalize(anchors), 1),
             _shortest(anchors, support),
         ]
+        weights = solution.weights
+        if (prior := solution.prior) is not None:  # its images may lie far away, so they set no limit
+            support, weights = torch.cat([support, prior.support]), torch.cat([weights, prior.weights])
         return cls(
             classes,
             mean=space.index.mean,
             support=support,
-            weights=solution.weights,
+            weights=weights,
             anchors=normalize(anchors),
             spread=space.at(solution.support, space.reach).T @ solution.weights,
             calibration=torch.tensor(calibration, dtype=torch.float32),

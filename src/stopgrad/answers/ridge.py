@@ -4,17 +4,31 @@ Shapes: L labelled images, S of them that support the solution, A anchors, T tar
 Source: Rasmussen and Williams 2006, sections 5.4.2 (leaving one out) and 8.3.1 (a subset of regressors).
 """
 
+from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 import numpy as np
 import torch
 from torch import Tensor
+from torch.nn.functional import normalize
 
-from stopgrad.answers.space import Space
+from stopgrad.answers.space import Space, closeness
 from stopgrad.evaluation.cross_validation import folds
 
 SUPPORT = 2000
 """Most supporting images. More labels than these still count, at a cost that grows linearly."""
+
+
+class Prior(NamedTuple):
+    """The scores that a solution adds to. Its ``support`` are centred vectors from outside the space."""
+
+    mean: Tensor
+    support: Tensor
+    weights: Tensor
+
+    def scores(self, vectors: Tensor) -> Tensor:
+        """Return the scores (N, T) of vectors (N, D)."""
+        return closeness(normalize(vectors - self.mean) @ normalize(self.support).T) @ self.weights
 
 
 class Solution(NamedTuple):
@@ -23,6 +37,12 @@ class Solution(NamedTuple):
     support: Tensor
     weights: Tensor
     left_out: Tensor
+    prior: Prior | None = None
+
+    def scores(self, space: Space, rows: Tensor) -> Tensor:
+        """Return the scores of some images of the space."""
+        scores = space.kernel(rows, self.support) @ self.weights
+        return scores if self.prior is None else scores + self.prior.scores(space.vectors[rows])
 
 
 class Queries(Protocol):
@@ -30,6 +50,9 @@ class Queries(Protocol):
 
     def kernel(self, space: Space, rows: Tensor, support: Tensor) -> Tensor:
         """Return what takes the place of `Space.kernel`."""
+
+    def values(self, function: Callable[[Tensor], Tensor], rows: Tensor) -> Tensor:
+        """Return what takes the place of a function of the images' vectors."""
 
     def times(self, matrix: Tensor) -> "Queries":
         """Return the same for vectors that are multiplied by a matrix."""

@@ -48,10 +48,15 @@ def label(
     quiet: Quiet = False,
     time: Annotated[str | None, typer.Option(help="For a folder of images: as for adapt.")] = None,
     weights: Annotated[list[str] | None, typer.Option(help="For a folder of images: as for adapt.")] = None,
+    classifier: Annotated[
+        str | None,
+        typer.Option(help="Add to the labels of this classifier, or of none. With --data: the run's."),
+    ] = None,
 ) -> None:
     """Label a few well-chosen images in the browser."""
     images = with_sets(data, sets, tile)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
+    shared["classifier"] = classifier
     names_table = out is not None and out.suffix.lower() == ".csv"
     if suggest is None and not names_table and not random:
         with at_work(quiet):  # it also spares the page long pauses for garbage collection
@@ -86,7 +91,7 @@ def classify(
         ),
     ] = None,
     classifier: Annotated[
-        Path | None, typer.Option(help="Apply this saved classifier, or this run's, and read no labels.")
+        Path | None, typer.Option(help="Apply this saved classifier, or this run's. --labels add to it.")
     ] = None,
     onnx: Annotated[Path | None, typer.Option(help="Also write encoder and classifier as one file.")] = None,
     device: Device = "auto",

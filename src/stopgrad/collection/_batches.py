@@ -3,16 +3,22 @@
 from collections.abc import Mapping
 from typing import Any
 
+import numpy as np
+
 from stopgrad.answers.batches import Examples, batch_figures
-from stopgrad.answers.labels import Labels
+from stopgrad.answers.labels import Labels, lots_of
 from stopgrad.collection.counts import count_parts
-from stopgrad.collection.fitting import Answers
+from stopgrad.collection.fitting import DECIDED_BY, Answers
 from stopgrad.collection.images import Collection, Source
 from stopgrad.data.sources.labels._batches import no_batches
+from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.progress import phase
 from stopgrad.record.folder import batches_of
 from stopgrad.record.known import Known
 from stopgrad.run import Run
+
+IN_FULL = 300
+"""Number of random images of a cascade that are compared, beside the labelled ones."""
 
 
 def check_batches(source: Source, asked: Mapping[str, Any], known: Known | None = None) -> None:
@@ -20,6 +26,17 @@ def check_batches(source: Source, asked: Mapping[str, Any], known: Known | None 
     found = batches_of(source.images) if known is None else known.batches
     if "batch" in asked and source.settings.names_batches and not found:
         raise no_batches(source.settings)
+
+
+def _in_full(examples: Examples, collection: Collection, batches: list[str | None]) -> Examples:
+    """Give a sample its full vectors, since the cheap ones of a cascade show less of the batches."""
+    source, rows, wanted = collection.source, collection.rows, examples.labels.known
+    by_lot = [at for at in np.argsort(lots_of(collection.ids)) if batches[at] is not None]
+    wanted[by_lot[:IN_FULL]] = True
+    full, vectors = FolderVectors(source.loaded, source.images.part).full, examples.vectors.clone()
+    usable = np.isin(rows, full.complete(rows[wanted], "Embedding a sample of the batches in full"))
+    vectors[usable] = full.of(rows[usable])
+    return examples._replace(vectors=vectors, usable=usable)
 
 
 def compare_batches(collection: Collection, answers: Answers, known: Known | None, notes: list[str]) -> None:
@@ -35,6 +52,8 @@ def compare_batches(collection: Collection, answers: Answers, known: Known | Non
         if source.settings.names_batches:
             notes.append("fewer than two batches were found, so none are compared")
         return
+    if DECIDED_BY in answers.columns:
+        examples = _in_full(examples, collection, batches)
     if known is not None and known.learned.any():
         examples = examples.before(Run(source.loaded.folder.path).label_matrix)
     with phase("Comparing the batches", kept=False):

@@ -34,8 +34,8 @@ class Scored(NamedTuple):
 
 
 def can_fit(rows: Ints, known: Known) -> bool:
-    """Whether some rows have labels of two classes."""
-    return len(set(known.labels.index[rows]) - {-1}) > 1
+    """Whether some rows have labels of two classes, or any label beside earlier ones."""
+    return len(set(known.labels.index[rows]) - {-1}) >= (2 if known.labels.earlier is None else 1)
 
 
 def scored_exactly(pool: Pool, known: Known) -> Scored:
@@ -67,7 +67,7 @@ def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:
     labels = known.take(pool.rows).labels
     solution = solve_classes(pool.space, labels, in_turns(labels.index))
     batches = torch.arange(len(pool.rows)).split(8192)
-    scores = torch.cat([pool.space.kernel(rows, solution.support) @ solution.weights for rows in batches])
+    scores = torch.cat([solution.scores(pool.space, rows) for rows in batches])
     return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
         lead(scores).numpy(), pool.rows, known
     )
@@ -79,7 +79,7 @@ def doubts(pool: Pool, known: Known, matrix: NDArray[np.float32] | None) -> tupl
     ``matrix`` is the run's label matrix. It is undone, since it hides the wrong labels that it has learned.
     """
     rows, space, learned = pool.rows, pool.space, known.learned
-    if matrix is not None and len(matrix) == space.vectors.shape[1]:
+    if matrix is not None and known.labels.earlier is None and len(matrix) == space.vectors.shape[1]:
         places = np.union1d(np.flatnonzero(known.labels.known[rows]), space.anchors[:WITNESSES].numpy())
         space = Space(space.vectors[places] @ torch.from_numpy(matrix).double().inverse().float())
         rows, learned = rows[places], known.inherited
@@ -96,6 +96,8 @@ def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
 
 def _classes(numbers: Ints, rows: Ints, known: Known) -> Ints:
     """Do `_column` for classes that are numbered as in ``known.take(rows)``."""
+    if known.labels.earlier is not None:
+        return _column(numbers, rows, known)
     present = np.setdiff1d(known.labels.index[rows], [-1])
     return _column(np.append(present, -1)[numbers], rows, known)
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from torch import nn
 
+from stopgrad.collection import _earlier as earlier
 from stopgrad.collection._batches import check_batches, compare_batches
 from stopgrad.collection._geo_files import check_layers, write_layers
 from stopgrad.collection._shift import Comparison, NewImages, compare, next_commands, report_shift
@@ -83,6 +84,7 @@ def classify(
         labels: a table's path, a DataFrame, a mapping from ids to labels, or an array with a label or None
             for each image. By default they come from subfolders, and from `stopgrad label`.
         classifier: a saved classifier to apply, or the run that holds it. Subfolders are then no labels.
+            With ``labels``, these add to it; with "none" they stand alone, however their table began.
         onnx: a file for the encoder and the classifier together.
         device: "auto", "cpu", "cuda" or "mps".
         quiet: whether to hide the progress.
@@ -114,8 +116,10 @@ def classify(
     _check(outputs, labels, classifier, onnx)
     changes = data_changes(data, tile=tile, batch=batch)
     with display(not quiet):
-        if classifier is None:
-            outcome = _from_labels(run, changes, changes.pop("labels", labels), device, outputs, exact)
+        if classifier is None or labels is not None or str(classifier) == NONE:
+            outcome = _from_labels(
+                run, changes, changes.pop("labels", labels), device, outputs, exact, classifier
+            )
         else:
             outcome = _from_saved(Path(classifier), run, changes, device, outputs, exact, align=align)
         collection, answers = outcome.collection, outcome.answers
@@ -178,8 +182,6 @@ def _check(outputs: Outputs, labels: LabelsLike, classifier: object, onnx: str |
         check_result(place, (*TABLES, *LAYERS) if flag == OUT else TABLES, flag=flag)
     if len({resolved(place) for place in outputs.values()}) < len(outputs):
         raise UsageError("--counts and --out name the same file; choose another name")
-    if labels is not None and classifier is not None:
-        raise UsageError("--labels makes a new classifier, and --classifier applies an old one; remove one")
     if isinstance(labels, str | Path):
         _spare(place_of(labels), outputs)
     if onnx is not None:
@@ -196,14 +198,16 @@ def _spare(labels: Place, outputs: Outputs) -> None:
 
 
 def _from_labels(
-    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, outputs: Outputs, exact: bool
-) -> Outcome:
+    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, outputs: Outputs, exact: bool,
+    classifier: str | Path | None,
+) -> Outcome:  # fmt: skip
     """Fit a new model. Images without any label get the run's saved one."""
     source, record = Source.labelled(run, data, labels, device)
+    earlier.resume(source, record, classifier)
     known, file = record.read(), source.loaded.folder.path / FILE
     notes = list(known.notes)
     if not known.labels.classes:
-        if is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
+        if classifier or is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
             raise _no_labels(source, notes)
         outcome = _from_saved(file, run, data, device, outputs, exact, source)
         outcome.notes += notes
@@ -214,7 +218,9 @@ def _from_labels(
     purpose = Purpose.of(source, known)
     _check_maps(source, outputs)
     collection, answers = _fitted(source, known, exact, notes)
-    if labels is None and not source.own and file.exists():  # its subfolders may be plates or days
+    if known.labels.earlier is not None or classifier is not None:  # the run's classifier stays
+        file = file.with_stem(file.stem + source.suffix)
+    elif labels is None and not source.own and file.exists():  # its subfolders may be plates or days
         notes.append(
             f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
         )

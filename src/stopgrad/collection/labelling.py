@@ -13,6 +13,7 @@ from stopgrad import jobs
 from stopgrad.answers import choice, trust
 from stopgrad.answers.labels import CONFIRMED, RANDOM, RESERVED, Ints
 from stopgrad.answers.sample import RandomSample
+from stopgrad.collection import _earlier as earlier
 from stopgrad.collection import _preview as preview
 from stopgrad.collection._first_look import MOST, FirstLook
 from stopgrad.collection._new_run import NewRun
@@ -67,11 +68,19 @@ class Labelling:
         self.pool = self.supply.pool()
 
     @classmethod
-    def open(cls, run: str | Path, data: jobs.Data, labels: LabelsLike, device: str) -> "Labelling":
+    def open(
+        cls,
+        run: str | Path,
+        data: jobs.Data,
+        labels: LabelsLike,
+        device: str,
+        classifier: str | Path | None = None,
+    ) -> "Labelling":
         """Begin with a run. A table in a bucket or in another form is only read; the run's is written."""
         changes = data_changes(data)
         labels = changes.pop("labels", labels)
         source, record = Source.labelled(run, changes, labels, device, writing=True)
+        earlier.begin(source, record, classifier)
         return cls(Arguments(Path(run), changes, labels, device), record, source)
 
     @classmethod
@@ -184,7 +193,7 @@ class Labelling:
     def command(self, out: Path) -> str:
         """Return the command that classifies these images with these labels."""
         words: list[object] = ["stopgrad", "classify", self.arguments.run]
-        table = self.table if self.record.read().labels.classes else self.record.path
+        table = self.table if self.record.read().labels.known.any() else self.record.path
         for name, value in self.arguments.data.items():
             if name in ("name", "tile"):
                 words += ["--data" if name == "name" else "--tile", value]

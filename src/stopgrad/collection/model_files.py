@@ -69,7 +69,7 @@ class Saved(NamedTuple):
 
     def check_encoder(self, path: Path, loaded: LoadedRun) -> None:
         """Raise `UsageError` if the model of the file ``path`` belongs to another encoder."""
-        if self.encoder != _digest(loaded):
+        if self.encoder != encoder_digest(loaded):
             raise UsageError(
                 f"{path}: this classifier was made for another encoder ({self.run}); use that run, or make a "
                 "new one with --labels"
@@ -88,7 +88,7 @@ def save_model(
     """Write a model. Return the copy of another one that it has replaced."""
     about: dict[str, object] = {
         "classes": model.classes,
-        "encoder": _digest(loaded),
+        "encoder": encoder_digest(loaded),
         "run": str(loaded.folder.path),
         "examples": examples or {},
     }
@@ -157,7 +157,8 @@ def _traced(model: Model, vectors: torch.Tensor) -> Any:
     return traced
 
 
-def _digest(loaded: LoadedRun) -> str:
+def encoder_digest(loaded: LoadedRun) -> str:
+    """Return a hash of the encoder's weights."""
     digest = hashlib.sha256()
     for _, weights in sorted(loaded.encoder.state_dict().items()):
         digest.update(weights.cpu().contiguous().flatten().view(torch.uint8).numpy().data)

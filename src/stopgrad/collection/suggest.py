@@ -9,6 +9,7 @@ from stopgrad.adaptation.request import Names
 from stopgrad.answers import choice
 from stopgrad.answers.labels import CHOSEN, RANDOM
 from stopgrad.answers.ridge import in_turns
+from stopgrad.collection import _earlier as earlier
 from stopgrad.collection._new_run import new_run_for
 from stopgrad.collection._pool import FIRST, drawable
 from stopgrad.collection.images import Source, data_changes
@@ -41,7 +42,7 @@ def suggest(
     run: str | Path, count: int, out: str | Path, data: jobs.Data = None, *,
     labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
     model: nn.Module | None = None,
-    time: str | float | None = None, weights: Names = None,
+    time: str | float | None = None, weights: Names = None, classifier: str | Path | None = None,
 ) -> Suggested:  # fmt: skip
     """Write the images to label next into a table, whose column ``label`` is for you to fill.
 
@@ -58,6 +59,8 @@ def suggest(
         model: the module of a run that has trained your own, see `load_encoder`.
         time: for a folder of images, as for `label`.
         weights: likewise.
+        classifier: the saved classifier whose labels and classes the new ones add to, or "none". For other
+            images than the run's, the default is the run's.
 
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
@@ -67,11 +70,14 @@ def suggest(
     _check(path, count, random, labels)
     with display(not quiet):
         if (new := new_run_for(run, data, device, time=time, weights=weights)) is not None:
+            earlier.refuse(classifier)
             new.adapt()
             run, data = new.out, None
         source, record = Source.labelled(run, data, labels, device, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())
+        before = [] if afresh else record.tables
         record = record.continued_in(path, keep=not afresh)
+        earlier.begin(source, record, classifier, before)
         work = Labelling(Arguments(Path(run), data_changes(data), path, device), record, source)
         known = record.read()
         teachers = in_turns(known.labels.index)[: choice.TEACHERS].numpy()

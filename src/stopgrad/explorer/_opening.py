@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from stopgrad.collection import _earlier as earlier
 from stopgrad.collection._new_run import new_run_for
 from stopgrad.collection.images import data_changes
 from stopgrad.collection.labelling import Labelling
@@ -20,7 +21,7 @@ from stopgrad.record.in_memory import LabelsLike
 @job()
 def open_page(
     run: str | Path, data: Data, labels: LabelsLike, device: str, adapting: Mapping[str, Any], anchored: bool,
-    model: object = None,
+    model: object = None, classifier: str | Path | None = None,
 ) -> LabelPage:  # fmt: skip
     """Return the page of a run, or of a folder and the arguments for ``adapting`` to it.
 
@@ -31,6 +32,7 @@ def open_page(
     if (new := new_run_for(run, data, device, **adapting)) is not None:
         if model is not None:
             raise unused_model(run)
+        earlier.refuse(classifier)
         work = Labelling.of_new_run(replace(new, out=new.out.absolute()) if anchored else new, labels)
         with display() as shown:
             if shown.visible and not new.is_finished:
@@ -39,5 +41,5 @@ def open_page(
     changes = data_changes(data)
     if anchored and "name" in changes and Path(changes["name"]).is_dir():
         changes["name"] = Path(changes["name"]).absolute()
-    work = Labelling.open(Path(run).absolute() if anchored else run, changes, labels, device)
+    work = Labelling.open(Path(run).absolute() if anchored else run, changes, labels, device, classifier)
     return LabelPage(work, own_network=model is not None)

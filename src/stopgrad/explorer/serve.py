@@ -87,7 +87,7 @@ def label(
     run: str | Path, data: "Data" = None, *, labels: "LabelsLike" = None, port: int = 0, browser: bool = True,
     device: str = "auto", as_json: bool = False, block: bool = True, quiet: bool = False,
     out: str | Path | None = None, time: str | float | None = None, weights: "Names" = None,
-    model: "nn.Module | None" = None,
+    model: "nn.Module | None" = None, classifier: str | Path | None = None,
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
@@ -105,6 +105,8 @@ def label(
         time: for a folder of images, as for `adapt`. By default 500 images are adapted to.
         weights: for a folder of images, as for `adapt`.
         model: your own backbone, if the run was trained with one.
+        classifier: the saved classifier whose labels and classes the new ones add to, or "none". For other
+            images than the run's, the default is the run's.
 
     Example:
         In a notebook::
@@ -120,7 +122,9 @@ def label(
                 from stopgrad.explorer._opening import open_page
                 from stopgrad.explorer.app import create_app
             adapting = {"out": out, "time": time, "weights": weights}
-            page = open_page(run, data, labels, device, adapting, anchored=not block, model=model)
+            page = open_page(
+                run, data, labels, device, adapting, anchored=not block, model=model, classifier=classifier
+            )
         resources.callback(page.background.close)
         about = {**page.work.described(), "address": _address(listener), "labels": str(page.work.record.path)}
         app = create_app([page.work.folder], Path("results/ledger"), page.router())

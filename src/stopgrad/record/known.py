@@ -10,7 +10,9 @@ from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 from torch import Tensor
 
-from stopgrad.answers.labels import Ints, Labels, Mask
+from stopgrad.answers.earlier import added_to
+from stopgrad.answers.labels import Earlier, Ints, Labels, Mask
+from stopgrad.data.sources.labels.table_columns import same
 
 
 @dataclass(frozen=True, eq=False)
@@ -43,15 +45,29 @@ class Known:
     notes: tuple[str, ...]
     batches: list[str | None] | None = None
 
+    def added_to(self, earlier: Earlier | None) -> "Known":
+        """Return the same on top of the labels of other images, unless these answer another question."""
+        if earlier is None or self.values is not None:
+            return self
+        own = set(map(same, self.labels.classes))
+        if len(own) > 1 and own.isdisjoint(map(same, earlier.names)):
+            return replace(
+                self, notes=(*self.notes, "the earlier labels have other classes, and are not used")
+            )
+        note = f"with {len(earlier.names):,} earlier labels; the figures count only those of this folder"
+        return replace(self, labels=added_to(earlier, self.labels, same), notes=(*self.notes, note))
+
     def take(self, rows: Ints) -> "Known":
         """Return the same for some of the images. Classes that none of them has are left out."""
         index = self.labels.index[rows]
         present = np.unique(index[index >= 0])
+        if self.labels.earlier is not None:  # it predicts these too
+            present = np.arange(len(self.labels.classes))
         classes = tuple(self.labels.classes[number] for number in present)
         index = np.where(index >= 0, np.searchsorted(present, index), -1)
         return replace(
             self,
-            labels=Labels(classes, index, self.labels.asked[rows]),
+            labels=Labels(classes, index, self.labels.asked[rows], self.labels.earlier),
             values=None if self.values is None else self.values[rows],
             groups=None if self.groups is None else self.groups[torch.from_numpy(rows)],
             group_names=None if self.group_names is None else [self.group_names[row] for row in rows],

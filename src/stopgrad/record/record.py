@@ -11,7 +11,7 @@ from threading import RLock
 import numpy as np
 import torch
 
-from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Entry, Labels, Mask
+from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Earlier, Entry, Labels, Mask
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.finding.folder import without_label_rasters
@@ -72,6 +72,7 @@ class Record:
         self._draw, self._draw_is_saved = self._read_draw(), False
         self._keep_draw()
         self._learned = self._learned_by(loaded)
+        self._earlier: Earlier | None = None
         self._threads = RLock()
         self._last: tuple[list[Said], Known] | None = None
 
@@ -97,8 +98,17 @@ class Record:
         with self._threads:
             said = [table.read() for table in (*self._layers.for_groups, *self._layers.tables)]
             if self._last is None or self._last[0] != said:
-                self._last = said, self._known()
+                self._last = said, self._known().added_to(self._earlier)
             return self._last[1]
+
+    def add_to(self, earlier: Earlier) -> None:
+        """Let the labels add to those of other images."""
+        self._earlier, self._last = earlier, None
+
+    def add_note(self, note: str) -> None:
+        """Add to the notes of what is known."""
+        self._layers.notes.append(note)
+        self._last = None
 
     def test_part(self) -> Mask:
         """Return the images that a table puts into the test part, or else their subfolder."""
@@ -129,6 +139,7 @@ class Record:
                 raise UsageError(f"Not saved: {self.path} holds measurements; add to it with --suggest.")
             # a class whose labels all change may get another spelling
             classes = {line.label for row, line in lines.items() if line.label and row not in changes}
+            classes.update(() if self._earlier is None else self._earlier.names.tolist())
             existing = {line.label for line in lines.values()}
             spelled = {}
             for row, (typed, asked) in changes.items():
@@ -148,6 +159,8 @@ class Record:
     def rename(self, old: str, new: str) -> int:
         """Give a class another name, which may be that of a second class. Return the number of labels."""
         with self._threads:
+            if (earlier := self.read().labels.earlier) is not None and old in earlier.names:
+                raise UsageError(f"'{old}' is a class of the earlier labels, and keeps its name.")
             rows = [row for row, entry in self.read().labels.entries().items() if entry.label == old]
             if not old or not rows or not new.strip():
                 raise UsageError("A class needs a name." if rows else f"There is no class '{old}'.")
@@ -211,6 +224,7 @@ class Record:
         """Return the same labels for another run of these images, which remembers their table."""
         other = copy.copy(self)
         other._loaded, other._learned, other._last = loaded, self._learned_by(loaded), None
+        other._earlier = None  # its vectors are those of the old encoder
         other._places = replace(self._places, run=loaded.folder.path)
         self.remember_in(other._places)
         return other

@@ -1,0 +1,157 @@
+"""The classifier of other images that a table of labels adds to.
+
+`label` copies it into the table's hidden folder, so the table keeps its meaning if the run learns more.
+An empty file there says that the table adds to none.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.earlier import are_among, examples_in
+from stopgrad.answers.ridge import in_turns
+from stopgrad.answers.space import Space
+from stopgrad.collection.images import Source
+from stopgrad.collection.model_files import FILE, Saved, encoder_digest, save_model
+from stopgrad.collection.purpose import Purpose
+from stopgrad.data.sources.settings import NONE
+from stopgrad.data.sources.storage import Place
+from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.errors import UsageError
+from stopgrad.files import whole_file
+from stopgrad.record.history import folder_beside
+from stopgrad.record.places import Places
+from stopgrad.record.record import Record
+
+EMBEDDED = 300
+"""Most of the labelled images of a run that the page waits for."""
+
+
+def begin(
+    source: Source, record: Record, classifier: str | Path | None, before: Sequence[Place] = ()
+) -> None:
+    """Decide what the record's table adds to. It may continue the tables ``before``.
+
+    That is the user's ``classifier``, or else what was decided when it began, or else what the run knows.
+    """
+    copies = _copies([*before, *record.tables])
+    if classifier is None and source.own and not copies:
+        return
+    copy = folder_beside(record.path) / _name(source)
+    kept = [file for file in copies if file.name == copy.name]
+    if str(classifier) == NONE:
+        _write(copy, b"")
+    elif classifier is not None:
+        _write(copy, _checked(Path(classifier), source).read_bytes())
+    elif kept:
+        _write(copy, kept[-1].read_bytes())
+    elif not source.own:
+        try:
+            _copy_from_run(source, record, copy)
+        except UsageError as error:
+            _write(copy, b"")
+            record.add_note(f"the run's earlier labels are not used: {error}")
+    _use(copy, record)
+
+
+def resume(source: Source, record: Record, classifier: str | Path | None) -> None:
+    """Let labels add to the user's ``classifier``, or else to the one with which their table began."""
+    known, copies = record.read(), _copies(record.tables)
+    if not known.labels.classes or str(classifier) == NONE:
+        return
+    if classifier is not None:
+        if known.values is not None:
+            raise UsageError("--classifier: only classes can add to it, and these labels are measurements")
+        _use(_checked(Path(classifier), source), record)
+    elif any(file.stat().st_size for file in copies):
+        name = _name(source)
+        if kept := [file for file in copies if file.name == name]:
+            _use(kept[-1], record)
+        else:
+            record.add_note("these labels began with the classifier of another encoder, which is not used")
+
+
+def refuse(classifier: str | Path | None) -> None:
+    """Raise `UsageError` if a classifier is named for a run that is yet to be adapted."""
+    if classifier not in (None, NONE):
+        raise UsageError("--classifier needs the run that it was made for: stopgrad label RUN --data FOLDER")
+
+
+def _name(source: Source) -> str:
+    return f"earlier-{encoder_digest(source.loaded)[:8]}.safetensors"
+
+
+def _copies(tables: Sequence[Place]) -> list[Path]:
+    folders = [folder_beside(table) for table in tables if isinstance(table, Path) and table.is_file()]
+    return [file for folder in folders for file in folder.glob("earlier-*.safetensors")]
+
+
+def _write(file: Path, content: bytes) -> None:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    with whole_file(file) as temporary:
+        temporary.write_bytes(content)
+
+
+def _use(file: Path, record: Record) -> None:
+    if file.is_file() and file.stat().st_size:
+        record.add_to(examples_in(Saved.read(file).model))
+
+
+def _checked(file: Path, source: Source) -> Path:
+    """Return the file of a classifier; `UsageError` unless it suits these images."""
+    saved = Saved.read(file := file / FILE if file.is_dir() else file)
+    saved.check_encoder(file, source.loaded)
+    if not saved.model.classes:
+        raise UsageError(f"{file}: predicts measurements, and labels can add only to classes")
+    _check_reading(saved.purpose, source)
+    return file
+
+
+def _check_reading(purpose: Purpose, source: Source) -> None:
+    if (tile := purpose.cutting.get("tile", source.settings.tile)) != source.settings.tile:
+        raise UsageError(f"the classifier needs --tile {tile or 0}")
+    if bands := purpose.bands(source, False, []):
+        raise UsageError(f"the classifier needs --set data.bands={','.join(map(str, bands))}")
+
+
+def _copy_from_run(source: Source, record: Record, copy: Path) -> None:
+    """Copy the run's classifier. If its labels are newer, or were never classified, they are fitted."""
+    run = source.loaded.folder.path
+    file, table = run / FILE, Places(run, suffix="").last
+    is_current = file.is_file() and (table is None or table.stat().st_mtime <= file.stat().st_mtime)
+    try:
+        if not is_current and _fitted_at_home(source, copy):
+            return
+    except UsageError as error:  # its images may be gone
+        if table is not None:
+            record.add_note(f"the labels in {table} cannot be used: {error}")
+    is_usable = file.is_file() and not _was_made_from(_checked(file, source), source, record)
+    _write(copy, file.read_bytes() if is_usable else b"")
+
+
+def _fitted_at_home(source: Source, copy: Path) -> bool:
+    """Save a classifier for the run's own images, and return whether they have the labels for one."""
+    home, record = Source.labelled(source.run, None, None, source.loaded.embedder.device.type)
+    known = record.read()
+    if known.values is not None or len(known.labels.classes) < 2:
+        return False
+    _check_reading(purpose := Purpose.of(home, known), source)
+    vectors = FolderVectors(home.loaded, home.images.part).full
+    vectors.complete(in_turns(known.labels.index)[:EMBEDDED].numpy(), "Embedding the earlier labels")
+    rows = np.flatnonzero(vectors.known)
+    model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model
+    copy.parent.mkdir(parents=True, exist_ok=True)
+    copy.unlink(missing_ok=True)
+    save_model(model, purpose, copy, source.loaded)
+    return True
+
+
+def _was_made_from(file: Path, source: Source, record: Record) -> bool:
+    """Whether a classifier has learned the record's labels already."""
+    if not (labelled := record.read().labels.known).any():
+        return False
+    vectors = FolderVectors(source.loaded, source.images.part).full
+    found = vectors.of(np.flatnonzero(labelled & vectors.known))
+    return bool(are_among(examples_in(Saved.read(file).model), found).float().mean() > 0.5)

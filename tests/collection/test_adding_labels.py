@@ -1,0 +1,40 @@
+"""`label RUN --data NEW` starts from what the run knows."""
+
+from pathlib import Path
+
+import stopgrad as sg
+
+from .conftest import KINDS, kind, paint, rows_of, write_rows
+from .test_page import open_page, save
+
+
+def answered(table, only=KINDS):
+    rows = [(row["id"], kind(row["id"]), row["asked"]) for row in rows_of(table) if kind(row["id"]) in only]
+    write_rows(Path(table), [("id", "label", "asked"), *rows])
+    return len(rows)
+
+
+def test_the_page_starts_from_labels_that_were_never_classified(run):
+    sg.suggest(run, 9, "home.csv", random=20, quiet=True)
+    answered("home.csv")
+    page = open_page(run, None, str(paint(Path("new"), range(200, 230))))
+    summary = page.get("summary").json()
+    assert {one["name"]: one["labels"] for one in summary["classes"]} == dict.fromkeys(KINDS, 0)
+    assert (summary["accuracy"], summary["labelled"]) == (None, 0)
+    assert all(one["suggestion"] == kind(one["id"]) for one in page.get("next").json())
+    assert save(page, "201.png", "RED").json()[0]["label"] == "red"
+    assert page.post("members", json={"name": KINDS[1], "predicted": True}).json()["total"] == 10
+    assert "keeps its name" in page.post("rename", json={"old": "red", "new": "rot"}).text
+    assert [one["images"] for one in sg.classify(run, data="new", quiet=True).classes] == [10, 10, 10]
+
+
+def test_a_table_adds_to_the_classifier_which_stays(run):
+    home = sg.classify(run, labels={f"{i:03}.png": KINDS[i % 3] for i in range(30)}, quiet=True)
+    before = Path(home.classifier).read_bytes()
+    sg.suggest(run, 6, "new.csv", paint(Path("new"), range(200, 230)), quiet=True)
+    count = answered("new.csv", KINDS[:2])
+    new = sg.classify(run, data="new", labels="new.csv", quiet=True)
+    assert list(new.table["class"]) == list(map(kind, new.table["id"]))
+    assert (new.labels, new.accuracy, new.cross_validated) == (count, None, None)
+    assert len(sg.classify(run, data="new", labels="new.csv", classifier="none", quiet=True).classes) == 2
+    assert Path(home.classifier).read_bytes() == before
