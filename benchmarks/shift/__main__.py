@@ -64,9 +64,9 @@ def ours(draw: Draw, new: Images) -> dict[str, float]:
     centred = new._replace(vectors=new.vectors - new.vectors.mean(0) + model.mean)
 
     def overconfidence(applied: Model) -> float:
-        confidence = applied.predict(new.vectors)["confidence"]
+        _, confidence, unfamiliar = applied(new.vectors)
         if applied is model:
-            confidence = lowered(confidence, shift, len(model.classes))
+            confidence = lowered(confidence, shift, len(model.classes), unfamiliar)
         return 100 * (float(confidence.mean()) - (classes_of(applied, new) == new.labels).mean())
 
     return {

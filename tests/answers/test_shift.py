@@ -27,7 +27,13 @@ def fitted():
 def test_other_shares_and_small_folders_are_no_alarm(fitted, classes):
     shift = fitted.shift(new := vectors(classes))
     assert not shift.shifted
-    assert (fitted.predict_proba(new, shift=shift) == fitted.predict_proba(new)).all()
+    is_same = (fitted.predict_proba(new, shift=shift) == fitted.predict_proba(new)).all(1)
+    assert is_same[~fitted.unfamiliar(new) | (len(new) >= 20)].all()
+
+
+def test_a_single_unfamiliar_image_is_not_trusted(fitted):
+    one = vectors(TRUTH[:1]) + OTHER_LAB
+    assert fitted.predict_proba(one, shift=fitted.shift(one)).max() <= 0.625 < fitted.predict_proba(one).max()
 
 
 def test_the_confidence_falls_with_the_shift(fitted):
@@ -59,6 +65,7 @@ def test_an_alignment_serves_later_images_of_one_class_and_leaves_the_original(f
         (vectors(TRUTH * 0), "no shift"),
         (vectors(TRUTH[:12]) + OTHER_LAB, "at least 30"),
         (vectors(TRUTH * 0 + 2) + OTHER_LAB, "few classes"),
+        (vectors(TRUTH % 2) + 2 * AXES[10], "few classes"),
         (np.tile(OTHER_LAB, (40, 1)), "few classes"),
         (vectors(np.minimum(np.arange(120) % 10, 4)), "only some"),
     ],
@@ -67,3 +74,16 @@ def test_aligning_declines_where_it_would_harm(fitted, new, reason):
     with pytest.warns(UserWarning, match=reason):
         same = fitted.align(new)
     assert (same.predict_proba(new) == fitted.predict_proba(new)).all()
+
+
+def test_class_weights_keep_a_small_class_when_the_evidence_weakens(monkeypatch):
+    truth, rows = np.repeat([0, 1], 100), np.arange(200)
+    labels = np.where((rows >= 73) & (rows < 103), truth, -1)  # 27 and 3
+    faint = vectors(np.ones(200, int)) - 2.8 * AXES[1] + 2.8 * AXES[0]
+
+    def recall():
+        return sg.Classifier().fit(vectors(truth, seed=0), labels).predict(faint).mean()
+
+    weighted = recall()
+    monkeypatch.setattr("stopgrad.answers.held_out.BALANCE", 0.0)
+    assert weighted > recall() + 0.05

@@ -104,3 +104,13 @@ def test_the_heads_own_images_are_held_out_also_after_refit(cheap_run, tmp_path)
     assert torch.equal(held_out[rows], head.held_out)
     full = vectors.full.of(rows)
     assert (head.fitted - full).norm() < 0.15 * (full - full.mean(0)).norm()
+
+
+def test_a_cascade_notices_a_shift_on_a_sample_and_is_aligned(cheap_run, waves, tmp_path):
+    sg.classify(cheap_run, labels=LABELS)
+    for file in shutil.copytree(waves, tmp_path / "darker").glob("*.png"):
+        pixels = np.asarray(Image.open(file), int) - 60
+        Image.fromarray(pixels.clip(0, 255).astype(np.uint8)).save(file)
+    result = sg.classify(cheap_run, data=tmp_path / "darker", align=True)
+    assert (result.shifted, result.aligned, result.shift["images"]) == (True, True, 33), result.shift
+    assert (result.column("class") == np.array(list("abc" * 50))).mean() > 0.95

@@ -28,8 +28,10 @@ FEWEST, FEWEST_A_CLASS = 30, 5
 """Least numbers of new images: in all, and for each class."""
 AFFECTED = 0.8
 """Least share of the images that must have moved."""
-CONTRAST = (0.1, 0.6), (0.6, 0.23)
-"""Two distances, and the least `class_contrast` at them. A large shift weakens the contrast of any folder."""
+CONTRAST = (0.1, 0.6), (0.53, 0.28)
+"""Two distances, and the least contrast at them. A large shift weakens the contrast of any folder."""
+MILD, MILD_CONTRAST = 0.25, 0.5
+"""Below this share of unfamiliar images there is much to lose, and most classes must have this contrast."""
 MUTUAL = 10
 """Two images are a pair if each is among so many neighbours of the other."""
 WHITENING = 30.0
@@ -69,16 +71,19 @@ def obstacle(model: Model, vectors: Tensor, shift: Shift) -> str | None:
         return NOT_SHIFTED
     if shift.affected < AFFECTED:
         return PARTLY
-    has_contrast = class_contrast(model, vectors) >= np.interp(shift.distance, *CONTRAST)
-    return None if has_contrast else ONE_SIDED
+    return None if _shows_the_classes(model, vectors, shift) else ONE_SIDED
 
 
-def class_contrast(model: Model, vectors: Tensor) -> float:
-    """Return how much vectors (N, D) vary between the classes, as a share of what the model's images do."""
+def _shows_the_classes(model: Model, vectors: Tensor, shift: Shift) -> bool:
+    """Whether vectors (N, D) have enough contrast: variance of their scores, relative to the old images."""
     if (vectors == vectors[0]).all():
-        return 0.0
+        return False
     known, new, classes = _centred(model, vectors)
-    return float(_scores(known, classes, new).var(0).sum() / _scores(known, classes, known).var(0).sum())
+    before, now = (_scores(known, classes, units).var(0) for units in (known, new))
+    is_mild = model.predict(vectors)["unfamiliar"].float().mean() < MILD
+    if is_mild and (now / before).nanquantile(0.25) < MILD_CONTRAST:
+        return False
+    return bool(now.sum() / before.sum() >= np.interp(shift.distance, *CONTRAST))
 
 
 def aligned(model: Model, space: Space, shift: Shift) -> Model:

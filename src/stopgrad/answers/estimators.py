@@ -204,7 +204,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         scores = self._model.scores(vectors)
         confidence = self._model.confidence(lead(scores))
         if shift is not None:
-            confidence = lowered(confidence, shift, len(self.classes_))
+            unfamiliar = self._model.predict(vectors)["unfamiliar"]
+            confidence = lowered(confidence, shift, len(self.classes_), unfamiliar)
         return probabilities(scores, confidence).numpy()
 
     @state_kept()

@@ -1,7 +1,7 @@
 """Notice that a folder's images differ from those that a model was made for.
 
 Other shares of the same kinds of images move the mean vector too, but only within the convex hull of the
-model's images. So the measure is the distance of the new mean from that hull: what no reweighting explains.
+kinds. So the measure is the distance of the new mean from that hull: what no reweighting explains.
 
 Shapes: N new images, A images of the model, D width of the vectors.
 """
@@ -11,16 +11,17 @@ from typing import NamedTuple
 import numpy as np
 import torch
 from scipy.optimize import nnls
+from sklearn.cluster import kmeans_plusplus
 from torch import Tensor
-from torch.nn.functional import normalize
+from torch.nn.functional import normalize, one_hot
 
-from stopgrad.answers.model import Model
+from stopgrad.answers.model import BATCH, Model
 from stopgrad.answers.neighbours import nearest, unit
 
 LIMIT = 0.1
 """The distance above which images count as shifted."""
-GUESSING = 0.4
-"""The distance at which the confidence has fallen to that of guessing."""
+KINDS = 100
+"""Least number of clusters that span the hull. That of all images would grow with them, and hide a shift."""
 FEWEST = 20
 """Number of images below which a shift easily goes unnoticed."""
 CONSTRAINT = 10.0
@@ -35,11 +36,13 @@ class Shift(NamedTuple):
             about 1, since vectors have length 1.
         affected: the share of the images that lie in the direction of the shift.
         images: the number of images that were compared.
+        agreement: the share of them that keep their class when their mean is moved to the old one.
     """
 
     distance: float
     affected: float
     images: int
+    agreement: float
 
     @property
     def shifted(self) -> bool:
@@ -50,7 +53,8 @@ class Shift(NamedTuple):
 def measure_shift(model: Model, vectors: Tensor) -> Shift:
     """Compare vectors (N, D) with the images of a model."""
     known, new = model.anchors.float(), unit(vectors, model.mean).float()
-    weights = _mixture(known, new.mean(0))
+    kinds = _kinds(known, max(KINDS, 3 * len(model.classes)))
+    weights = _mixture(kinds @ known, new.mean(0)) @ kinds
     mixture = weights @ known
     offset = new.mean(0) - mixture
     # Each image has a part of its own, which shrinks in a mean. That of the new ones gets a margin.
@@ -58,15 +62,35 @@ def measure_shift(model: Model, vectors: Tensor) -> Shift:
     by_chance = 1 / len(new) + own_variance * weights.square().sum()
     distance = float((offset.square().sum() - by_chance).clamp(min=0).sqrt())
     moved = (new - mixture) @ normalize(offset, dim=0) > offset.norm() / 3
-    return Shift(distance, float(moved.float().mean()) if distance else 0.0, len(new))
+    affected = float(moved.float().mean()) if distance else 0.0
+    return Shift(distance, affected, len(new), _agreement(model, vectors))
 
 
-def lowered(confidence: Tensor, shift: Shift, classes: int) -> Tensor:
-    """Move the confidence (N,) towards that of guessing, as far as the images have shifted."""
+def lowered(confidence: Tensor, shift: Shift, classes: int, unfamiliar: Tensor) -> Tensor:
+    """Move the confidence (N,) towards that of guessing, as far as the shift decides the classes.
+
+    If the images are too few to show a shift, the ``unfamiliar`` (N,) ones move half of the way.
+    """
     if not shift.shifted:
-        return confidence
-    kept = max(0.02, 1 - shift.distance / GUESSING)  # a little remains, to keep the order of the images
+        is_suspect = unfamiliar & (shift.images < FEWEST)
+        return torch.where(is_suspect, (confidence + 1 / classes) / 2, confidence)
+    beyond_chance = max(0.0, (classes * shift.agreement - 1) / (classes - 1))
+    kept = min(beyond_chance**2, 1 - shift.distance)
+    kept = max(kept, 0.02)  # a little remains, to keep the order of the images
     return kept * confidence + (1 - kept) / classes
+
+
+def _agreement(model: Model, vectors: Tensor) -> float:
+    some = vectors[np.random.default_rng(0).permutation(len(vectors))[:BATCH]]
+    centred = some - vectors.mean(0) + model.mean
+    return float((model.scores(some).argmax(1) == model.scores(centred).argmax(1)).float().mean())
+
+
+def _kinds(known: Tensor, count: int) -> Tensor:
+    """Return the weights (at most ``count``, A) that average each cluster of unit vectors (A, D)."""
+    seeds = kmeans_plusplus(known.numpy(), min(count, len(known)), random_state=0)[1]
+    clusters = (known @ known[seeds].T).argmax(1).unique(return_inverse=True)[1]
+    return normalize(one_hot(clusters).T.float(), p=1)
 
 
 def _mixture(known: Tensor, mean: Tensor) -> Tensor:

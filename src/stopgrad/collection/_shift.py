@@ -18,7 +18,7 @@ from stopgrad.answers.model import BATCH, Model
 from stopgrad.answers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift
 from stopgrad.answers.space import Space
 from stopgrad.collection._side_by_side import examples_of, examples_of_run, side_by_side
-from stopgrad.collection.fitting import Answers
+from stopgrad.collection.fitting import UNFAMILIAR, Answers
 from stopgrad.collection.images import Collection, Source
 from stopgrad.collection.model_files import FILE, Saved, save_model
 from stopgrad.data.sources.finding.data_names import folder_of
@@ -35,7 +35,7 @@ TWICE = "this classifier is aligned already; align the one that was made from la
 
 
 class ShiftFigures(TypedDict):
-    """The fields of `Shift`, the sentences that are printed, a picture, and the commands to go on with."""
+    """Fields of `Shift`, the sentences that are printed, a picture, and the commands to go on with."""
 
     distance: float
     affected: float
@@ -83,6 +83,7 @@ class Comparison:
     """
 
     original: Saved
+    original_file: Path
     shift: Shift
     obstacle: str | None
     asked: bool
@@ -104,15 +105,19 @@ def compare(saved: Saved, file: Path, images: NewImages, align: bool) -> Compari
     with phase("Comparing the images", kept=False):
         shift = measure_shift(model, vectors)
         reason = TWICE if saved.purpose.aligned_from else obstacle(model, vectors, shift)
-    found = Comparison(saved, shift, reason, align, saved, file, shift)
+    found = Comparison(saved, file, shift, reason, align, saved, file, shift)
     if not align:
         return found
     origin = hashlib.sha256(file.read_bytes()).hexdigest()
+    chosen: Path | None = None
     if reason is None:
         chosen = _save_aligned(saved, origin, images, shift)
-    else:
-        chosen = _best_fitting({file: model, **dict(_earlier(images.source, origin))}, vectors)
-    if chosen == file:
+    elif shift.shifted or shift.images < fewest_images(model):
+        candidates = dict(_earlier(images.source, origin))
+        if not shift.shifted and model.predict(vectors)["unfamiliar"].float().mean() < 0.5:
+            candidates[file] = model
+        chosen = _best_fitting(candidates, vectors)
+    if chosen is None or chosen == file:
         return found
     saved = Saved.read(chosen)
     remaining = measure_shift(saved.model, vectors)
@@ -142,21 +147,24 @@ def _earlier(source: Source, origin: str) -> Iterator[tuple[Path, Model]]:
             yield file, saved.model
 
 
-def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path:
-    """Return the model that has the nearest image for nearly all vectors, or else the first."""
+def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path | None:
+    """Return the model that has the nearest image for nearly all vectors, if there is one."""
+    if not models:
+        return None
     distances = []
     for model in models.values():
         known = model.mean + model.anchors * model.support.norm(dim=1).mean()
         distances.append(torch.cat([torch.cdist(some, known).amin(1) for some in vectors.split(BATCH)]))
     votes = torch.stack(distances).argmin(0).bincount()
-    return list(models)[int(votes.argmax()) if votes.max() >= AFFECTED * len(vectors) else 0]
+    return list(models)[int(votes.argmax())] if votes.max() >= AFFECTED * len(vectors) else None
 
 
 def report_shift(found: Comparison, collection: Collection, answers: Answers, commands: list[str]) -> None:
     """Add the comparison to the figures, lower the confidence, and draw shifted images beside the old."""
     shift, columns, source = found.shift, answers.columns, collection.source
-    if found.remaining.shifted and answers.model.classes:
-        confidence = lowered(torch.tensor(columns["confidence"]), found.remaining, len(answers.model.classes))
+    if classes := answers.model.classes:
+        unfamiliar = torch.tensor([flag == UNFAMILIAR for flag in columns["flag"]])
+        confidence = lowered(torch.tensor(columns["confidence"]), found.remaining, len(classes), unfamiliar)
         columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
     elif found.remaining.shifted:  # the intervals were measured on the old images
         columns["low"] = columns["high"] = [None] * len(collection.ids)
@@ -208,9 +216,9 @@ def next_commands(found: Comparison, source: Source, data: Mapping[str, Any], ou
     for name, value in data.items():
         if name not in ("name", "labels") and value != (getattr(source.loaded.settings.data, name) or 0):
             words += ["--set", f"data.{name}={json.dumps(value, default=str)}"]
+    if not found.original.purpose.aligned_from and found.original_file != source.loaded.folder.path / FILE:
+        words += ["--classifier", str(found.original_file)]
     commands = [["label", *words]]
     if found.obstacle is None and not found.asked:
-        if found.file != source.loaded.folder.path / FILE:
-            words += ["--classifier", str(found.file)]
         commands.insert(0, ["classify", *words, "--align", "--out", str(out or "classes.csv")])
     return [" ".join(["stopgrad", *map(quote, command)]) for command in commands]
