@@ -260,7 +260,8 @@ def write_manual(results: Mapping[str, Mapping[str, Scores]]) -> None:
         scores = slice(2, 3) if step == "rotating the later axes" else slice(0, 2)
         of_heads.append([step, *(gain(sets, step, scores) for sets in tasks.values())])
     for step in steps_of(classified):
-        of_classifiers.append([step, *(gain(classified, step, slice(at, at + 1)) for at in (0, 1))])
+        accuracy, balanced = gain(classified, step, slice(0, 1)), gain(classified, step, slice(1, 2))
+        of_classifiers.append([step, accuracy, balanced])
     names, tuned = ", ".join(SETS.get(name, name) for name in adapted), adapted.keys() - UNSEEN
     made = {
         "sets": f"There are {len(adapted)} sets, of which {len(tuned)} served to tune `adapt`: {names}.\n",
