@@ -111,10 +111,8 @@ def search(
         UsageError: if the run, the picture or the folder cannot be read.
 
     Examples:
-        ```python
-        found = sg.search("runs/first", "photos/cats/0.jpg", count=5)
-        found.table
-        ```
+        >>> found = sg.search("runs/first", "photos/cats/0.jpg", count=5)  # doctest: +SKIP
+        >>> found.table  # doctest: +SKIP
     """
     if name := str(image) if isinstance(image, str | Path) else "":
         local_input(name)
@@ -209,10 +207,8 @@ def duplicates(
         values, and else at most 0.999.
 
     Examples:
-        ```python
-        copies = sg.duplicates("runs/first").table
-        copies[copies["across_splits"]]
-        ```
+        >>> copies = sg.duplicates("runs/first").table  # doctest: +SKIP
+        >>> copies[copies["across_splits"]]  # doctest: +SKIP
     """
     if out is not None:
         check_table(out)

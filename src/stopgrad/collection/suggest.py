@@ -65,6 +65,10 @@ def suggest(
     Returns:
         The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
         ones, which have a vector; each call adds to these.
+
+    Examples:
+        >>> asked = sg.suggest("runs/first", 10, "to_label.csv", random=20)  # doctest: +SKIP
+        >>> asked["chosen"]  # doctest: +SKIP
     """
     path = check_table(out, (".csv",))
     _check(path, count, random, labels)

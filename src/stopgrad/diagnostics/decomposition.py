@@ -23,6 +23,12 @@ def decompose(rows: Tensor) -> Parts:
 
     Raises:
         ValueError: unless rows is a matrix with at least one row.
+
+    Examples:
+        >>> import torch
+        >>> center, residual = decompose(torch.tensor([[1.0, 2.0], [3.0, 2.0]]))
+        >>> center.tolist(), residual.tolist()
+        ([2.0, 2.0], [[-1.0, 0.0], [1.0, 0.0]])
     """
     if rows.ndim != 2 or not len(rows):
         raise ValueError(f"rows: must be a matrix of at least one row, its shape is {tuple(rows.shape)}")
@@ -84,6 +90,13 @@ def extra_cosines(gradient: Gradient, z: Tensor) -> ExtraCosines:
 
     Returns:
         The cosines; for r_e, the matrices are flattened first. A cosine with a zero vector is NaN.
+
+    Examples:
+        >>> import torch
+        >>> z = unit(torch.randn(64, 8) + 1)
+        >>> with_negatives = Gradient(basic=z, extra=-z.roll(1, 0))
+        >>> round(extra_cosines(with_negatives, z).o_e_o_z, 2)
+        -1.0
     """
     centre = decompose(unit(z)).center
     return ExtraCosines(_cosine(gradient.o_e, centre), _cosine(gradient.r_e, decorrelation_pull(z)))
@@ -96,6 +109,13 @@ def decorrelation_pull(z: Tensor) -> Tensor:
 
     Raises:
         ValueError: unless z is a matrix with at least two rows.
+
+    Examples:
+        >>> import torch
+        >>> from stopgrad.diagnostics.spectra import off_diagonal_covariance
+        >>> z = unit(torch.randn(64, 8) + torch.randn(64, 1))
+        >>> bool(off_diagonal_covariance(z + decorrelation_pull(z)) < off_diagonal_covariance(z))
+        True
     """
     if z.ndim != 2 or len(z) < 2:
         raise ValueError(f"z: must be a matrix of at least two rows, its shape is {tuple(z.shape)}")

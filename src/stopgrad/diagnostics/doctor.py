@@ -46,6 +46,15 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
 
     Raises:
         ValueError: if there is no reading.
+
+    Examples:
+        >>> import torch
+        >>> from stopgrad import Monitor
+        >>> monitor = Monitor(every=1)
+        >>> for z in 1 + 1e-4 * torch.randn(3, 64, 8):
+        ...     reading = monitor.step(z, z)
+        >>> examine(monitor.readings).verdict
+        'complete-collapse'
     """
     if not readings:
         raise ValueError("readings: at least one is needed")

@@ -62,6 +62,14 @@ def preflight(
 
     Returns:
         The findings, faults first; an empty list when nothing is wrong.
+
+    Examples:
+        >>> class Loss(torch.nn.Linear):
+        ...     def forward(self, views):
+        ...         return torch.dist(*map(super().forward, views))
+        >>> images = torch.randn(64, 16)
+        >>> "identical-views" in [one.check for one in preflight(Loss(16, 8), (images, images))]
+        True
     """
     own = dict(model.named_modules())
     names = (target,) if isinstance(target, str) else target or ()

@@ -34,6 +34,10 @@ def spectrum(x: Tensor, largest: int | None = None) -> Tensor:
 
     Raises:
         ValueError: unless x is a matrix with at least one row. This holds for all measures in this file.
+
+    Examples:
+        >>> spectrum(torch.eye(3), largest=2).float()  # three points span a plane
+        tensor([0.5000, 0.5000])
     """
     return shares_of(Scatter.of(unit(matrix(x))).eigenvalues())[:largest]
 
@@ -43,6 +47,10 @@ def effective_rank(x: Tensor) -> Tensor:
 
     It is 1 if the rows do not vary, or only along one line. Rotation and scale do not change it.
     Source: Roy and Vetterli 2007. `rankme` is the same without centring.
+
+    Examples:
+        >>> round(float(effective_rank(torch.eye(3))), 2)  # three points span a plane
+        2.0
     """
     return rank_of(Scatter.of(matrix(x)).eigenvalues())
 
@@ -54,6 +62,10 @@ def rankme(x: Tensor) -> Tensor:
     the mean counts as a direction. A rank of r gives about r (1 + 1.6e-6 (K - r)): complete collapse, with
     all rows equal, gives 1.003 instead of 1 at K = 2048. Source: Garrido et al. 2023, Eqs. 1 and 2, epsilon
     for float32.
+
+    Examples:
+        >>> round(float(rankme(torch.eye(3))), 2)
+        3.0
     """
     return rankme_of(Scatter.of(matrix(x)).eigenvalues(centred=False))
 
@@ -63,6 +75,10 @@ def participation_ratio(x: Tensor) -> Tensor:
 
     It is k for k equal eigenvalues. It counts mainly the large directions; `effective_rank` also counts
     smaller ones and is never below it. Source: Gao et al. 2017.
+
+    Examples:
+        >>> round(float(participation_ratio(torch.eye(3))), 2)
+        2.0
     """
     return participation_of(Scatter.of(matrix(x)).eigenvalues())
 
@@ -74,6 +90,11 @@ def alpha_req(x: Tensor) -> Tensor:
     features have values near 1. Zero eigenvalues are left out; the result is NaN if fewer than two remain.
     All points have the same weight, as in the paper's text. The authors' code weights them by 1 / j and
     starts at the 11th, which a collapsed representation does not have.
+
+    Examples:
+        >>> x = torch.randn(20000, 50) / torch.arange(1, 51) ** 0.25  # variances fall as j^-0.5
+        >>> round(float(alpha_req(x)), 1)
+        0.5
     """
     return alpha_of(Scatter.of(matrix(x)).eigenvalues())
 
@@ -84,6 +105,10 @@ def off_diagonal_covariance(x: Tensor) -> Tensor:
     Covariances divide by N - 1; the result is 0 for one row. Complete collapse gives 0, just as decorrelation
     does, so look at `embedding_std` too. Source: Zhang et al. 2022, section 3.4 and A.6, Algorithm 5 (on raw
     rows).
+
+    Examples:
+        >>> round(float(off_diagonal_covariance(torch.tensor([[1.0, 1.0], [-1.0, -1.0]]))), 2)
+        1.0
     """
     return Scatter.of(unit(matrix(x))).off_diagonal()
 
@@ -101,6 +126,12 @@ def lidar(x: Tensor) -> Tensor:
 
     Raises:
         ValueError: if x has another shape.
+
+    Examples:
+        >>> views = torch.randn(1000, 2, 8)
+        >>> views[:, :, :3] += 100 * torch.randn(1000, 1, 3)  # three features tell the images apart
+        >>> round(float(lidar(views)))
+        3
     """
     means, deviations = groups(x)
     centred = means - means.mean(dim=0)

@@ -13,7 +13,12 @@ PAIRS_AT_ONCE = 512
 
 
 def unit(x: Tensor) -> Tensor:
-    """Divide the rows of ``x`` (N, D) by their l2 norms, in float32 at least; a zero row stays zero."""
+    """Divide the rows of ``x`` (N, D) by their l2 norms, in float32 at least; a zero row stays zero.
+
+    Examples:
+        >>> unit(torch.tensor([[3.0, 4.0]]))
+        tensor([[0.6000, 0.8000]])
+    """
     return normalize(x.float() if x.dtype.itemsize < 4 else x, dim=-1)
 
 
@@ -59,12 +64,21 @@ def center_norm(x: Tensor) -> Tensor:
     """m_o: the norm of the mean of the l2-normalised rows, in [0, 1]; 1 is complete collapse.
 
     Source: Zhang et al. 2022, section 3.1. With `residual_norm`: m_o^2 + m_r^2 = 1.
+
+    Examples:
+        >>> float(center_norm(torch.eye(4)))
+        0.5
     """
     return unit(x).mean(dim=0).norm()
 
 
 def residual_norm(x: Tensor) -> Tensor:
-    """m_r: root mean square distance of the l2-normalised rows from their mean, in [0, 1]; 0 is collapse."""
+    """m_r: root mean square distance of the l2-normalised rows from their mean, in [0, 1]; 0 is collapse.
+
+    Examples:
+        >>> float(residual_norm(torch.tensor([[2.0, 0.0], [-3.0, 0.0]])))
+        1.0
+    """
     rows = unit(x)
     return (rows - rows.mean(dim=0)).square().sum(dim=-1).mean().sqrt()
 
@@ -79,6 +93,11 @@ def view_noise(x1: Tensor, x2: Tensor) -> float:
         In [0, inf]; infinite if two views of an image are no more alike than two different images.
 
     Source: Tian et al. 2021, section 3, for augmentations with isotropic noise.
+
+    Examples:
+        >>> images, noise1, noise2 = torch.randn(3, 5000, 16)
+        >>> round(float(view_noise(3 * images + noise1, 3 * images + noise2)), 1)  # 1 / 9
+        0.1
     """
     first, second = (x.detach().flatten(1).float() for x in (x1, x2))
     noise = _variance(first - second) / 2
@@ -107,6 +126,11 @@ def alignment(x1: Tensor, x2: Tensor) -> Tensor:
     """E ||x1 - x2||^2 of l2-normalised rows of two views (N, D), in [0, 4]; 0 is perfect agreement.
 
     Source: Shi et al. (RAFT), section 3, L_align; their tables divide it by D, this function does not.
+
+    Examples:
+        >>> x = torch.eye(3)
+        >>> float(alignment(x, x)), float(alignment(x, -x))
+        (0.0, 4.0)
     """
     return (unit(x1) - unit(x2)).square().sum(dim=-1).mean()
 
@@ -128,6 +152,10 @@ def uniformity(x: Tensor) -> Tensor:
 
     Raises:
         ValueError: for fewer than two rows.
+
+    Examples:
+        >>> round(float(uniformity(torch.eye(3))), 2)
+        -4.0
     """
     count = len(x)
     if count < 2:

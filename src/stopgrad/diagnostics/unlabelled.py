@@ -60,6 +60,13 @@ def quality_by_image(z1: Tensor, z2: Tensor) -> Tensor:
 
     Raises:
         ValueError: as for `quality`.
+
+    Examples:
+        >>> z1 = torch.randn(200, 16)
+        >>> z2 = z1 + 0.1 * torch.randn(200, 16)
+        >>> z2[7] = -z1[7]  # the views of this image disagree
+        >>> int(quality_by_image(z1, z2).argmin())
+        7
     """
     if z1.shape != z2.shape or z1.ndim != 2 or len(z1) < 2:
         shapes = f"{tuple(z1.shape)} and {tuple(z2.shape)}"
@@ -97,6 +104,12 @@ def colour_share(vectors: Tensor, images: Tensor) -> float:
     Args:
         vectors: (N, D), one for each image. N must be at least 32; use some hundred.
         images: uint8 (N, 3, H, W).
+
+    Examples:
+        >>> images = torch.randint(256, (500, 3, 4, 4), dtype=torch.uint8)
+        >>> mean_colours = images.float().mean((2, 3))
+        >>> round(colour_share(mean_colours, images), 1)
+        1.0
     """
     level = (images.cpu() // 86).flatten(2)
     bins = 9 * level[:, 0] + 3 * level[:, 1] + level[:, 2]

@@ -108,12 +108,9 @@ def label(
         classifier: the saved classifier whose labels and classes the new ones add to, or "none". For other
             images than the run's, the default is the run's.
 
-    Example:
-        In a notebook::
-
-            page = sg.label("photos", block=False)
-            ...  # label in the browser
-            page.close()
+    Examples:
+        >>> page = sg.label("runs/first", labels="labels.csv", block=False)  # doctest: +SKIP
+        >>> page.close()  # when you have labelled enough in the browser  # doctest: +SKIP
     """
     with ExitStack() as resources:
         listener = resources.enter_context(_listening(port))

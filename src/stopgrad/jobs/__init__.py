@@ -113,6 +113,10 @@ def adapt(
     Raises:
         UsageError: for bad input; the message is one line.
         PeerLost: if another process of the run has ended; the run can be resumed.
+
+    Examples:
+        >>> summary = sg.adapt("photos", "runs/first", time="5m")  # doctest: +SKIP
+        >>> summary["knn"]  # the accuracy, if the subfolders are classes  # doctest: +SKIP
     """
     if str(model).startswith(MODULE):
         raise UsageError("adapt: model takes names of networks; train your own module with sg.pretrain")
@@ -218,6 +222,10 @@ def pretrain(
         UsageError: for bad input; the message is one line.
         Interrupted: if SIGINT or SIGTERM stopped the run; the run is saved first.
         PeerLost: if another process of the run has ended; the last checkpoint is kept.
+
+    Examples:
+        >>> summary = sg.pretrain("digits", "byol", "runs/byol", epochs=1)  # doctest: +SKIP
+        >>> summary["verdict"]  # doctest: +SKIP
     """
     changes = changes_of({**locals(), "fit": None}, settings)
     if str(model).startswith(MODULE):  # no recipe replaces its first layer
@@ -293,6 +301,9 @@ def refit(
 
     Raises:
         UsageError: for a run of `pretrain`, fewer than two classes, or if ``out`` is taken.
+
+    Examples:
+        >>> sg.refit("runs/first", "labels.csv", "runs/refitted")  # doctest: +SKIP
     """
     local_output(out)
     refitting.check(old := RunFolder.existing(Path(run)), Path(out))

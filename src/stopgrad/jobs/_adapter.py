@@ -41,10 +41,6 @@ _OF_THE_IMAGES = ("data", "trim", "focus", "images", "choose_by")
 class Adapter(TransformerMixin, BaseEstimator):
     """Fit pretrained networks to images without labels, and turn images into vectors.
 
-        adapter = sg.Adapter(time="2m").fit(images)
-        vectors = adapter.transform(images)
-        adapter.save("runs/first")
-
     Images are a folder, or anything that `Images` takes. The arguments are those of `adapt`, and:
 
     Args:
@@ -58,6 +54,11 @@ class Adapter(TransformerMixin, BaseEstimator):
     Attributes:
         summary_: the content of the run's ``summary.json``.
         width_: D.
+
+    Examples:
+        >>> adapter = sg.Adapter(time="2m").fit("photos")  # doctest: +SKIP
+        >>> vectors = adapter.transform(["photos/cats/0.jpg"])  # doctest: +SKIP
+        >>> adapter.save("runs/python")  # doctest: +SKIP
     """
 
     def __init__(

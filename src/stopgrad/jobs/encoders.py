@@ -59,6 +59,10 @@ def export(
 
     Raises:
         UsageError: if the format cannot hold the architecture, or the check fails.
+
+    Examples:
+        >>> files = sg.export("runs/first", "safetensors", "encoder")  # doctest: +SKIP
+        >>> files.model, files.description  # doctest: +SKIP
     """
     local_output(out)
     loaded = load_run(Path(run), "cpu")
@@ -107,9 +111,6 @@ def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Place]:
 def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> PretrainedEncoder:
     """Load a trained encoder, ready to use: in eval mode, on the CPU, with its ``transform``.
 
-        encoder = sg.load_encoder("runs/mine")
-        vectors = encoder(encoder.transform("photo.jpg")[None])
-
     Args:
         path: a run folder, for the encoder that the run exported; or the folder or weights file that
             `export` wrote as "safetensors" or "timm".
@@ -117,6 +118,10 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
 
     Raises:
         UsageError: if ``path`` holds no encoder, or a damaged one.
+
+    Examples:
+        >>> encoder = sg.load_encoder("runs/first")  # doctest: +SKIP
+        >>> vectors = encoder(encoder.transform("photos/cats/0.jpg")[None])  # doctest: +SKIP
     """
     local_input(path)
     path = Path(path)

@@ -66,6 +66,9 @@ def probe(
 
     Raises:
         UsageError: if the run, the data or the labels are missing.
+
+    Examples:
+        >>> sg.probe("runs/first", "photos")["knn"]  # doctest: +SKIP
     """
     loaded = load_run(Path(run), device)
     with (
@@ -115,8 +118,6 @@ def embed(
 ) -> Embedding:
     """Compute the vectors of images, and write them to any ``out``, with their paths, labels and splits.
 
-        vectors = sg.embed("runs/first", data=images).vectors
-
     With ``out``, a second call embeds only the images that are new or have changed, or that a stopped call
     did not reach.
 
@@ -145,6 +146,11 @@ def embed(
 
     Raises:
         UsageError: for a wrong suffix, a missing run, or a folder without readable images.
+
+    Examples:
+        >>> result = sg.embed("runs/first", data="photos")  # doctest: +SKIP
+        >>> result.ids[0], result.vectors[0]  # doctest: +SKIP
+        >>> sg.embed("runs/first", "vectors.npz", "photos")  # doctest: +SKIP
     """
     shared = distributed and has_peers(device)
     if shared and out is None:

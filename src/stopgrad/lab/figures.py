@@ -97,6 +97,9 @@ def make_figure(name: str, **parameters: Any) -> sketch.Figure:
     Raises:
         UsageError: for an unknown name or parameter, or a value outside its domain.
         MissingExtra: if plotly is not installed.
+
+    Examples:
+        >>> figure = make_figure("tian2021-fig3", sigma2=0.1)  # doctest: +SKIP
     """
     require("plotly.graph_objects", "report")  # before anything is computed
     return make_sketch(name, **parameters).figure()
@@ -134,6 +137,9 @@ def write_figure(figure: sketch.Figure, path: Path) -> None:
     Raises:
         UsageError: for another suffix, or if there is no working browser.
         MissingExtra: if plotly, or for images kaleido, is not installed.
+
+    Examples:
+        >>> write_figure(make_figure("tian2021-fig3"), Path("figure.html"))  # doctest: +SKIP
     """
     check_suffix(path)
     suffix = path.suffix.lower()

@@ -126,6 +126,10 @@ def compare(
     Raises:
         UsageError: if a path cannot be read, if the images of the runs are missing or differ, or if the files
             do not have the vectors of the same number of images.
+
+    Examples:
+        >>> best, *others = sg.compare("runs/first", "runs/refitted")["ranking"]  # doctest: +SKIP
+        >>> best["path"], best["interval"]  # doctest: +SKIP
     """
     for path in paths:
         local_input(path)

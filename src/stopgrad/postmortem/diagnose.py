@@ -46,6 +46,10 @@ def diagnose(
 
     Raises:
         UsageError: for bad input; the message is one line.
+
+    Examples:
+        >>> found = sg.diagnose("runs/first")  # doctest: +SKIP
+        >>> found["verdict"], found["cause"], found["fixes"]  # doctest: +SKIP
     """
     local_input(path)
     local_output(plot, "--plot")

@@ -52,6 +52,11 @@ def collapses(modes: Modes) -> Tensor:
     """Return whether each mode ends at s = 0, as a bool tensor of the modes' shape.
 
     Starts exactly on the edge count as escaping. They are a set of measure zero that includes the saddle.
+
+    Examples:
+        >>> starts = Modes(p0=[0.05, 0.5], s0=[0.0025, 0.25], eta=0.09, sigma2=0.0, fixed_tau=1.0)
+        >>> collapses(starts).tolist()
+        [True, False]
     """
     if modes.held:  # (p, tau) -> (-p, -tau) maps solutions to solutions
         sign = torch.where(modes.fixed_tau < 0, -1.0, 1.0).to(modes.p0)
@@ -165,6 +170,11 @@ def separatrix(
         x, increasing, and q on the saddle's stable manifold. Starts above it escape. The curve is solved from
         the saddle outwards, which is backwards in time, so errors at its start decay. q is positive, except
         for rounding errors if eps is small.
+
+    Examples:
+        >>> x, q = separatrix(0.09)
+        >>> round(float(np.interp(0.1, x, q)), 3)  # it passes through the saddle
+        0.01
     """
     eps = reals("eps", eps, POSITIVE).item()
     if eps > 0.25:

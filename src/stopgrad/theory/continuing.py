@@ -71,6 +71,10 @@ def strength_after(
         beta: rate at which the target follows the network; 0 keeps it fixed. None: the network is its own
             target.
         w_p: the predictor's initial weight.
+
+    Examples:
+        >>> round(float(strength_after(500.0, w=1.0, l_d=0.5, eta=0.01)), 2)
+        0.48
     """
     target = {} if beta is None else {"w_a0": w, "beta": beta}
     modes, pace = WeightTriplet(w_p, w, l_d=l_d, l_s=l_s, alpha_p=alpha_p, eta=eta, **target).as_isotropic()

@@ -35,6 +35,10 @@ def roots(eta: Any, sigma2: Any, tau: Any) -> tuple[Tensor, Tensor]:
     """Return p- and p+, the roots of (1 + sigma2) p^2 - tau p + eta = 0, the one nearer to 0 first.
 
     They are nan if they do not exist. Arguments broadcast.
+
+    Examples:
+        >>> [round(float(p), 2) for p in roots(eta=0.09, sigma2=0.0, tau=1.0)]
+        [0.1, 0.9]
     """
     eta, tau = torch.as_tensor(eta, dtype=torch.float64), torch.as_tensor(tau, dtype=torch.float64)
     kappa = 1 + torch.as_tensor(sigma2, dtype=torch.float64)
@@ -45,7 +49,12 @@ def roots(eta: Any, sigma2: Any, tau: Any) -> tuple[Tensor, Tensor]:
 
 
 def jacobian(p: float, s: float, alpha_p: float, eta: float, sigma2: float, tau: float) -> np.ndarray:
-    """Derivatives of (p', s') by (p, s) with fixed tau. (2, 2)"""
+    """Derivatives of (p', s') by (p, s) with fixed tau. (2, 2)
+
+    Examples:
+        >>> jacobian(p=0.0, s=0.0, alpha_p=1.0, eta=0.1, sigma2=0.0, tau=1.0).tolist()
+        [[-0.1, 1.0], [0.0, -0.2]]
+    """
     kappa = 1 + sigma2
     return np.array([
         [-alpha_p * s * kappa - eta, alpha_p * (tau - kappa * p)],
@@ -57,6 +66,11 @@ def fixed_points(alpha_p: float, eta: float, sigma2: float, tau: float) -> list[
     """Return all fixed points in order of |p|; with eta = 0 only those on the parabola alpha_p s = p^2.
 
     Raises UsageError for an argument outside its domain.
+
+    Examples:
+        >>> points = fixed_points(alpha_p=1.0, eta=0.09, sigma2=0.0, tau=1.0)
+        >>> [(round(point.p, 2), point.stable) for point in points]
+        [(0.0, True), (0.1, False), (0.9, True)]
     """
     alpha_p, eta = number("alpha_p", alpha_p), number("eta", eta)
     sigma2, tau = number("sigma2", sigma2), number("tau", tau)
@@ -66,7 +80,12 @@ def fixed_points(alpha_p: float, eta: float, sigma2: float, tau: float) -> list[
 
 
 def collapse_unavoidable(eta: Any, sigma2: Any, tau: Any) -> Tensor:
-    """Whether the trivial fixed point is the only one: eta > tau^2 / (4 (1 + sigma2))."""
+    """Whether the trivial fixed point is the only one: eta > tau^2 / (4 (1 + sigma2)).
+
+    Examples:
+        >>> bool(collapse_unavoidable(eta=0.3, sigma2=0.0, tau=1.0))
+        True
+    """
     eta, sigma2, tau = reals("eta", eta), reals("sigma2", sigma2), reals("tau", tau)
     return 4 * eta * (1 + sigma2) > tau**2
 

@@ -208,7 +208,13 @@ class Trajectory:
 
 
 def slopes(p: Tensor, s: Tensor, tau: Tensor, modes: Modes) -> tuple[Tensor, Tensor, Tensor]:
-    """Return p', s' and tau' as in the paper (tian2021, Eqs. 11-13); tau' is 0 if tau is fixed."""
+    """Return p', s' and tau' as in the paper (tian2021, Eqs. 11-13); tau' is 0 if tau is fixed.
+
+    Examples:
+        >>> mode = Modes(p0=0.5, s0=0.25, eta=0.0, sigma2=0.0, fixed_tau=1.0)
+        >>> [float(slope) for slope in slopes(mode.p0, mode.s0, torch.tensor(1.0), mode)]
+        [0.125, 0.125, 0.0]
+    """
     pull = tau - modes.kappa * p
     dp = modes.alpha_p * s * pull - modes.eta * p
     log_s = 2 * (p * pull - modes.eta)
@@ -222,6 +228,10 @@ def alignment(p: Any, s: Any, tau: Any, alpha_p: Any, eta: Any, sigma2: Any) -> 
     While k stays positive, the eigenspaces of predictor and data align. For two modes, the sum of their k
     must be positive. On the parabola alpha_p s = p^2, k does not depend on alpha_p. So Observation 6 of the
     paper (a larger alpha_p helps alignment) only holds off the parabola.
+
+    Examples:
+        >>> float(alignment(p=1.0, s=1.0, tau=1.0, alpha_p=1.0, eta=0.0, sigma2=0.0))
+        0.5
     """
     return (1 + sigma2) * (alpha_p * s / 2 + p**2) - tau * p + 1.5 * eta
 
@@ -240,6 +250,12 @@ def tau_closed_form(t: Any, weight: Any, beta: float, tau0: float) -> np.ndarray
     Returns:
         tau at these times. (N,) The integral uses a cubic spline through w, so the times must be closely
         spaced.
+
+    Examples:
+        >>> t = np.linspace(0, 1, 11)
+        >>> tau = tau_closed_form(t, weight=np.ones(11), beta=1.0, tau0=0.0)
+        >>> round(float(tau[-1]), 3)  # 1 - 1 / e
+        0.632
     """
     times, values = np.asarray(t, dtype=np.float64), np.asarray(weight, dtype=np.float64)
     # integrate from each time to the next, so that e^{beta t} cannot overflow

@@ -25,6 +25,11 @@ def additive_scrambling(sigma_x: Any, sigma_n: Any) -> tuple[np.ndarray, np.ndar
     Args:
         sigma_x: correlation of the data, symmetric. (n1, n1)
         sigma_n: covariance of the noise, symmetric. (n1, n1)
+
+    Examples:
+        >>> sigma_d, sigma_s = additive_scrambling(np.diag([3.0, 1.0]), np.eye(2))
+        >>> sigma_s.tolist()
+        [[4.0, 0.0], [0.0, 2.0]]
     """
     data, noise = _correlation("sigma_x", sigma_x), _correlation("sigma_n", sigma_n)
     return data, data + of_shape("sigma_n", noise, data.shape)
@@ -41,6 +46,11 @@ def multiplicative_scrambling(sigma_x: Any, u: Any) -> tuple[np.ndarray, np.ndar
     Args:
         sigma_x: correlation of the data, symmetric. (n1, n1)
         u: orthonormal columns that span the scrambled subspace. (n1, k)
+
+    Examples:
+        >>> sigma_d, sigma_s = multiplicative_scrambling(np.diag([3.0, 1.0]), u=[[1.0], [0.0]])
+        >>> sigma_d.tolist()  # the views share only the second direction
+        [[0.0, 0.0], [0.0, 1.0]]
     """
     data, u = _correlation("sigma_x", sigma_x), matrix("u", u)
     if len(u) != len(data):
@@ -65,6 +75,11 @@ def learnable_modes(sigma_d: Any, sigma_s: Any) -> tuple[np.ndarray, np.ndarray]
         The eigenvalues rho in descending order (n1,); they are in [0, 1] if the matrices are statistics of
         real views. The eigenvectors v in the rows of a matrix (n1, n1), with v^T Sigma_s v = 1. Without a
         predictor (W_p = I) only the modes with rho = 1 do not collapse.
+
+    Examples:
+        >>> rho, rows = learnable_modes(np.diag([3.0, 1.0]), np.diag([4.0, 2.0]))
+        >>> rho.round(2).tolist()
+        [0.75, 0.5]
     """
     sigma_d, sigma_s = _statistics(sigma_d, sigma_s)
     values, vectors = scipy.linalg.eigh(sigma_d, sigma_s)
@@ -86,6 +101,11 @@ def fixed_point(
 
     Returns:
         W_p = S diag(rho) S^{-1} (n2, n2) and W = S V (n2, n1).
+
+    Examples:
+        >>> w_p, w = fixed_point(np.diag([3.0, 1.0]), np.diag([4.0, 2.0]), modes=[0])
+        >>> w_p.round(2).tolist()
+        [[0.75]]
     """
     values, vectors = learnable_modes(sigma_d, sigma_s)
     chosen = list(modes)
@@ -102,6 +122,10 @@ def residual(w_p: Any, w: Any, sigma_d: Any, sigma_s: Any) -> np.ndarray:
 
     With W_a = W and no weight decay the flow is W' = W_p^T R and W_p' = alpha_p R W^T. Raises UsageError for
     shapes that do not match.
+
+    Examples:
+        >>> residual([[0.75]], [[1.0, 0.0]], np.diag([3.0, 1.0]), np.diag([4.0, 2.0])).tolist()
+        [[0.0, 0.0]]
     """
     w_p, w, sigma_d, sigma_s = _network(w_p, w, sigma_d, sigma_s)
     return w @ sigma_d - w_p @ w @ sigma_s
@@ -117,6 +141,12 @@ def growth_rates(w_p: Any, w: Any, sigma_d: Any, sigma_s: Any, alpha_p: float = 
 
     Returns:
         n1 n2 complex rates in descending order of their real parts.
+
+    Examples:
+        >>> sigmas = np.diag([3.0, 1.0]), np.diag([4.0, 2.0])
+        >>> weaker_mode = fixed_point(*sigmas, modes=[1])
+        >>> round(float(growth_rates(*weaker_mode, *sigmas)[0].real), 2)  # positive, so it is unstable
+        0.5
     """
     w_p, w, sigma_d, sigma_s = _network(w_p, w, sigma_d, sigma_s)
     alpha_p = number("alpha_p", alpha_p)

@@ -137,6 +137,11 @@ def nearly_aligned(
     """Return a diagonal W_p (n, n), and F with its squared eigenvalues and randomly turned eigenvectors.
 
     The eigenvalues of W_p are drawn uniformly from ``p_range``. ``angle`` is the size of the rotation.
+
+    Examples:
+        >>> W_p, F = nearly_aligned(3, p_range=(0.1, 0.5), angle=0.1, seed=0)
+        >>> np.allclose(np.linalg.eigvalsh(F), np.linalg.eigvalsh(W_p) ** 2)
+        True
     """
     random = np.random.default_rng(seed)
     p = random.uniform(*p_range, n)

@@ -59,6 +59,10 @@ def fate(mode: Modes) -> str:
     """Say where the start of ONE mode ends. This takes seconds if tau is not fixed and eta is small.
 
     Raises UsageError for several modes.
+
+    Examples:
+        >>> fate(Modes(p0=0.5, s0=0.25, eta=0.09, sigma2=0.0, fixed_tau=1.0))
+        'This start keeps a feature: p goes to 0.9, s to 0.81.'
     """
     eta, kappa, tau = _numbers(mode)
     if bool(collapses(mode)):

@@ -75,6 +75,11 @@ def rates(
     Returns:
         Rates of zhat1 and of zhat2, (N, M) each. With stop-gradient, those of zhat2 are 0. Under the cosine
         loss, a pair with a vector of length 0 has no gradient and gets 0.
+
+    Examples:
+        >>> z, lam = np.ones((1, 2)), np.array([0.25, 0.5])
+        >>> rates(z, z, lam)[0].tolist()  # the weak mode grows more slowly
+        [[0.1875, 0.25]]
     """
     _known("loss", loss, Loss)
     _known("variant", variant, Variant)
@@ -119,6 +124,10 @@ def euclidean_rates(
 
     For q = k = 0 these are Eq. 9 and appendix C of halvagal2023. Raises UsageError for an unknown variant, or
     an argument outside its domain.
+
+    Examples:
+        >>> euclidean_rates([0.25, 0.5]).tolist(), euclidean_rates([0.25, 0.5], "isoloss").tolist()
+        ([0.1875, 0.25], [0.75, 0.5])
     """
     _known("variant", variant, Variant)
     lam = reals("lam", lam, REAL).numpy()
@@ -153,6 +162,10 @@ def expected_cosine(
         s: eigenvalues of W W^T, >= 0, not all 0. (M,)
         lam: the predictor's eigenvalues, >= 0; at least one mode must have both lam > 0 and s > 0. (M,)
         sigma2_query, sigma2_key: noise variances of the two views, >= 0.
+
+    Examples:
+        >>> round(expected_cosine(s=[1.0], lam=[1.0], sigma2_key=1.0).value, 3)
+        0.5
     """
     s, lam = reals("s", s, NONNEGATIVE).numpy(), reals("lam", lam, NONNEGATIVE).numpy()
     q, k = number("sigma2_query", sigma2_query, NONNEGATIVE), number("sigma2_key", sigma2_key, NONNEGATIVE)

@@ -146,6 +146,11 @@ def sweep(
             Names: alpha_p, beta, eta, sigma2, p0, s0, tau0, fixed_tau, t_end.
         device: where to solve; float64 is needed, which MPS does not have.
         progress: called with the number of points finished since its last call.
+
+    Examples:
+        >>> found = sweep({"eta": np.array([0.01, 0.3])}, {"p0": 0.5, "s0": 0.25, "fixed_tau": 1.0})
+        >>> found.collapsed.tolist()
+        [False, True]
     """
     for name in [*axes, *fixed]:
         if name not in AXES:

@@ -180,6 +180,10 @@ def triplet_stability(
 
     Raises:
         UsageError: if an argument is outside its domain or the point is not a fixed point.
+
+    Examples:
+        >>> triplet_stability(w_p=0.5, w=1.0, w_a=1.0, l_d=0.5, l_s=1.0, alpha_p=1.0, beta=0.4).stable
+        True
     """
     l_d, beta = number("l_d", l_d, POSITIVE), number("beta", beta, POSITIVE)
     checked = _domain(l_d=l_d, l_s=l_s, alpha_p=alpha_p, beta=beta, eta=eta)

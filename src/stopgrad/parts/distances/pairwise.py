@@ -14,6 +14,11 @@ def cosine(query: Tensor, key: Tensor) -> Tensor:
     """Negative cosine similarity, mean over the batch, in [-1, 1]; -1 means equal directions.
 
     Source: Chen and He 2021, Eq. 1. BYOL's loss (Grill et al. 2020, Eq. 2) is 2 + 2 times this.
+
+    Examples:
+        >>> import torch
+        >>> cosine(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
+        tensor(-0.6000)
     """
     return -(unit(query) * unit(key)).sum(dim=-1).mean()
 
@@ -22,6 +27,11 @@ def squared_l2(query: Tensor, key: Tensor) -> Tensor:
     """Squared distance of the l2-normalised vectors, mean over the batch, in [0, 4].
 
     Source: Grill et al. 2020, Eq. 2; Shi et al. (RAFT), section 3. Equals 2 + 2 cosine(query, key).
+
+    Examples:
+        >>> import torch
+        >>> squared_l2(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
+        tensor(0.8000)
     """
     return (unit(query) - unit(key)).square().sum(dim=-1).mean()
 
@@ -30,6 +40,11 @@ def euclidean(query: Tensor, key: Tensor) -> Tensor:
     """Half the squared distance of the vectors as they are, mean over the batch, >= 0.
 
     Source: Tian et al. 2021, Eq. 1 (with the factor 1/2, which Halvagal et al. 2023 leave out).
+
+    Examples:
+        >>> import torch
+        >>> euclidean(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
+        tensor(10.)
     """
     return 0.5 * (at_least_float32(query) - at_least_float32(key)).square().sum(dim=-1).mean()
 

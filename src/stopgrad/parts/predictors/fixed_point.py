@@ -59,6 +59,13 @@ class PairMoments:
 
     Args:
         width: D.
+
+    Examples:
+        >>> moments = PairMoments(4)
+        >>> for batch in torch.randn(10, 100, 4):
+        ...     moments = moments.add(batch, batch + torch.randn(100, 4))
+        >>> moments.solve(width=2)(batch).shape
+        torch.Size([100, 2])
     """
 
     def __init__(self, width: int) -> None:

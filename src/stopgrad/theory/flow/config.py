@@ -27,6 +27,12 @@ def from_config(config: Mapping[str, Any] | str | Path) -> tuple[Flow, np.ndarra
 
     Paths are relative to the folder of the YAML file. Raises UsageError for an unknown key, a file that
     cannot be read, or a value outside its domain.
+
+    Examples:
+        >>> matrices = {"X": [[1.0]], "X_prime": [[0.25]], "W": [[0.5]], "W_p": [[0.5]]}
+        >>> flow, times = from_config({**matrices, "t_end": 60, "points": 3})
+        >>> times.tolist()
+        [0.0, 30.0, 60.0]
     """
     folder = Path() if isinstance(config, Mapping) else Path(config).parent
     given = dict(config) if isinstance(config, Mapping) else _read_yaml(Path(config))
@@ -49,7 +55,13 @@ def from_config(config: Mapping[str, Any] | str | Path) -> tuple[Flow, np.ndarra
 
 
 def run_config(config: Mapping[str, Any] | str | Path) -> dict[str, Any]:
-    """Compute the trajectory of a config, in the form that ``stopgrad theory flow --json`` prints."""
+    """Compute the trajectory of a config, in the form that ``stopgrad theory flow --json`` prints.
+
+    Examples:
+        >>> matrices = {"X": [[1.0]], "X_prime": [[0.25]], "W": [[0.5]], "W_p": [[0.5]]}
+        >>> round(run_config({**matrices, "eta": 0.0, "t_end": 200})["norm_W"][-1], 2)
+        0.8
+    """
     flow, times = from_config(config)
     return flow.trajectory(times).to_dict()
 

@@ -29,6 +29,10 @@ def theorem2_matrix(W_p: Any, X: Any, X_prime: Any, eta: float) -> np.ndarray:
 
     vec(W) stacks the columns of W, so H has the shape (n1 n2, n1 n2). The arguments are those of `Flow`.
     Raises UsageError for an argument outside its domain.
+
+    Examples:
+        >>> theorem2_matrix(W_p=[[1.0]], X=[[1.0]], X_prime=[[0.25]], eta=0.1).tolist()
+        [[0.6]]
     """
     W_p, X = matrix("W_p", W_p, square=True), matrix("X", X, symmetric=True)
     X_prime = matrix("X_prime", X_prime, symmetric=True)
@@ -44,6 +48,10 @@ def theorem2_rate(X_prime: Any, eta: float) -> float:
 
     X must have no negative eigenvalues. If the bound is positive, every start collapses:
     ||W(t)|| <= e^{-rate t} ||W(0)||. Raises UsageError for an argument outside its domain.
+
+    Examples:
+        >>> theorem2_rate(X_prime=np.diag([0.25, 1.0]), eta=0.1)
+        0.35
     """
     X_prime = matrix("X_prime", X_prime, symmetric=True)
     check_views(np.zeros_like(X_prime), X_prime)

@@ -170,6 +170,12 @@ def predict_rank(
 
     Returns:
         The prediction, or `NoClosedForm` with the reason.
+
+    Examples:
+        >>> method = Method(predictor=Linear(), distance="cosine")
+        >>> data = DataStatistics(l_d=[0.9, 0.8, 0.7, 0.1], l_s=[1.0] * 4)
+        >>> round(predict_rank(method, data, lr=0.05, steps=200, batch_size=64).rank, 1)
+        3.3
     """
     lr, alpha_p, eta = _rates(lr, alpha_p, eta)
     steps, batch_size = whole("steps", steps), whole("batch_size", batch_size)

@@ -37,9 +37,6 @@ ImagesLike: TypeAlias = Any
 class Images:
     """Images in a Python object, with what the object does not say itself. It can stand wherever images can.
 
-        tiles = sg.Images(h5py.File("tiles.h5")["pixels"], axes="NCHW")
-        scans = sg.Images(table, column="path", labels="diagnosis", groups="patient")
-
     Attributes:
         images: paths, PIL images or arrays of any sizes; one array, tensor, memory map, HDF5 or Zarr array;
             a torch or Hugging Face data set; or a DataFrame.
@@ -50,6 +47,13 @@ class Images:
             DataFrame or a file may name only some images. By default a data set's own; "none" uses none.
         groups: the patient, slide or clip of each image, or the name of a column. A group stays in one split.
         batches: likewise its lab, plate or day. `adapt` and `classify` compare the batches.
+
+    Examples:
+        >>> import numpy as np
+        >>> import pandas as pd
+        >>> tiles = Images(np.zeros((100, 13, 64, 64), np.uint16), axes="NCHW")
+        >>> table = pd.DataFrame({"path": ["1.png"], "diagnosis": ["benign"], "patient": ["P1"]})
+        >>> scans = Images(table, column="path", labels="diagnosis", groups="patient")
     """
 
     images: Any = field(repr=False)
