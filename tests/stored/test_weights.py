@@ -17,7 +17,10 @@ from stopgrad.stored._weights import COPIES, load_weights, without_copies
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint, weights_file
 
 
-def test_only_tensors_of_the_same_values_shape_and_type_are_merged(tmp_path):
+@pytest.mark.parametrize("checksums_collide", [False, True])
+def test_only_tensors_of_the_same_values_shape_and_type_are_merged(checksums_collide, tmp_path, monkeypatch):
+    if checksums_collide:
+        monkeypatch.setattr("zlib.crc32", lambda _: 0)
     zeros = torch.zeros(2, 3)
     weights = {
         "a": zeros,

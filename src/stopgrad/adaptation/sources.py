@@ -17,6 +17,7 @@ from stopgrad.data.sources import Part, for_channels
 from stopgrad.errors import UsageError, local_input
 from stopgrad.evaluation.passes import Passes, drawn, read
 from stopgrad.evaluation.published import USUAL_SIZE, Published
+from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.adapted import ADAPTED, OUTPUT, Joined, Source, SourceName
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder, patch_size
 from stopgrad.networks.hub import HUB, Download, Unreachable, about
@@ -67,7 +68,8 @@ class Found:
         if self.is_patches:
             network: nn.Module = PatchEncoder(channels, size)
         else:
-            encoder = build_encoder(architecture, channels, size)
+            build = unset_encoder if weights else build_encoder
+            encoder = build(architecture, channels, size)
             architecture, network = encoder.settings, encoder.body
             if weights:
                 self._read_into(encoder)

@@ -14,10 +14,10 @@ from stopgrad.data.sources.decoding.formats.raster import Values
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
+from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.encoders import (
     Encoder,
     EncoderSettings,
-    build_encoder,
 )
 from stopgrad.resize import PLAIN, Resize, resize_square
 from stopgrad.stored._weights import load_weights
@@ -103,7 +103,7 @@ def read_encoder(path: Path) -> PretrainedEncoder:
         reason = first_line(error)
         raise UsageError(f"{text}: not the description of an exported encoder ({reason})") from error
     with torch.random.fork_rng(devices=[]):  # the random initial weights are replaced below
-        encoder = build_encoder(settings, channels, size)
+        encoder = unset_encoder(settings, channels, size)
     try:
         encoder.body.load_state_dict(load_weights(weights), strict=True)
     except (RuntimeError, SafetensorError, OSError) as error:

@@ -16,7 +16,8 @@ from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.method import Learner
 from stopgrad.networks._given import refuse_unused
-from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
+from stopgrad.networks._unset import unset_encoder
+from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.run import RunFolder
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner
 from stopgrad.runs.fabric import Fabric
@@ -77,7 +78,7 @@ def load_run(
     facts = DataFacts(channels, tuple(mean), tuple(std), classes and tuple(classes), images)
     if isinstance(settings, AdaptSettings):
         own = EncoderSettings.model_validate(content["settings"]["encoder"])
-        learner, encoder = None, build_encoder(own, channels, settings.view_size)
+        learner, encoder = None, unset_encoder(own, channels, settings.view_size)
     else:
         learner = build_learner(settings, facts)
         encoder = learner.encoder
