@@ -101,6 +101,48 @@ def _plugins_found_once() -> Iterator[None]:
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _no_waiting_for_the_disk() -> Iterator[None]:
+    """`fsync` guards against a power cut, which no test causes. `fstat` also fails for a closed file."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", os.fstat)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _quick_unused_guesses() -> Iterator[None]:
+    """With ``ignore``, the symmetries that patch features find are only reported, and change no vector."""
+    from stopgrad.adaptation.inputs import Inputs
+
+    traits = Inputs.traits
+
+    @wraps(traits)
+    def quickly(inputs: Inputs, *arguments: Any) -> Any:
+        with pytest.MonkeyPatch.context() as patch:
+            if inputs.given.ignore is not None and all(source.is_patches for source in inputs.found):
+                patch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+                patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+            return traits(inputs, *arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Inputs, "traits", quickly)
+        yield
+
+
+@pytest.fixture
+def small_encoder(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`convnet-s` with one layer of each kind, for tests that do not ask how well it learns."""
+    from torch import nn
+
+    def build(channels: int, size: int) -> nn.Module:
+        return nn.Sequential(
+            nn.Conv2d(channels, 8, 4, stride=4, bias=False), nn.BatchNorm2d(8), nn.ReLU(inplace=True),
+            nn.Flatten(), nn.Linear(8 * (size // 4) ** 2, 128, bias=False), nn.BatchNorm1d(128),
+        )  # fmt: skip
+
+    monkeypatch.setattr("stopgrad.networks.encoders._convnet_s", build)
+
+
 @pytest.fixture(scope="module", autouse=True)
 def _small_maps(request: pytest.FixtureRequest) -> Iterator[None]:
     """t-SNE takes seconds for each report. Only the tests of pages need all of its points."""
@@ -210,12 +252,23 @@ def dying_at() -> Callable[[int], object]:
 
 
 @pytest.fixture
-def copied_at() -> Callable[..., AbstractContextManager[None]]:
-    """A context in which a run's folder is copied at some steps: what a process killed there leaves."""
+def copied_at(monkeypatch: pytest.MonkeyPatch) -> Callable[..., AbstractContextManager[None]]:
+    """A context in which a run's folder is copied at some steps: what a process killed there leaves.
+
+    Such runs ask for a checkpoint after every step. Within an epoch, only those to be copied are written.
+    """
     from stopgrad.training.state import TrainState
+    from stopgrad.training.trainer import Trainer
+
+    save = Trainer.save
 
     @contextmanager
     def copying(folder: Path, copies: Mapping[int, Path]) -> Iterator[None]:
+        def saving(trainer: Trainer) -> None:
+            if trainer.epoch_ended or trainer.state.step in copies:
+                save(trainer)
+
+        monkeypatch.setattr(Trainer, "save", saving)  # also for the runs that resume
         record = TrainState.record
 
         def recording(state: TrainState, loss: object) -> None:

@@ -93,6 +93,7 @@ def test_a_compiled_step_is_the_eager_one(method, backend, compiler):
 
 
 @pytest.mark.parametrize("backend", ["eager", pytest.param("inductor", marks=pytest.mark.slow)])
+@pytest.mark.usefixtures("small_encoder")
 def test_a_compiled_run_goes_on_with_the_same_bits(
     backend, compiler, tiny, tmp_path, quick, same_state, copied_at
 ):
@@ -109,6 +110,7 @@ def test_a_compiled_run_goes_on_with_the_same_bits(
 
 
 @pytest.mark.parametrize("method", ["directpred", "supervised"])
+@pytest.mark.usefixtures("small_encoder")
 def test_only_the_passes_of_training_are_compiled_and_once(
     method, tiny, tmp_path, compiler, quick, monkeypatch
 ):
@@ -131,15 +133,23 @@ def test_only_the_passes_of_training_are_compiled_and_once(
     assert checkpoint["step"] == len(seen) == 4
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_views_without_a_gradient(tiny, tmp_path, compiler, quick):
     backend = Counting()
     compiler(backend)
-    settings = tiny(method="simsiam", target={"kind": "expectation", "views": 3}, compile="default", epochs=1)
+    settings = tiny(
+        method="simsiam",
+        target={"kind": "expectation", "views": 3},
+        compile="default",
+        epochs=1,
+        data={"limit": 128},
+    )
     assert run(settings, tmp_path, show_progress=False)["compiled"] == "default"
     assert backend.calls == 2
 
 
 @pytest.mark.parametrize("direction", ["forth", "back"])
+@pytest.mark.usefixtures("small_encoder")
 def test_where_compiling_fails_the_run_is_the_eager_one(
     direction, tiny, tmp_path, compiler, quick, capsys, monkeypatch
 ):

@@ -89,6 +89,7 @@ def test_a_machine_that_becomes_slower_or_faster_takes_the_requested_time(first,
     [(6, 32, 13, [0, 1, 2, 2.25]), (1, 4, 25, [0, 0.5])],
     ids=["after an epoch of 8 steps", "within the only epoch of 64 steps"],
 )
+@pytest.mark.usefixtures("small_encoder")
 def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
     epochs, batch_size, cut, rows, tiny, tmp_path, monkeypatch, quick, same_state, copied_at
 ):
@@ -108,6 +109,7 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
     same_state(whole.folder.checkpoint, RunFolder(tmp_path / "cut").checkpoint)
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_an_epoch_that_was_shortened_after_a_slow_start_becomes_whole_again(
     tiny, tmp_path, monkeypatch, quick
 ):
@@ -120,6 +122,7 @@ def test_an_epoch_that_was_shortened_after_a_slow_start_becomes_whole_again(
     assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 64]
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_a_run_that_ends_early_resumes_to_the_same_bits(
     tiny, tmp_path, monkeypatch, quick, same_state, copied_at
 ):

@@ -39,6 +39,7 @@ def test_a_teacher_looks_at_every_image_once():
 
 @pytest.mark.parametrize("labelled", [True, False], ids=["labels", "no labels"])
 @pytest.mark.parametrize("started", [True, False], ids=["weights", "random"])
+@pytest.mark.usefixtures("small_encoder", "quick_probes")
 def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, tmp_path, monkeypatch):
     """For a large pretrained network, these take more time than a short training."""
     for i, pixels in enumerate(np.random.default_rng(0).integers(256, size=(400, 8, 8, 3), dtype=np.uint8)):
@@ -50,6 +51,7 @@ def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, tmp_pat
         encoder["weights"] = str(tmp_path / "weights.pth")
     data = {"name": str(tmp_path / "photos")}
     settings = resolve({"method": "simclr", "data": data, "encoder": encoder, "epochs": 1})
+    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
     planned = pretrain.plan(settings)
     counted, forward = [], Encoder.forward
 

@@ -63,6 +63,7 @@ FEWER = {"data": {"limit": 256}, "batch_size": 32}
 
 
 @pytest.mark.parametrize("method", ["directpred", "byol", "simsiam", "supervised"])
+@pytest.mark.usefixtures("small_encoder")
 def test_a_killed_run_ends_with_the_same_bits(method, tiny, tmp_path, quick, same_state, copied_at):
     """Killed in the first epoch, at its end and in the second."""
     settings = tiny(method=method, checkpoint_minutes=1e-9, **FEWER)
@@ -82,6 +83,7 @@ def test_a_killed_run_ends_with_the_same_bits(method, tiny, tmp_path, quick, sam
 
 
 @pytest.mark.parametrize("minutes", [1e-9, 10.0])
+@pytest.mark.usefixtures("small_encoder")
 def test_death_between_an_epochs_last_step_and_its_row(
     minutes, tiny, tmp_path, monkeypatch, quick, same_state
 ):
@@ -105,6 +107,7 @@ def test_death_between_an_epochs_last_step_and_its_row(
         assert whole_rows == cut_rows
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_a_signal_stops_with_a_checkpoint_of_that_step(tiny, tmp_path, monkeypatch, quick, same_state):
     """8 and 16 are the last steps of their epochs."""
     settings, whole = tiny(method="directpred", **FEWER), RunFolder(tmp_path / "whole")

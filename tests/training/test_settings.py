@@ -18,9 +18,10 @@ from stopgrad.errors import UsageError
 @pytest.mark.parametrize("recipe", ["auto", "paper", "digits-smoke", "photographs"])
 def test_yaml_round_trip(method, recipe):
     settings = resolve({"method": method, "recipe": recipe})
-    assert validate(yaml.safe_load(settings.to_yaml())) == settings
+    stored = yaml.safe_load(settings.to_yaml())
+    assert validate(stored) == settings
     # complete settings resolve to themselves: config.yaml runs the same run again
-    assert resolve(yaml.safe_load(settings.to_yaml())) == settings
+    assert resolve(stored) == settings
 
 
 @pytest.mark.parametrize("method", [m for m in CATALOG if m != "supervised"])

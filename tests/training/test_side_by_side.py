@@ -96,6 +96,7 @@ def assert_close(found, expected, tolerance=1e-9):
 
 
 @pytest.mark.parametrize("method", TAKEN)
+@pytest.mark.usefixtures("small_encoder")
 def test_steps_are_those_of_one_view_after_the_other(method):
     net = learner(method=method).double()
     twin = copy.deepcopy(net)
