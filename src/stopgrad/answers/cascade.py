@@ -27,7 +27,7 @@ DISAGREEMENT, CONFIDENCE = (0.015, 0.005), (0.9, 1.0)
 If the classifier is always right, each disagreement is a mistake. Otherwise, many of them correct one."""
 RARITY = 0.15
 """How much a margin grows, in mean leads, with the logarithm of its class's rarity."""
-ALARM = 0.3
+ALARM = 0.2
 """Chance to be unfamiliar from which an image gets its full vector."""
 LEAST_DECIDED = 0.2
 """Share of the images that cheap vectors must decide to be used at all."""
