@@ -268,7 +268,8 @@ def _sentences(figures: BatchFigures, examples: Examples, batch: Ints) -> Iterat
     if (left_out := figures["left_out"]) and (mixed := figures["mixed"]):
         yield (
             f"With their batch left out, {100 * left_out['value']:.0f} % of {left_out['images']:,} labelled "
-            f"images are right ({left_out['text']}); with mixed folds, {100 * mixed['value']:.0f} %."
+            f"images are right ({left_out['text']} for new batches); with mixed folds, "
+            f"{100 * mixed['value']:.0f} %."
         )
     elif error := figures["error"]:
         yield (

@@ -15,7 +15,7 @@ def lines_of(result: dict[str, Any]) -> list[str]:
     if result["classes"]:
         lines += _classes(result["classes"], result["scored_on"])
     for way, parts in result["counts"].items():
-        if way != "subfolder" or parts != result["counts"].get("batch"):
+        if way != "subfolder" or "batch" not in result["counts"]:
             lines += _counts(way, parts)
     if batches := result.get("batches"):
         lines += _batches(batches)
