@@ -73,6 +73,8 @@ nav:
       - guides/pretrain.md
       - guides/labelling.md
       - guides/classify.md
+      - guides/adding_labels.md
+      - guides/batches.md
       - guides/large_folders.md
       - guides/accuracy.md
       - guides/keeping_labels.md
