@@ -53,6 +53,8 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
     monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))
     monkeypatch.setattr("stopgrad.evaluation.published.MOST", 8)
+    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
 
 
 @pytest.fixture
@@ -90,10 +92,15 @@ def test_the_readmes_python_and_a_training_need_no_main_guard(forks, tmp_path):
 
 @pytest.mark.usefixtures("photos", "spawn")
 def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
+    # the real networks, on a sixteenth of their pixels; tests/adaptation/test_hub.py gives them all
+    small = property(lambda plan: 0 if plan.sources[0].is_patches else 56)
+    monkeypatch.setattr("stopgrad.adaptation.plan.Plan.published_size", small)
     done = 0
     for kind, text in re.findall(r"^```(sh|python)\n(.*?)^```$", README, re.DOTALL | re.MULTILINE):
         if kind == "python":
-            exec(text, {})
+            with monkeypatch.context() as patch:
+                patch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})  # the commands run these networks
+                exec(text, {})
             continue
         for line in text.splitlines():
             monkeypatch.setattr(sys, "argv", shlex.split(line, comments=True))
