@@ -73,6 +73,7 @@ nav:
       - guides/pretrain.md
       - guides/labelling.md
       - guides/classify.md
+      - guides/shift.md
       - guides/adding_labels.md
       - guides/batches.md
       - guides/large_folders.md
@@ -94,6 +95,7 @@ nav:
           - reference/theory.md
       - reference/settings.md
       - reference/scenes.md
+      - reference/shift.md
       - reference/images.md
       - reference/labels.md
       - reference/adapt.md
@@ -111,6 +113,7 @@ nav:
       - measurements/diagnosis.md
       - measurements/forecasts.md
       - measurements/few_labels.md
+      - measurements/shift.md
       - measurements/cascade.md
       - measurements/folders.md
       - measurements/speed.md
