@@ -228,7 +228,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         result._model = aligned(model, Space(vectors), shift).double()
         result.transduction_ = result.predict(X)
         for about_labels in ("figures_", "doubt_", "doubtful_"):
-            vars(result).pop(about_labels, None)
+            result.__dict__.pop(about_labels, None)
         return result
 
 
