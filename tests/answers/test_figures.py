@@ -83,6 +83,13 @@ def test_shares_correct_the_predicted_counts():
     assert figures["confusions"] == [{"label": "1", "predicted": "0", "images": 8}]
 
 
+def test_one_mistake_in_the_sample_does_not_give_away_a_class():
+    truth = np.repeat([0, 1, 2], [450, 450, 100])
+    predicted = np.concatenate([[2], truth[1:]])
+    figures = assessed(truth, predicted, random=[*range(11), *range(450, 461)], chosen=[999])
+    assert shares_of(figures)[1] == pytest.approx([0.45, 0.45, 0.1], abs=0.02)
+
+
 def test_a_share_is_never_below_the_labels_of_its_class():
     truth = (np.arange(400) >= 375).astype(int)
     low, value, high = shares_of(assessed(truth, 0 * truth, random=range(20), chosen=range(375, 400)))

@@ -16,6 +16,9 @@ DRAWS = 4000
 OUTWARD, INWARD = 0.5, 0.1
 """The prior of a rate, in images that pull an end of its interval outward and inward. Jeffreys' interval has
 0.5 and 0.5, and is too narrow for rare classes. That of Clopper and Pearson has 1 and 0."""
+ENOUGH = 6
+"""With fewer sampled images of a predicted class, the prediction stands in for the rest, as far as it shows
+skill. Otherwise one mistake in the sample could give away the whole class."""
 
 
 def estimate_shares(labels: Labels, sample: RandomSample, predicted: Ints | None) -> list[Interval]:
@@ -63,12 +66,21 @@ def _expected(labels: Labels, sampled: Mask, rest: Mask, predicted: Ints | None)
     classes = len(labels.classes)
     strata = np.zeros_like(labels.index) if predicted is None else predicted
     expected = np.zeros(classes)
+    skill = _skill(labels.index[sampled], strata[sampled], classes)
     for number in np.unique(strata[~labels.known]):
         stratum = rest & (strata == number)
-        votes = np.bincount(labels.index[stratum & sampled], minlength=classes)
+        votes = np.bincount(labels.index[stratum & sampled], minlength=classes).astype(float)
+        votes[number] += skill * max(0, ENOUGH - votes.sum())
         if not votes.any():  # nothing corrects the prediction
             votes[number] = 1
         known = np.bincount(labels.index[stratum & labels.known], minlength=classes)
         left = np.maximum(stratum.sum() * votes / votes.sum() - known, 0)
         expected += (stratum & ~labels.known).sum() * left / left.sum()
     return expected
+
+
+def _skill(truth: Ints, predicted: Ints, classes: int) -> float:
+    """Return Cohen's kappa, but at least 0, which is that of guessing or of always naming one class."""
+    hits = np.sum(truth == predicted)
+    by_chance = np.bincount(truth, minlength=classes)[predicted].sum() / max(len(truth), 1)
+    return float((hits - by_chance) / (len(truth) - by_chance)) if hits > by_chance else 0.0
