@@ -200,8 +200,11 @@ def test_a_finished_run_resumes_only_with_its_folder(of_folder, folder, tmp_path
     assert sg.adapt(moved, of_folder, resume=True, quiet=True)["knn"] == 1
     assert "without this change: 1 image added (new.png)" in caplog.text
     (moved / "new.png").replace(moved / "05.png")
-    with pytest.raises(UsageError, match=r"other content \(05.png\)"):
-        sg.adapt(moved, of_folder, resume=True, quiet=True)
+    (moved / "06.png").unlink()
+    flipped = {f"{i:02}.png": 1 - label for i, label in enumerate(LABELS)}
+    assert sg.adapt(moved, of_folder, labels=flipped, resume=True, quiet=True)["knn"] == 1
+    for change in ("other content (05.png)", "unreadable (06.png)", "47 images with another label"):
+        assert change in caplog.text
     (other := tmp_path / "other").mkdir()
     for i, pixels in enumerate(~PIXELS):
         Image.fromarray(pixels).save(other / f"{i:02}.png")

@@ -61,21 +61,32 @@ def as_it_began(folder: RunFolder) -> AbstractContextManager[None]:
 
 
 def check_ended(folder: RunFolder, settings: DataSettings) -> None:
-    """Raise `UsageError` unless a run that has ended is the result for these images and labels.
+    """Tell if a run that has ended is not the result for these images and labels.
 
-    A folder may have grown, as it may while a run is stopped. This gives a warning.
+    For Python objects this is a `UsageError`. A folder gets a warning, since scripts repeat their
+    ``--resume`` while it changes.
     """
     kept, objects = Kept.read(folder.splits), are_given(settings)
     if kept is None or not (objects or folder_of(settings)):
         return
-    with run_data(folder, settings, settings) as complete, following(kept, exactly=True):
+    try:
+        _check_unchanged(folder, settings, kept)
+    except UsageError as error:
+        if objects:
+            raise
+        warn(f"{error}. The run has ended, and its earlier result stands")
+
+
+def _check_unchanged(folder: RunFolder, settings: DataSettings, kept: Kept) -> None:
+    has_table = folder.given_labels.is_file() and settings.labels and Path(settings.labels).is_file()
+    table = {"labels": settings.labels} if has_table else {}  # in place of the run's own copy
+    with run_data(folder, settings, settings, table) as complete, following(kept, exactly=True):
         found = load_all(complete).found
     assert found is not None
     if added := ", ".join(kept.changes(found)[1]):
-        problem = f"--resume: the run in {folder.path} has ended without this change: {added}"
-        if objects:
-            raise UsageError(f"{problem}; choose another --out")
-        warn(problem)
+        raise UsageError(
+            f"--resume: {folder.path} was made without this change: {added}; to use it, choose another --out"
+        )
 
 
 def resumed_data(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
