@@ -306,6 +306,14 @@ def test_tiles_of_mostly_nodata(dtype, nodata):
     assert (found.skipped[0].path, found.skipped[0].count) == ("tiles with no-data", 1)
 
 
+def test_a_gap_in_one_band_counts_unless_the_band_is_unused_or_all_missing():
+    values = noise(4, 10, 30, dtype="i2")
+    values[0, :, 10:20] = values[3] = -9
+    geotiff("scenes/a.tif", values, nodata=-9)
+    assert tiles().images.ids == ["a.tif/x0_y0_s10", "a.tif/x20_y0_s10"]
+    assert len(tiles(bands=(2, 3)).images) == 3
+
+
 def test_only_slides_have_bare_glass():
     values = noise(10, 30, 3)
     values[:, 5:20] = 240 + values[:, 5:20] % 8

@@ -5,7 +5,6 @@ Shapes: N images of the folder.
 
 import copy
 import json
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -16,7 +15,6 @@ from torch import Tensor
 from stopgrad.answers.labels import RANDOM
 from stopgrad.data.sources import AllImages, DataSettings
 from stopgrad.data.sources.assemble import grouped
-from stopgrad.data.sources.labels.table_columns import meanings, same
 from stopgrad.data.sources.splits.holdout import TEST, TRAIN, VAL
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.errors import UsageError
@@ -92,24 +90,12 @@ class LateLabels:
         if self.held.any():
             columns["split"] = ["test" if held else "" for held in self.held.tolist()]
         if self.groups is not None:
-            columns["group"] = _group_names(self.groups, self.known.group_names or [])
+            columns["group"] = self.known.group_column()
         if (heading := self.record.settings.batch_column) and self.known.batches:
             columns.setdefault(heading, [name or "" for name in self.known.batches])
         rows = (dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True))
         write_text(file, "".join(json.dumps(row) + "\n" for row in rows))
         return without_columns(self.record.settings).but(labels=str(file), label_kind="classes")
-
-
-def _group_names(groups: Tensor, names: Sequence[str | None]) -> list[str]:
-    """Name each group after its first image's. They are numbered if a table would misread these names."""
-    first: dict[int, str] = {}
-    for group, name in zip(groups.tolist(), names, strict=True):
-        if name:
-            first.setdefault(group, name)
-    read_back = {same(name.casefold()) for name in meanings("group", set(first.values())).values() if name}
-    if len(read_back) < len(first):
-        first = {group: str(group) for group in first}
-    return [first.get(group, "") for group in groups.tolist()]
 
 
 def _held_out(loaded: LoadedRun, record: Record, found: AllImages) -> Tensor:

@@ -323,6 +323,8 @@ def _write(outcome: Outcome, table: dict[str, list[Any]], outputs: Outputs) -> s
     if OUT not in outputs:
         return None
     if (out := outputs[OUT]).suffix.lower() in LAYERS:
+        if outcome.known is not None and (groups := outcome.known.group_column()):
+            table = table | {"group": groups}  # a corrected map then keeps each polygon in one fold
         with phase("Writing the map", kept=False):
             outputs[OUT], notes = write_layers(
                 out, outcome.collection.part, table, outcome.answers.model.classes

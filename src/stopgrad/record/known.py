@@ -12,7 +12,7 @@ from torch import Tensor
 
 from stopgrad.answers.earlier import added_to
 from stopgrad.answers.labels import Earlier, Ints, Labels, Mask
-from stopgrad.data.sources.labels.table_columns import same
+from stopgrad.data.sources.labels.table_columns import meanings, same
 
 
 @dataclass(frozen=True, eq=False)
@@ -56,6 +56,19 @@ class Known:
             )
         note = f"with {len(earlier.names):,} earlier labels; the figures count only those of this folder"
         return replace(self, labels=added_to(earlier, self.labels, same), notes=(*self.notes, note))
+
+    def group_column(self) -> list[str]:
+        """Name each group after its first image's. They are numbered if a table would misread these names."""
+        groups, first = [] if self.groups is None else self.groups.tolist(), dict[int, str]()
+        for group, name in zip(groups, self.group_names or [], strict=True):
+            if name:
+                first.setdefault(group, name)
+        read_back = {
+            same(name.casefold()) for name in meanings("group", set(first.values())).values() if name
+        }
+        if len(read_back) < len(first):
+            first = {group: str(group) for group in first}
+        return [first.get(group, "") for group in groups]
 
     def take(self, rows: Ints) -> "Known":
         """Return the same for some of the images. Classes that none of them has are left out."""
