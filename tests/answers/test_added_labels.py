@@ -76,3 +76,17 @@ def test_suggestions_and_bad_input(old):
         sg.Classifier().fit(lab(1), ["0"] * 90, earlier=old)
     with pytest.raises(ValueError, match="features"):
         sg.Classifier().fit(lab(1, width=8), CLASS, earlier=old)
+
+
+@pytest.mark.parametrize("labelled", [30, 90])
+def test_a_patient_of_both_folders_is_no_new_group(labelled):
+    patients = np.arange(90) % 30  # the vectors show nothing else
+    before, now = 9 * np.eye(40)[patients] + np.random.default_rng(0).normal(size=(2, 90, 40))
+    old = sg.Classifier().fit(before, CLASS, patients)
+
+    def accuracy(groups):
+        new = sg.Classifier().fit(now, first(labelled), groups, earlier=old)
+        return new.figures_["cross_validated"]["value"]
+
+    assert accuracy(patients) < 0.5
+    assert accuracy(patients + 100) > 0.9

@@ -57,6 +57,10 @@ def test_an_alignment_serves_later_images_of_one_class_and_leaves_the_original(f
     assert set(other.predict(later)) == {3}
     assert not other.shift(later).shifted
     assert 0.3 < other.predict_proba(later).max(1).mean() < 0.8
+    with pytest.warns(UserWarning, match="aligned already"):
+        other.align(vectors(TRUTH))
+    with pytest.raises(ValueError, match="guesses, not labels"):
+        sg.Classifier().fit(new, TRUTH, earlier=other)
 
 
 @pytest.mark.parametrize(

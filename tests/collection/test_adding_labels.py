@@ -38,3 +38,21 @@ def test_a_table_adds_to_the_classifier_which_stays(run):
     assert (new.labels, new.accuracy, new.cross_validated) == (count, None, None)
     assert len(sg.classify(run, data="new", labels="new.csv", classifier="none", quiet=True).classes) == 2
     assert Path(home.classifier).read_bytes() == before
+
+    names = [row["id"] for row in rows_of("new.csv")]
+    write_rows(Path("new.csv"), [("id", "label"), (names[0], "a"), (names[1], "b")])
+    assert len(sg.classify(run, data="new", labels="new.csv", quiet=True).classes) == 2
+    assert len(sg.classify(run, data="new", labels="new.csv", classifier=run, quiet=True).classes) == 5
+    assert Path(home.classifier).read_bytes() == before
+
+
+def test_one_table_and_one_patient_for_both_folders(run):
+    def write(*rows):
+        write_rows(Path("all.csv"), [("id", "label", "group"), *rows])
+
+    write(("000.png", "red", "Ann"), ("001.png", "gren", "Bob"))
+    sg.classify(run, labels="all.csv")
+    sg.suggest(run, 2, "all.csv", paint(Path("new"), range(200, 230)))
+    write(("000.png", "red", "Ann"), ("001.png", "green", "Bob"), ("201.png", "red", "Ann"))
+    assert "some groups are in both" in str(sg.classify(run, data="new", labels="all.csv").notes)
+    assert {one["name"] for one in sg.classify(run, labels="all.csv").classes} == {"red", "green"}

@@ -48,6 +48,11 @@ def test_from_the_notice_to_a_single_later_image(run, stopgrad):
     for how in ({"align": True}, {"classifier": file}):
         one = sg.classify(run, data=of_other_camera("one", [301]), **how)
         assert (one.aligned, one.classifier, one.column("class")[0]) == (True, str(file), KINDS[1])
+    third = paint(Path("third lab"), [301]) / "301.png"
+    Image.fromarray(np.asarray(Image.open(third)) * (np.arange(40) % 4 < 2)[:, None]).save(third)
+    assert not sg.classify(run, data=third.parent, align=True).aligned
+    with pytest.raises(UsageError, match="guesses, not labels"):
+        sg.classify(run, data="one", labels={"301.png": "red"}, classifier=file)
     at_home = sg.classify(run, data=paint(Path("one class"), range(300, 400, 3)), align=True)
     assert (at_home.shifted, at_home.aligned, set(at_home.column("class"))) == (False, False, {"red"})
     assert "no shift" in at_home.shift["declined"]

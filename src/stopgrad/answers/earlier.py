@@ -7,7 +7,8 @@ new label is kept. Only new labels are ever scored.
 Shapes: N images, S earlier ones, D width of their vectors, T classes.
 """
 
-from collections.abc import Callable
+import hashlib
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -30,21 +31,35 @@ SAME = 0.02
 """Vectors are of one image if they differ by less than this share of the usual distance from the mean."""
 
 
-def examples_in(model: Model) -> Earlier:
+def group_hashes(labels: Labels, names: Sequence[str | None] | None) -> frozenset[str]:
+    """Return a hash for each group with a label, earlier ones included. ``names`` are those of N images."""
+    own = {names[row] for row in np.flatnonzero(labels.known)} if names else set()
+    hashes = {hashlib.sha256(ascii(name.casefold()).encode()).hexdigest()[:12] for name in own if name}
+    return frozenset(hashes) if labels.earlier is None else labels.earlier.groups | hashes
+
+
+def examples_in(model: Model, groups: Iterable[str] = ()) -> Earlier:
     """Return the labelled images of a classifier. In a ridge regression, target = score + ridge x weight."""
     vectors = model.support + model.mean
     index = (model.scores(vectors) + LEAST_RIDGE * model.weights).argmax(1).numpy()
     kept = in_turns(index)[:MOST].numpy()
-    return Earlier(vectors[kept].float().numpy(), np.array(model.classes)[index[kept]])
+    return Earlier(vectors[kept].float().numpy(), np.array(model.classes)[index[kept]], frozenset(groups))
 
 
-def added_to(earlier: Earlier, labels: Labels, key: Callable[[str], str] = str) -> Labels:
+def added_to(
+    earlier: Earlier,
+    labels: Labels,
+    key: Callable[[str], str] = str,
+    groups: Sequence[str | None] | None = None,
+) -> Labels:
     """Return labels that have the earlier classes too. Names with one ``key`` are one class."""
     names = earlier.names.tolist()
     spelling = {key(name): name for name in labels.classes if name not in names}
     names = [spelling.get(key(name), name) for name in names]
     classes = tuple(dict.fromkeys([*labels.classes, *names]))
-    return replace(labels, classes=classes, earlier=Earlier(earlier.vectors, np.array(names)))
+    shares_groups = not earlier.groups.isdisjoint(group_hashes(labels, groups))
+    earlier = earlier._replace(names=np.array(names), shares_groups=shares_groups)
+    return replace(labels, classes=classes, earlier=earlier)
 
 
 def are_among(earlier: Earlier, vectors: Tensor) -> Tensor:

@@ -20,11 +20,11 @@ from torch import Tensor
 
 from stopgrad._caller import state_kept
 from stopgrad.answers import choice, trust
-from stopgrad.answers.alignment import aligned, obstacle
+from stopgrad.answers.alignment import NO_LABELS, TWICE, aligned, obstacle
 from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.answers.calibration import probabilities
 from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.earlier import added_to, examples_in
+from stopgrad.answers.earlier import added_to, examples_in, group_hashes
 from stopgrad.answers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
 from stopgrad.answers.model import Model, lead
 from stopgrad.answers.regression import fit_values
@@ -146,6 +146,9 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         ['cat', 'cat', 'dog', 'dog']
     """
 
+    _groups: frozenset[str] = frozenset()
+    _is_aligned = False
+
     def __init__(self, *, no_label: Hashable = -1) -> None:
         self.no_label = no_label
 
@@ -173,7 +176,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         count = len(vectors)
         known, given = self._labelled(y, count)
         lots = _lots(count)
-        classes, labels = _labels(X, known, given, _asked(random, lots), earlier)
+        names = None if groups is None else _names(groups, "groups", count)
+        classes, labels = _labels(X, known, given, _asked(random, lots), earlier, names)
         if len(classes) < 2 or not known.any():
             raise UsageError(
                 f"y: needs labels of more than one class; {self.no_label!r} means no label (see no_label)"
@@ -188,6 +192,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         self.classes_, self.transduction_ = classes, classes[predicted]
         self.doubt_, self.doubtful_ = fit.doubt, fit.doubtful
         self._model = fit.model.double()
+        self._groups, self._is_aligned = group_hashes(labels, names), False
         return self
 
     def predict(self, X: ArrayLike) -> NDArray[Any]:
@@ -222,10 +227,10 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         vectors = self._later_vectors(X).float()
         result, model = copy.deepcopy(self), copy.deepcopy(self._model).float()
         shift = measure_shift(model, vectors)
-        if reason := obstacle(model, vectors, shift):
+        if reason := TWICE if self._is_aligned else obstacle(model, vectors, shift):
             warnings.warn(f"the classifier was not aligned: {reason}", stacklevel=3)
             return result
-        result._model = aligned(model, Space(vectors), shift).double()
+        result._model, result._is_aligned = aligned(model, Space(vectors), shift).double(), True
         result.transduction_ = result.predict(X)
         for about_labels in ("figures_", "doubt_", "doubtful_"):
             result.__dict__.pop(about_labels, None)
@@ -302,6 +307,10 @@ def _column(values: ArrayLike, name: str, count: int) -> NDArray[Any]:
     return column
 
 
+def _names(values: ArrayLike, name: str, count: int) -> list[str | None]:
+    return [None if _is_missing(value) else str(value) for value in _column(values, name, count).tolist()]
+
+
 def _is_missing(value: Any) -> bool:
     try:
         return bool(value is None or value != value or value == "")
@@ -310,8 +319,9 @@ def _is_missing(value: Any) -> bool:
 
 
 def _labels(
-    X: ArrayLike, known: Mask, given: NDArray[Any], asked: NDArray[np.str_], earlier: Classifier | None
-) -> tuple[NDArray[Any], Labels]:
+    X: ArrayLike, known: Mask, given: NDArray[Any], asked: NDArray[np.str_], earlier: Classifier | None,
+    groups: list[str | None] | None = None,
+) -> tuple[NDArray[Any], Labels]:  # fmt: skip
     """Return the sorted classes, with any earlier ones, and the labels that are ``given`` to some rows."""
     index, count = np.full(len(known), -1), len(given)
     if earlier is None:
@@ -319,6 +329,8 @@ def _labels(
         return classes, Labels(tuple(map(str, classes)), index, asked)
     if not isinstance(earlier, Classifier):
         raise UsageError(f"earlier: must be a fitted sg.Classifier, not {type(earlier).__name__}")
+    if earlier._is_aligned:
+        raise UsageError(f"earlier: {NO_LABELS}")
     earlier._later_vectors(X)  # checks that it is fitted, and the width
     both = [*given.tolist(), *earlier.classes_.tolist()]
     has_names = any(isinstance(label, str) for label in both)
@@ -326,7 +338,7 @@ def _labels(
     index[known], names = numbers[:count], tuple(map(str, classes))
     model = copy.copy(earlier._model)
     model.classes = [names[number] for number in numbers[count:]]  # 1 may have become 1.0
-    return classes, added_to(examples_in(model), Labels(names, index, asked))
+    return classes, added_to(examples_in(model, earlier._groups), Labels(names, index, asked), groups=groups)
 
 
 def _numbered(given: NDArray[Any]) -> tuple[NDArray[Any], Ints]:
@@ -350,8 +362,7 @@ def _group_numbers(groups: ArrayLike | None, count: int) -> Tensor | None:
 def _compared(examples: Examples, batches: ArrayLike | None) -> BatchFigures | None:
     if batches is None:
         return None
-    names = _column(batches, "batches", len(examples.vectors)).tolist()
-    figures = batch_figures(examples, [None if _is_missing(name) else str(name) for name in names])
+    figures = batch_figures(examples, _names(batches, "batches", len(examples.vectors)))
     if figures is not None and figures["warning"]:
         warnings.warn(figures["warning"], stacklevel=4)
     return figures

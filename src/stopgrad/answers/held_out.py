@@ -4,6 +4,7 @@ Shapes: N images, D width of their vectors, L labelled images, T classes.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -134,9 +135,14 @@ def hold_out(
     solution = task.solved(queries)
     truth = torch.from_numpy(labels.index)[rows]
     held = HeldOut(rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
-    if groups is not None and (fold := group_folds(truth, groups[rows])) is not None:
+    apart, fold = task, None if groups is None else group_folds(truth, groups[rows])
+    if groups is not None and labels.earlier is not None and labels.earlier.shares_groups:
+        apart = _Task.of(space, replace(labels, earlier=None), rows)  # they would give the group away
+        if 1 < len(groups[rows].unique()) == len(rows):
+            fold = groups[rows] if len(rows) <= SUPPORT else folds(truth, groups[rows])
+    if fold is not None:
         held = held._replace(
-            by_groups=task.by_folds(fold, queries),
+            by_groups=apart.by_folds(fold, queries),
             fair_by_groups=torch.from_numpy(in_unseen_groups(unseen, groups))[rows],
         )
     if stretched is None or task.prior is not None or held.fair.all():

@@ -29,6 +29,10 @@ class Earlier(NamedTuple):
 
     vectors: NDArray[np.float32]
     names: NDArray[np.str_]
+    groups: frozenset[str] = frozenset()
+    """The `group_hashes` of these images."""
+    shares_groups: bool = False
+    """Whether a new label is in one of these groups."""
 
 
 @dataclass(frozen=True, eq=False)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from stopgrad.answers.alignment import NO_LABELS
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.earlier import are_among, examples_in
 from stopgrad.answers.ridge import in_turns
@@ -36,7 +37,7 @@ def begin(
 
     That is the user's ``classifier``, or else what was decided when it began, or else what the run knows.
     """
-    copies = _copies([*before, *record.tables])
+    copies = _copies(source, [*before, *record.tables])
     if classifier is None and source.own and not copies:
         return
     copy = folder_beside(record.path) / _name(source)
@@ -51,26 +52,34 @@ def begin(
         try:
             _copy_from_run(source, record, copy)
         except UsageError as error:
-            _write(copy, b"")
+            copy.unlink(missing_ok=True)  # nothing is decided, since the user may remove the cause
             record.add_note(f"the run's earlier labels are not used: {error}")
     _use(copy, record)
 
 
 def resume(source: Source, record: Record, classifier: str | Path | None) -> None:
     """Let labels add to the user's ``classifier``, or else to the one with which their table began."""
-    known, copies = record.read(), _copies(record.tables)
+    known, copies = record.read(), _copies(source, record.tables)
     if not known.labels.classes or str(classifier) == NONE:
         return
     if classifier is not None:
         if known.values is not None:
             raise UsageError("--classifier: only classes can add to it, and these labels are measurements")
-        _use(_checked(Path(classifier), source), record)
-    elif any(file.stat().st_size for file in copies):
+        _use(_checked(Path(classifier), source), record, whatever_classes=True)
+    elif began_with_one(source, record):
         name = _name(source)
         if kept := [file for file in copies if file.name == name]:
             _use(kept[-1], record)
         else:
-            record.add_note("these labels began with the classifier of another encoder, which is not used")
+            record.add_note(
+                "these labels began with the classifier of another encoder, which is not used; "
+                "to add them to one of this run, give it to --classifier"
+            )
+
+
+def began_with_one(source: Source, record: Record) -> bool:
+    """Whether the record's table began with a classifier, of whichever encoder."""
+    return any(file.stat().st_size for file in _copies(source, record.tables))
 
 
 def refuse(classifier: str | Path | None) -> None:
@@ -79,13 +88,18 @@ def refuse(classifier: str | Path | None) -> None:
         raise UsageError("--classifier needs the run that it was made for: stopgrad label RUN --data FOLDER")
 
 
+def _prefix(source: Source) -> str:
+    """One table may serve the run's images too, which must not add to a copy of their own old labels."""
+    return "own-earlier" if source.own else "earlier"
+
+
 def _name(source: Source) -> str:
-    return f"earlier-{encoder_digest(source.loaded)[:8]}.safetensors"
+    return f"{_prefix(source)}-{encoder_digest(source.loaded)[:8]}.safetensors"
 
 
-def _copies(tables: Sequence[Place]) -> list[Path]:
+def _copies(source: Source, tables: Sequence[Place]) -> list[Path]:
     folders = [folder_beside(table) for table in tables if isinstance(table, Path) and table.is_file()]
-    return [file for folder in folders for file in folder.glob("earlier-*.safetensors")]
+    return [file for folder in folders for file in folder.glob(f"{_prefix(source)}-*.safetensors")]
 
 
 def _write(file: Path, content: bytes) -> None:
@@ -94,9 +108,10 @@ def _write(file: Path, content: bytes) -> None:
         temporary.write_bytes(content)
 
 
-def _use(file: Path, record: Record) -> None:
+def _use(file: Path, record: Record, whatever_classes: bool = False) -> None:
     if file.is_file() and file.stat().st_size:
-        record.add_to(examples_in(Saved.read(file).model))
+        saved = Saved.read(file)
+        record.add_to(examples_in(saved.model, saved.purpose.groups), whatever_classes)
 
 
 def _checked(file: Path, source: Source) -> Path:
@@ -105,6 +120,8 @@ def _checked(file: Path, source: Source) -> Path:
     saved.check_encoder(file, source.loaded)
     if not saved.model.classes:
         raise UsageError(f"{file}: predicts measurements, and labels can add only to classes")
+    if saved.purpose.aligned_from:
+        raise UsageError(f"{file}: {NO_LABELS}")
     _check_reading(saved.purpose, source)
     return file
 
@@ -121,6 +138,7 @@ def _copy_from_run(source: Source, record: Record, copy: Path) -> None:
     run = source.loaded.folder.path
     file, table = run / FILE, Places(run, suffix="").last
     is_current = file.is_file() and (table is None or table.stat().st_mtime <= file.stat().st_mtime)
+    is_current = is_current and Saved.read(file).encoder == encoder_digest(source.loaded)
     try:
         if not is_current and _fitted_at_home(source, copy):
             return

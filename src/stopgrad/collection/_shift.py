@@ -12,7 +12,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.answers.alignment import AFFECTED, ASSUMES, aligned, fewest_images, obstacle
+from stopgrad.answers.alignment import AFFECTED, ASSUMES, TWICE, aligned, fewest_images, obstacle
 from stopgrad.answers.labels import Ints, lots_of
 from stopgrad.answers.model import BATCH, Model
 from stopgrad.answers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift
@@ -31,7 +31,6 @@ COMPARED, ALIGNED = 100, 600
 """In a cascade: the numbers of random images that pass the full encoder to be compared, and to be aligned."""
 PREFIX = "aligned"
 """The beginning of the names of aligned classifiers."""
-TWICE = "this classifier is aligned already; align the one that was made from labels"
 
 
 class ShiftFigures(TypedDict):
@@ -113,8 +112,8 @@ def compare(saved: Saved, file: Path, images: NewImages, align: bool) -> Compari
     if reason is None:
         chosen = _save_aligned(saved, origin, images, shift)
     elif shift.shifted or shift.images < fewest_images(model):
-        candidates = dict(_earlier(images.source, origin))
-        if not shift.shifted and model.predict(vectors)["unfamiliar"].float().mean() < 0.5:
+        candidates = {path: one for path, one in _earlier(images.source, origin) if _knows(one, vectors)}
+        if not shift.shifted:  # too few to tell, so an alignment must fit better than the original
             candidates[file] = model
         chosen = _best_fitting(candidates, vectors)
     if chosen is None or chosen == file:
@@ -145,6 +144,10 @@ def _earlier(source: Source, origin: str) -> Iterator[tuple[Path, Model]]:
         saved = Saved.read(file)
         if saved.purpose.aligned_from == origin:
             yield file, saved.model
+
+
+def _knows(model: Model, vectors: Tensor) -> bool:
+    return bool(model.predict(vectors)["unfamiliar"].float().mean() <= 0.5)
 
 
 def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path | None:

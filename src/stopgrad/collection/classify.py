@@ -63,6 +63,8 @@ class Outcome:
     notes: list[str]
     known: Known | None = None
     replaced: Path | None = None
+    is_lowered: bool = False
+    """Whether a shift has cost the table confidence, or its intervals."""
 
 
 @job()
@@ -111,6 +113,8 @@ def classify(
     outputs = {flag: place_of(file) for flag, file in ((OUT, out), (COUNTS, counts)) if file is not None}
     if align and data_changes(data, labels=labels).get("labels") is not None:
         raise UsageError("--align adjusts a saved classifier, and --labels makes a new one; remove one")
+    if align and str(classifier) == NONE:
+        raise UsageError("--align adjusts a saved classifier, and --classifier none uses none; remove one")
     if align and classifier is None:
         classifier = RunFolder.existing(Path(run)).path
     _check(outputs, labels, classifier, onnx)
@@ -135,10 +139,8 @@ def classify(
         if onnx is not None:
             with phase("Exporting"):
                 export_onnx(answers.model, collection, Path(onnx))
-            if answers.figures.get("shifted") and not answers.figures["aligned"]:
-                outcome.notes.append(
-                    "the ONNX file sees single images, so the shift does not lower its confidence"
-                )
+            if outcome.is_lowered:
+                outcome.notes.append("the ONNX file sees no shift, so it is more confident than the table")
             if DECIDED_BY in table:
                 outcome.notes.append(
                     "the ONNX file always uses the full encoder, so a few classes may differ"
@@ -218,7 +220,7 @@ def _from_labels(
     purpose = Purpose.of(source, known)
     _check_maps(source, outputs)
     collection, answers = _fitted(source, known, exact, notes)
-    if known.labels.earlier is not None or classifier is not None:  # the run's classifier stays
+    if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays
         file = file.with_stem(file.stem + source.suffix)
     elif labels is None and not source.own and file.exists():  # its subfolders may be plates or days
         notes.append(
@@ -260,8 +262,11 @@ def _from_saved(
     images = NewImages(source, in_cascade=not exact and (saved.gate is not None or wants_gate))
     found = compare(saved, file, images, align)
     collection, answers = _applied(found, images, notes)
+    before = dict(answers.columns)
     report_shift(found, collection, answers, next_commands(found, source, data, outputs.get(OUT)))
-    return Outcome(collection, answers, found.saved.purpose, found.file, notes)
+    return Outcome(
+        collection, answers, found.saved.purpose, found.file, notes, is_lowered=answers.columns != before
+    )
 
 
 def _applied(found: Comparison, images: NewImages, notes: list[str]) -> tuple[Collection, Answers]:

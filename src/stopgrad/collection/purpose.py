@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from stopgrad.answers.earlier import group_hashes
 from stopgrad.collection.channels import are_misplaced, bands_for, in_use, listed, stored_channels
 from stopgrad.collection.images import Source
 from stopgrad.data.sources.tiles.store import Tiles
@@ -21,6 +22,7 @@ class Purpose:
         cutting: the data settings ``tile`` and, with tiles, ``pixel_size``.
         channels: the names of the bands in use, if the files have any.
         aligned_from: for an aligned classifier, the SHA-256 of the file that it was made from.
+        groups: the `group_hashes` of its labels.
     """
 
     question: str = ""
@@ -28,6 +30,7 @@ class Purpose:
     cutting: dict[str, Any] = field(default_factory=dict)
     channels: list[str] = field(default_factory=list)
     aligned_from: str | None = None
+    groups: list[str] = field(default_factory=list, compare=False)
 
     @classmethod
     def of(cls, source: Source, known: Known) -> "Purpose":
@@ -38,7 +41,8 @@ class Purpose:
         if isinstance(tiles := source.images.part.store, Tiles):
             cutting["pixel_size"] = tiles.pixel_size or 0
         channels = [] if stored is None else list(in_use(stored, settings))
-        return cls(known.question, int(known.labels.known.sum()), cutting, channels)
+        groups = sorted(group_hashes(known.labels, known.group_names))
+        return cls(known.question, int(known.labels.known.sum()), cutting, channels, groups=groups)
 
     def extends(self, other: "Purpose") -> bool:
         """Whether it differs from another only in having more labels."""

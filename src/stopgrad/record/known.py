@@ -45,17 +45,21 @@ class Known:
     notes: tuple[str, ...]
     batches: list[str | None] | None = None
 
-    def added_to(self, earlier: Earlier | None) -> "Known":
+    def added_to(self, earlier: Earlier | None, whatever_classes: bool = False) -> "Known":
         """Return the same on top of the labels of other images, unless these answer another question."""
         if earlier is None or self.values is not None:
             return self
         own = set(map(same, self.labels.classes))
-        if len(own) > 1 and own.isdisjoint(map(same, earlier.names)):
-            return replace(
-                self, notes=(*self.notes, "the earlier labels have other classes, and are not used")
-            )
+        if len(own) > 1 and own.isdisjoint(map(same, earlier.names)) and not whatever_classes:
+            note = "the earlier labels are not used until one of their classes has a label here"
+            return replace(self, notes=(*self.notes, note))
+        labels = added_to(earlier, self.labels, same, self.group_names)
         note = f"with {len(earlier.names):,} earlier labels; the figures count only those of this folder"
-        return replace(self, labels=added_to(earlier, self.labels, same), notes=(*self.notes, note))
+        if labels.earlier is not None and labels.earlier.shares_groups:
+            note += "; some groups are in both, so new groups are scored without the earlier labels"
+        elif self.group_names and not earlier.groups:
+            note += "; the earlier ones name no groups, and are taken to be of others"
+        return replace(self, labels=labels, notes=(*self.notes, note))
 
     def group_column(self) -> list[str]:
         """Name each group after its first image's. They are numbered if a table would misread these names."""

@@ -73,6 +73,7 @@ class Record:
         self._keep_draw()
         self._learned = self._learned_by(loaded)
         self._earlier: Earlier | None = None
+        self._whatever_classes = False
         self._threads = RLock()
         self._last: tuple[list[Said], Known] | None = None
 
@@ -98,12 +99,12 @@ class Record:
         with self._threads:
             said = [table.read() for table in (*self._layers.for_groups, *self._layers.tables)]
             if self._last is None or self._last[0] != said:
-                self._last = said, self._known().added_to(self._earlier)
+                self._last = said, self._known().added_to(self._earlier, self._whatever_classes)
             return self._last[1]
 
-    def add_to(self, earlier: Earlier) -> None:
-        """Let the labels add to those of other images."""
-        self._earlier, self._last = earlier, None
+    def add_to(self, earlier: Earlier, whatever_classes: bool = False) -> None:
+        """Let the labels add to those of other images; by default not if all classes differ."""
+        self._earlier, self._whatever_classes, self._last = earlier, whatever_classes, None
 
     def add_note(self, note: str) -> None:
         """Add to the notes of what is known."""
