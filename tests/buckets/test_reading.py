@@ -114,14 +114,16 @@ def test_reads_are_concurrent(processes, bucket, photos, monkeypatch):
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
     monkeypatch.setattr(reading, "AHEAD", 16)
     together = threading.Barrier(8, timeout=20)
+    places = threading.Semaphore(8)  # a later read may be the one that the full read-ahead waits for
 
     def wait_for_others(request):
-        if request.range:
+        if request.range and places.acquire(blocking=False):
             together.wait()
 
     bucket.before = wait_for_others
     with listed_once():
         part = find(bucket.fill(photos), workers=2).images
+    places = threading.Semaphore(8)
     if processes:
         bucket.before = lambda request: None
         monkeypatch.setattr(loaders, "MANY", 0)
