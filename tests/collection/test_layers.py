@@ -143,10 +143,11 @@ def test_from_polygons_to_a_map_and_on_to_a_finer_scene(run, photos):
     assert (groups == groups[0]).all()
     assert len(groups.unique()) >= 3
     assert sg.classify(run, "a.tif", data, labels=labels, quiet=True)["labels"] == 24
-    sg.classify(run, "a.geojson", data, labels=labels, quiet=True)
-    groups = Source.labelled(run, data, "a.geojson", "cpu")[1].read().groups.reshape(6, 9)[:4, :6]
-    assert (groups == groups[0]).all()
-    assert len(groups.unique()) >= 3
+    for name in ("a.geojson", "a.csv"):
+        sg.classify(run, name, data, labels=labels, quiet=True)
+        groups = Source.labelled(run, data, name, "cpu")[1].read().groups.reshape(6, 9)[:4, :6]
+        assert (groups == groups[0]).all()
+        assert len(groups.unique()) >= 3
     geotiff("finer/b.tif", values.repeat(2, 1).repeat(2, 2), ROTATED @ ROTATED.scale(0.5))
     sg.classify(run, "b.tif", "finer", classifier=run, quiet=True)
     for name, side in (("a.tif", 40), ("b.tif", 80)):

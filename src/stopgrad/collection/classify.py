@@ -131,6 +131,8 @@ def classify(
         if answers.is_new:
             _keep(outcome, exact)
         table = {"id": collection.ids, **collection.positions, **answers.columns}
+        if outcome.known is not None and any(groups := outcome.known.group_column()):
+            table["group"] = [name or None for name in groups]  # in case the table is given back as labels
         maps = _write(outcome, table, outputs)
         if outcome.known is not None:
             outcome.notes += figure_notes(
@@ -328,8 +330,6 @@ def _write(outcome: Outcome, table: dict[str, list[Any]], outputs: Outputs) -> s
     if OUT not in outputs:
         return None
     if (out := outputs[OUT]).suffix.lower() in LAYERS:
-        if outcome.known is not None and (groups := outcome.known.group_column()):
-            table = table | {"group": groups}  # a corrected map then keeps each polygon in one fold
         with phase("Writing the map", kept=False):
             outputs[OUT], notes = write_layers(
                 out, outcome.collection.part, table, outcome.answers.model.classes
