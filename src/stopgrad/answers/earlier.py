@@ -33,7 +33,7 @@ SAME = 0.02
 
 def group_hashes(labels: Labels, names: Sequence[str | None] | None) -> frozenset[str]:
     """Return a hash for each group with a label, earlier ones included. ``names`` are those of N images."""
-    own = {names[row] for row in np.flatnonzero(labels.known)} if names else set()
+    own = {names[row] for row in np.flatnonzero(labels.known).tolist()} if names else set()
     hashes = {hashlib.sha256(ascii(name.casefold()).encode()).hexdigest()[:12] for name in own if name}
     return frozenset(hashes) if labels.earlier is None else labels.earlier.groups | hashes
 
