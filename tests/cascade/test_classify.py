@@ -114,3 +114,15 @@ def test_a_cascade_notices_a_shift_on_a_sample_and_is_aligned(cheap_run, waves, 
     result = sg.classify(cheap_run, data=tmp_path / "darker", align=True)
     assert (result.shifted, result.aligned, result.shift["images"]) == (True, True, 33), result.shift
     assert (result.column("class") == np.array(list("abc" * 50))).mean() > 0.95
+
+
+def test_batches_are_compared_on_full_vectors_and_earlier_classes_stay(cheap_run):
+    cheap, exact = (
+        sg.classify(cheap_run, labels=LABELS, batch=r"(\d)\.", exact=one) for one in (False, True)
+    )
+    assert cheap.decided_by["cheap"] > 0
+    assert cheap.batches == exact.batches
+    later = {f"{i:03}.png": "abc"[i % 3] for i in range(30, 48) if i % 3 < 2}
+    added = sg.classify(cheap_run, labels=later, classifier=cheap_run)
+    assert added.decided_by["cheap"] > 0
+    assert (added.table["class"] == exact.table["class"]).mean() > 0.9
