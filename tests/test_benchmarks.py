@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[1]
-OPTIONAL = {"lightly", "playwright", "resource"}
+OPTIONAL = {"harmonypy", "lightly", "neuroCombat", "playwright", "resource", "skada"}
 
 
 def texts(*patterns):
