@@ -21,7 +21,7 @@ import torch
 from benchmarks import harness
 from benchmarks.adapt.whole_folder import class_of, dino, embedded
 from stopgrad.adaptation.cheap_head import head_for
-from stopgrad.answers.cascade import Pairs, fit_cascade
+from stopgrad.answers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.labels import Labels
 from stopgrad.answers.model import lead
@@ -102,14 +102,22 @@ def drawn(truth: np.ndarray, count: int, seed: int, rare: int | None = None) -> 
 def trial(
     images: Images, present: np.ndarray, labelled: np.ndarray, cheap: torch.Tensor, novelty: torch.Tensor
 ) -> dict[str, float]:
-    """Fit both classifiers, and score them on the images that have not had both vectors."""
+    """Fit both classifiers, and score them on the images that the first round has not seen."""
     full, truth, paired = images.full, images.truth, (images.of_head & present) | labelled
     names = tuple(map(str, range(truth.max() + 1)))
     labels = Labels(names, np.where(labelled, truth, -1)[present], np.full(present.sum(), ""))
     exact = fit_classes(Space(full[present]), labels).model.predict(full)
-    pairs = Pairs(np.flatnonzero(paired[present]), full[paired], cheap[paired], novelty[paired])
     ours, in_full, by_cheap = exact, exact, torch.zeros(len(full), dtype=torch.bool)
-    if (cascade := fit_cascade(pairs, labels, np.ones(present.sum(), bool))) is not None:
+    embedded_anyway, rows = paired.copy(), np.flatnonzero(present)
+
+    def fitted(both: np.ndarray, first: Cascade | None = None) -> Cascade | None:
+        pairs = Pairs(np.flatnonzero(both[present]), full[both], cheap[both], novelty[both])
+        return fit_cascade(pairs, labels, np.ones(len(rows), bool), first=first)
+
+    if (first := fitted(paired)) is not None:
+        lots = np.random.default_rng(0).random(len(rows))
+        embedded_anyway[rows[first.uncertain(cheap[rows], novelty[rows], lots)]] = True
+        cascade = fitted(embedded_anyway, first) or first
         scores, by_cheap = cascade.gate.route(cascade.model, cheap, novelty)
         scores = scores.where(by_cheap[:, None], cascade.model.scores(full))
         ours = {"class": scores.argmax(1), "confidence": cascade.fit.confidence(lead(scores))}
@@ -128,7 +136,7 @@ def trial(
         "exact": balanced(exact),
         "gain": balanced(ours) - balanced(exact),
         "cheap gain": balanced(ours) - balanced(in_full),
-        "passed": 100 * passed[usual].mean(),
+        "passed": 100 * (passed | embedded_anyway)[usual].mean(),
         "over": overconfidence(ours),
         "exact over": overconfidence(exact),
         "unfamiliar": unfamiliar.sum(),

@@ -112,6 +112,11 @@ def frozen(
         yield f"frozen {name}, {way} labels", means | {"sample": sample}
 
 
+def memory_of(process: psutil.Process) -> int:
+    """Return bytes. On Linux, a page that several processes share is divided among them."""
+    return process.memory_full_info().pss if psutil.LINUX else process.memory_info().rss
+
+
 class Page:
     """A client of the labelling page. It notes the command's largest memory, and the time of its steps."""
 
@@ -136,7 +141,7 @@ class Page:
         time.sleep(seconds)
         with suppress(psutil.NoSuchProcess):
             family = [self.process, *self.process.children(recursive=True)]
-            self.memory = max(self.memory, sum(one.memory_info().rss for one in family))
+            self.memory = max(self.memory, sum(map(memory_of, family)))
         if (state := self.ask("progress"))["failure"]:
             sys.exit(state["failure"])
         titles = filter(None, (state["task"], state["step"] and state["step"]["title"]))
@@ -209,7 +214,7 @@ def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[st
         "% decided by the cheap encoder": 100 * np.mean([row.get("decided_by") == "cheap" for row in rows]),
         "mean confidence in %": 100 * np.mean([float(row["confidence"]) for row in rows]),
         "accuracy in % on the frozen networks' images": 100 * np.mean(right),
-        "GB of memory, shared pages counted for each process": page.memory / 1e9,
+        "GB of memory, in all its processes": page.memory / 1e9,
         "MB of the run, with its vectors": sum(files.values()) / 1e6,
     }
     scores = accuracies([class_of(row["id"]) for row in rows], [row["class"] for row in rows])

@@ -22,7 +22,9 @@ from stopgrad.answers import choice
 from stopgrad.answers.labels import Entry, Labels, lots_of
 from stopgrad.answers.space import Space
 from stopgrad.collection._new_run import NewRun, new_run_for
+from stopgrad.collection._preview import Rounds
 from stopgrad.collection.labelling import Labelling
+from stopgrad.collection.model_files import Saved
 from stopgrad.errors import UsageError
 from stopgrad.explorer._background import Background
 from stopgrad.explorer._process import Job
@@ -105,7 +107,13 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run):
     background.start()
     settled(background.state)
     background.close()
+    uncertain = Rounds(work.pool, work.record.read()).uncertain
+    assert len(uncertain) > 0
+    assert work.supply.full.known[uncertain].all()
     shown, delivered = work.assess(), sg.classify(cheap_run, "classes.csv", quiet=True)
+    model = Saved.read(Path(delivered["classifier"])).model
+    units = torch.nn.functional.normalize(work.supply.full.of(uncertain) - model.mean)
+    assert (units @ model.anchors.T).amax(1).tolist() == pytest.approx([1] * len(units), abs=1e-5)
     assert 0.5 < shown["accuracy"]["value"] < 1
     assert (shown["accuracy"], shown["confusions"]) == (delivered["accuracy"], delivered["confusions"])
 

@@ -112,7 +112,7 @@ def test_the_gate_learns_which_novelty_means_unfamiliar():
     strange = torch.arange(1500) % 20 == 0
     full, novelty = FULL + strange[:, None] * 0.6 * noise(2), 0.5 + 0.3 * strange
     pairs = Pairs(PAIRED, full[PAIRED], FULL[PAIRED], novelty[PAIRED])
-    model, gate, _ = fit_cascade(pairs, labels_of(PAIRED[:60]), np.ones(1500, bool))
+    model, gate, *_ = fit_cascade(pairs, labels_of(PAIRED[:60]), np.ones(1500, bool))
     _, by_cheap = gate.route(model, FULL, novelty)
     assert not by_cheap[strange].any()
     assert by_cheap[~strange].float().mean() > 0.9
@@ -136,3 +136,28 @@ def test_a_disagreement_counts_by_its_share_of_the_class_and_by_the_full_vectors
     cheap, full = torch.tensor([*agreed, [0.8, 0], [0.7, 0]]), torch.tensor([*agreed, [0, gap], [0, gap]])
     margin = float(margins_for(cheap, full, 0.01)[1])
     assert margin == pytest.approx(0.8) if passed_on else margin < 0.7
+
+
+def test_the_second_round_takes_the_first_lots_of_those_passed_on(monkeypatch):
+    monkeypatch.setattr("stopgrad.answers.cascade.UNCERTAIN", 30)
+    monkeypatch.setattr("stopgrad.answers.cascade.BATCH", 16)
+    first = cascade_for(cheap := FULL + 0.4 * noise(1))
+    passed_on = np.flatnonzero(~routed(first, cheap[:1000])[1])
+    found = first.uncertain(cheap, torch.zeros(1500), np.linspace(1, 0, 1500))
+    assert found.tolist() == passed_on[::-1][:30].tolist()
+
+
+def test_the_second_round_learns_from_added_images_but_does_not_take_them_as_usual():
+    rows, full, cheap = np.arange(700, 1500), FULL.clone(), FULL.clone()
+    full[700:1000] += 3 * torch.eye(12)[8]
+    cheap[:1000] = FULL[:1000].roll(4, 1)  # a look that the first round has not seen
+    first, pairs = cascade_for(cheap), Pairs(rows, full[rows], cheap[rows], torch.zeros(800))
+    second = fit_cascade(pairs, labels_of(PAIRED[:60]), np.ones(1500, bool), first=first)
+    before, after = (routed(one, cheap[:700])[0].argmax(1) == TRUTH[:700] for one in (first, second))
+    assert before.float().mean() < 0.5
+    assert after.float().mean() > 0.9
+    for model in (second.model, second.fit.model):
+        assert len(model.anchors) == 800
+        torch.testing.assert_close(model.mean, FULL[PAIRED].mean(0))
+        assert torch.equal(model.familiar, first.model.familiar)
+    torch.testing.assert_close(second.gate.alarm, first.gate.alarm, atol=1e-4, rtol=0)

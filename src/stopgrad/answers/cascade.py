@@ -4,6 +4,9 @@ A `Student` predicts the classifier's scores. A class is possible if its score i
 of the best. The margins come from images that have both vectors: the full vector's class stands in for a
 label, and all classes count alike, so that a rare one is not given up for the frequent ones.
 
+A cascade is fitted twice. The second round also learns from some of the images that the first passes on. They
+lie between the classes, where both the graph and the student have most to learn.
+
 Shapes: N images, P of them with both vectors, M examples of the student, D width of the vectors, T classes.
 """
 
@@ -15,6 +18,7 @@ from torch import Tensor
 from torch.nn.functional import normalize
 
 from stopgrad.answers._student import Student, predict
+from stopgrad.answers.choice import Lots
 from stopgrad.answers.classifier import Fit, fit_from
 from stopgrad.answers.held_out import HeldOut, Stretched, hold_out
 from stopgrad.answers.labels import Ints, Labels, Mask
@@ -31,6 +35,8 @@ ALARM = 0.2
 """Chance to be unfamiliar from which an image gets its full vector."""
 LEAST_DECIDED = 0.2
 """Share of the images that cheap vectors must decide to be used at all."""
+UNCERTAIN = 800
+"""Most images that join the pairs for the second round."""
 
 
 class Pairs(NamedTuple):
@@ -75,22 +81,37 @@ class Gate(NamedTuple):
 
 
 class Cascade(NamedTuple):
-    """The ``model`` for full vectors, its ``gate``, and the ``fit`` of both together."""
+    """The ``model`` for full vectors, its ``gate``, the ``fit`` of both, and the ``paired`` rows."""
 
     model: Model
     gate: Gate
     fit: Fit
+    paired: Ints
+
+    def uncertain(self, cheap: Tensor, novelty: Tensor, lots: Lots) -> Ints:
+        """Return the rows that a second round adds: a random sample of those that are passed on.
+
+        The arguments are for all N images.
+        """
+        by_lot, found = np.argsort(lots, kind="stable"), list[int]()
+        for rows in torch.from_numpy(by_lot[~np.isin(by_lot, self.paired)]).split(BATCH):
+            _, by_cheap = self.gate.route(self.model, cheap[rows], novelty[rows])
+            found += rows[~by_cheap].tolist()
+            if len(found) >= UNCERTAIN:
+                break
+        return np.array(found[:UNCERTAIN], np.int64)
 
 
 def fit_cascade(
     pairs: Pairs, labels: Labels, unseen: Mask, groups: Tensor | None = None,
-    stretched: Stretched | None = None,
+    stretched: Stretched | None = None, first: Cascade | None = None,
 ) -> Cascade | None:  # fmt: skip
     """Fit to full vectors, and score each label as it would be delivered; None if cheap ones do not serve.
 
-    All arguments but the first are those of `hold_out`, for all N images.
+    ``labels`` to ``stretched`` are the arguments of `hold_out`, for all N images. In the second round, only
+    the pairs of the ``first`` say what is usual in the folder: its mean, and all limits.
     """
-    rows, space = torch.from_numpy(pairs.rows), Space(pairs.full)
+    rows, space = torch.from_numpy(pairs.rows), Space(pairs.full, first.model.mean if first else None)
     of_pairs = (
         Labels(labels.classes, labels.index[pairs.rows], labels.asked[pairs.rows], labels.earlier),
         unseen[pairs.rows],
@@ -99,11 +120,14 @@ def fit_cascade(
     )
     full = hold_out(space, *of_pairs)
     model = fit_from(space, labels, _among_all(full, rows, groups)).model
+    if first is not None:
+        model.familiar = first.model.familiar
     student, seen = _taught(model, pairs, full.solution.support)
     # a label also shapes the scores of the student's other examples, so it is held out of these too
     cheap = hold_out(space, *of_pairs, queries=student)
     seen.full[full.rows], seen.cheap[cheap.rows] = full.scores, cheap.scores
-    if (gate := _gate(model, pairs, student, seen)) is None:
+    usual = seen if first is None else seen.take(np.isin(pairs.rows, first.paired))
+    if (gate := _gate(model, pairs, student, usual)) is None:
         return None
 
     def delivered(of_cheap: Tensor, of_full: Tensor) -> Tensor:
@@ -115,7 +139,8 @@ def fit_cascade(
     if cheap.by_groups is not None and full.by_groups is not None:
         held = held._replace(by_groups=delivered(cheap.by_groups, full.by_groups))
     fit = fit_from(space, labels, _among_all(held, rows, groups))
-    return Cascade(model, gate._replace(calibration=fit.model.calibration), fit)
+    fit.model.familiar = model.familiar
+    return Cascade(model, gate._replace(calibration=fit.model.calibration), fit, pairs.rows)
 
 
 def fit_gate(model: Model, pairs: Pairs, random: Mask) -> Gate | None:
@@ -124,7 +149,7 @@ def fit_gate(model: Model, pairs: Pairs, random: Mask) -> Gate | None:
     The student learns from all pairs, and the ``random`` (P,) ones set the limits.
     """
     student, seen = _taught(model, pairs)
-    return _gate(model, pairs, student, _Seen(*(column[random] for column in seen)))
+    return _gate(model, pairs, student, seen.take(random))
 
 
 class _Seen(NamedTuple):
@@ -134,6 +159,9 @@ class _Seen(NamedTuple):
     cheap: Tensor
     signs: Tensor
     excess: Tensor
+
+    def take(self, which: Mask) -> "_Seen":
+        return _Seen(*(column[which] for column in self))
 
 
 def _taught(model: Model, pairs: Pairs, support: Tensor | None = None) -> tuple[Student, _Seen]:

@@ -27,9 +27,10 @@ def nearest(queries: Tensor, bank: Tensor, count: int) -> tuple[Tensor, Tensor]:
 class Index:
     """Vectors (N, D) for an exact search. ``units`` are these without their ``mean``, at length 1."""
 
-    def __init__(self, vectors: Tensor) -> None:
-        self.mean = vectors.mean(0) if len(vectors) > 2 else torch.zeros_like(vectors[0])
-        self.units = unit(vectors, self.mean)
+    def __init__(self, vectors: Tensor, mean: Tensor | None = None) -> None:
+        if mean is None:
+            mean = vectors.mean(0) if len(vectors) > 2 else torch.zeros_like(vectors[0])
+        self.mean, self.units = mean, unit(vectors, mean)
 
     def search(self, query: Tensor, count: int) -> list[tuple[int, float]]:
         """Return the rows that are nearest to a vector (D,), with their cosines."""

@@ -39,7 +39,7 @@ def attachment(cosines: Tensor) -> Tensor:
 
 
 class Space:
-    """The vectors (N, D) of a folder.
+    """The vectors (N, D) of a folder. If they are no fair sample of it, give its ``mean`` (D,).
 
     Attributes:
         units: the vectors, centred and at length 1.
@@ -48,8 +48,8 @@ class Space:
         reach: (A, A), how much of a label at one anchor arrives at another.
     """
 
-    def __init__(self, vectors: Tensor) -> None:
-        self.vectors, self.index = vectors, Index(vectors)
+    def __init__(self, vectors: Tensor, mean: Tensor | None = None) -> None:
+        self.vectors, self.index = vectors, Index(vectors, mean)
         self.units = self.index.units
         self.order = _order(self.units)
         self.anchors = self.order[:ANCHORS]

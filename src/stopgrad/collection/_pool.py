@@ -197,6 +197,11 @@ class Supply:
         """Return what to compute first; None if nothing is missing."""
         return next((task for task in self._tasks(known) if len(task.rows)), None)
 
+    def in_full(self, rows: Ints) -> Task | None:
+        """Return the task to give uncertain images their full vectors; None if they have them."""
+        task = self._task("Embedding uncertain images", self.full, rows)
+        return task if len(task.rows) else None
+
     def fill(
         self, count: int, first: Ints | None = None, seconds: float = 0, among: Mask | None = None
     ) -> None:

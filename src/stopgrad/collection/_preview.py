@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.answers.cascade import Pairs, fit_cascade
+from stopgrad.answers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.answers.classifier import Fit, fit_classes
 from stopgrad.answers.held_out import solve_classes
 from stopgrad.answers.labels import Ints
@@ -47,19 +47,46 @@ def scored_exactly(pool: Pool, known: Known) -> Scored:
     return scored._replace(predicted=predictions(pool, known)[0])
 
 
-def scored_as_cascade(pool: Pool, known: Known) -> Scored:
-    """Score each label as the cascade would deliver it, with the images that have both vectors so far."""
-    assert pool.cheap is not None
-    places = paired_rows(known.take(pool.rows), pool.cheap.of_head)
-    places = places[(pool.exact & pool.cheap.known)[places]]
-    if not can_fit(rows := pool.rows[places], known):
-        return Scored()
-    inside, full = known.take(rows), pool.vectors[places]
-    pairs = Pairs(np.arange(len(rows)), full, pool.cheap.held_out[places], pool.cheap.novelty[places])
-    cascade = fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups)
-    if cascade is None:  # `classify` will use no cheap vector
-        return _scored(fit_classes(Space(full), inside.labels, ~inside.learned, inside.groups), rows, known)
-    return _scored(cascade.fit, rows, known)
+class Rounds:
+    """The two rounds of a cascade, with the images that have both vectors so far.
+
+    Attributes:
+        uncertain: the rows of the folder that the second round wants.
+    """
+
+    def __init__(self, pool: Pool, known: Known) -> None:
+        assert pool.cheap is not None
+        self.pool, self.known, self._cheap = pool, known, pool.cheap
+        self._paired = self._with_both(paired_rows(known.take(pool.rows), pool.cheap.of_head))
+        # a label has to wait for both of its vectors
+        places = np.union1d(self._paired, np.flatnonzero(~known.labels.known[pool.rows]))
+        self._places, self._inside = places, known.take(pool.rows[places])
+        self._first = self._fitted(self._paired) if can_fit(pool.rows[self._paired], known) else None
+        self._added = places[:0]
+        if self._first is not None and pool.is_complete:
+            cheap, novelty = pool.cheap.held_out[places], pool.cheap.novelty[places]
+            self._added = places[self._first.uncertain(cheap, novelty, self._inside.lots)]
+        self.uncertain = pool.rows[self._added]
+
+    def scored(self) -> Scored:
+        """Score each label as the cascade would deliver it."""
+        pool, known = self.pool, self.known
+        if (cascade := self._first) is not None:
+            if len(added := self._with_both(self._added)):
+                cascade = self._fitted(np.union1d(self._paired, added), cascade) or cascade
+            return _scored(cascade.fit, pool.rows[self._places], known)
+        if not can_fit(rows := pool.rows[self._paired], known):
+            return Scored()
+        inside, space = known.take(rows), Space(pool.vectors[self._paired])  # no cheap vector will be used
+        return _scored(fit_classes(space, inside.labels, ~inside.learned, inside.groups), rows, known)
+
+    def _with_both(self, places: Ints) -> Ints:
+        return places[(self.pool.exact & self._cheap.known)[places]]
+
+    def _fitted(self, places: Ints, first: Cascade | None = None) -> Cascade | None:
+        cheap, inside, rows = self._cheap, self._inside, np.searchsorted(self._places, places)
+        pairs = Pairs(rows, self.pool.vectors[places], cheap.held_out[places], cheap.novelty[places])
+        return fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups, first=first)
 
 
 def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:

@@ -111,11 +111,16 @@ class Cascading:
         held_out, of_head = held_out_vectors(self._cheap.head, collection.vectors)
         if (pairs := self._pairs(collection, held_out, paired_rows(known, of_head))) is None:
             return self.fitted(of_source)
+        about_labels = known.labels, ~known.learned, known.groups, stretched_of(collection, known)
         with phase("Classifying", kept=False):
-            stretched = stretched_of(collection, known)
-            cascade = fit_cascade(pairs, known.labels, ~known.learned, known.groups, stretched)
-        if cascade is None:
+            first = fit_cascade(pairs, *about_labels)
+        if first is None:
             return None
+        uncertain = first.uncertain(held_out, self._cheap.novelty(collection.rows), known.lots)
+        if (pairs := self._pairs(collection, held_out, np.union1d(first.paired, uncertain))) is None:
+            return self.fitted(of_source)
+        with phase("Classifying", kept=False):
+            cascade = fit_cascade(pairs, *about_labels, first) or first
         if (routed := self._routed(collection, cascade.model, cascade.gate)) is None:
             return self.fitted(of_source)
         collection = self._delivered(collection, routed)

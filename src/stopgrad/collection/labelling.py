@@ -17,7 +17,7 @@ from stopgrad.collection import _earlier as earlier
 from stopgrad.collection import _preview as preview
 from stopgrad.collection._first_look import MOST, FirstLook
 from stopgrad.collection._new_run import NewRun
-from stopgrad.collection._pool import FIRST, Pool, Supply, drawable
+from stopgrad.collection._pool import FIRST, Pool, Supply, Task, drawable
 from stopgrad.collection.cascade import may_cascade
 from stopgrad.collection.images import Collection, Source, data_changes
 from stopgrad.data.sources import listed_once
@@ -66,6 +66,7 @@ class Labelling:
             self.supply = Supply(FirstLook(record.images.part, encoder.settings.sources), most=MOST)
         self.supply.fill(FIRST)
         self.pool = self.supply.pool()
+        self._rounds: preview.Rounds | None = None
 
     @classmethod
     def open(
@@ -220,17 +221,29 @@ class Labelling:
         source = source.with_run(out)
         return Labelling(replace(self.arguments, run=out), self.record.with_run(source.loaded), source)
 
+    def next_task(self, known: Known) -> Task | None:
+        """Do `Supply.next_task`. Last come the images that the accuracy of a cascade depends on."""
+        task, pool = self.supply.next_task(known), self.pool
+        if task is None and self._can_score(known, pool) and may_cascade(self.source, known):
+            return self.supply.in_full(self._rounds_for(known, pool).uncertain)
+        return task
+
     def _scored(self, known: Known, pool: Pool) -> preview.Scored:
-        sample = RandomSample.of(known.labels, known.lots, known.later)
-        if (
-            isinstance(self.encoder, NewRun)
-            or sample.size < trust.FEWEST
-            or not preview.can_fit(pool.rows, known)
-        ):
+        if not self._can_score(known, pool):
             return preview.Scored()
-        if may_cascade(self.encoder, known):
-            return preview.scored_as_cascade(pool, known)
+        if may_cascade(self.source, known):
+            return self._rounds_for(known, pool).scored()
         return preview.scored_exactly(pool, known)
+
+    def _can_score(self, known: Known, pool: Pool) -> bool:
+        has_sample = RandomSample.of(known.labels, known.lots, known.later).size >= trust.FEWEST
+        return isinstance(self.encoder, Source) and has_sample and preview.can_fit(pool.rows, known)
+
+    def _rounds_for(self, known: Known, pool: Pool) -> preview.Rounds:
+        rounds = self._rounds  # another thread may replace it
+        if rounds is None or rounds.known is not known or rounds.pool is not pool:
+            rounds = self._rounds = preview.Rounds(pool, known)
+        return rounds
 
 
 def _next_run(run: Path) -> Path:

@@ -230,7 +230,7 @@ def _known(work: Labelling) -> Known | None:
 
 def _next_task(work: Labelling) -> Task | None:
     known = _known(work)
-    return None if known is None else work.supply.next_task(known)
+    return None if known is None else work.next_task(known)
 
 
 def _classified(*arguments: Any, **named: Any) -> dict[str, Any]:
