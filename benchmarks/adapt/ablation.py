@@ -25,6 +25,7 @@ import torch
 from scipy import stats
 from sklearn.linear_model import LogisticRegression
 from torch import Tensor
+from torch.nn.functional import normalize
 
 from benchmarks.adapt.tables import SETS, UNSEEN
 from benchmarks.harness import ROOT, load, machine, markdown, options, save
@@ -49,6 +50,8 @@ from stopgrad.stored.formats import CACHE
 SMALL, FEWEST, DRAWS = 50, 30, 6
 """Images of a small folder, and the fewest of an uneven one; labellings of each set."""
 PER_CLASS, MOST_LABELS = 5, 100
+RARE_IMAGES, RARE_LABELS = 3, 60
+"""Images of a rare class, and the fewest labels of a folder with such classes."""
 WHOLE = "all steps"
 Scores = dict[str, list[float]]
 
@@ -66,18 +69,20 @@ JOINING: dict[str, dict[str, Any]] = {
 }
 """For each term, the changes to `joining` that leave it out."""
 SHARES = {"the frozen vector": 0.0, "choosing its share": 0.5}
-CHOICE = {"preferring uncertain images": {"UNCERTAIN": 1e9}, "asking for unusual images": {"RARE": 10**9}}
+CHOICE = {"preferring uncertain images": {"UNCERTAIN": 1e9}}
 KERNEL: dict[str, dict[str, Any]] = {
     "the graph": {"GRAPH": 0.0},
     "the Gaussian kernel": {"DIRECT": 0.0},
     "Gaussian instead of linear": {"closeness": lambda cosines: space.DIRECT * cosines + space.CONSTANT},
 }
-TITLES = {
+HEAD_TASKS = {
     "300 images": "kNN / five labels a class / kNN on standardised vectors",
     f"{SMALL} images": "the same, scored on all 300",
     "one class at 90 %": "the same, scored within that folder",
-    "classifier": "accuracy / balanced accuracy",
+    "new classes": "the same, adapted to half of the classes and scored on the others",
 }
+CLASSIFIER_TASKS = dict.fromkeys(["few labels", "rare classes", "all labels"], "accuracy / balanced accuracy")
+TITLES = HEAD_TASKS | CLASSIFIER_TASKS
 
 
 def classes_and_groups(ids: list[str], name: str) -> tuple[Tensor, Tensor]:
@@ -144,11 +149,14 @@ def folders(labels: Tensor) -> Iterator[tuple[str, Tensor, Tensor]]:
     uneven = torch.cat([major, minor[: round(len(major) / 9)]])
     if len(uneven) >= FEWEST:
         yield "one class at 90 %", uneven, uneven
+    seen = torch.isin(labels, common[::2])
+    yield "new classes", rows[seen], rows[~seen]
 
 
 def of_head(folder: Path) -> Iterator[tuple[str, Scores]]:
     """Yield the scores of each task of a set. No head sees a label."""
     sample, settings, ids = kept_sample(folder / "run")
+    settings = settings.but(rule=2)  # the version that has all steps
     labels, groups = classes_and_groups(ids, folder.name)
     for task, fitted, scored in folders(labels):
         part, found = replace(sample, features=sample.features[fitted], rows=sample.rows[fitted]), {}
@@ -173,10 +181,10 @@ def chosen_rows(known: space.Space, truth: np.ndarray, lots: np.ndarray, count: 
     return rows
 
 
-def predicted(known: space.Space, rows: np.ndarray, truth: np.ndarray) -> np.ndarray:
-    """Return the class of every image, from the labels of ``rows``."""
+def predicted(known: space.Space, rows: np.ndarray, truth: np.ndarray, vectors: Tensor) -> np.ndarray:
+    """Return the classes of ``vectors``, from the labels of ``rows``."""
     model = fit_classes(known, answered(rows, truth)).model
-    return np.array(model.classes, int)[model.predict(known.vectors)["class"]]
+    return np.array(model.classes, int)[model.predict(vectors)["class"]]
 
 
 @contextmanager
@@ -186,39 +194,75 @@ def changed_kernel(changes: Mapping[str, Any]) -> Iterator[None]:
         yield
 
 
-def predictions(
-    known: space.Space, truth: np.ndarray, lots: np.ndarray, random: np.random.Generator
+def by_choice(
+    known: space.Space, truth: np.ndarray, lots: np.ndarray, count: int, random: np.random.Generator
 ) -> dict[str, np.ndarray]:
-    """Return the classes after one labelling, and without each step. Other kernels get the same labels."""
-    count = min(PER_CLASS * len(set(truth)), MOST_LABELS)
-    rows = chosen_rows(known, truth, lots, count)
+    """Return the rows that get a label, and those without each step of the choice."""
     at_random = random.choice(np.flatnonzero(lots >= RESERVED), count, replace=False)
-    found = {WHOLE: predicted(known, rows, truth), "choosing the images": predicted(known, at_random, truth)}
+    found = {WHOLE: chosen_rows(known, truth, lots, count), "choosing the images": at_random}
     for step, changes in CHOICE.items():
         with patch.multiple(choice, **changes):
-            found[step] = predicted(known, chosen_rows(known, truth, lots, count), truth)
+            found[step] = chosen_rows(known, truth, lots, count)
+    return found
+
+
+def predictions(
+    known: space.Space, truth: np.ndarray, labelled: Mapping[str, np.ndarray], vectors: Tensor
+) -> dict[str, np.ndarray]:
+    """Return the classes of ``vectors`` for each choice of rows. Other kernels get the usual choice."""
+    found = {step: predicted(known, rows, truth, vectors) for step, rows in labelled.items()}
+    rows = labelled[WHOLE]
     for step, changes in KERNEL.items():
         with changed_kernel(changes):
-            found[step] = predicted(space.Space(known.vectors) if "GRAPH" in changes else known, rows, truth)
-    logistic = LogisticRegression(C=10, max_iter=1000).fit(known.units[rows].numpy(), truth[rows])
-    return found | {"both, instead of logistic regression": logistic.predict(known.units.numpy())}
+            changed = space.Space(known.vectors) if "GRAPH" in changes else known
+            found[step] = predicted(changed, rows, truth, vectors)
+    logistic = LogisticRegression(C=10, max_iter=1000, class_weight="balanced")
+    logistic.fit(known.units[rows].numpy(), truth[rows])
+    units = normalize(vectors - known.index.mean).numpy()
+    return found | {"both, instead of logistic regression": logistic.predict(units)}
+
+
+def with_rare_classes(truth: np.ndarray, lots: np.ndarray, random: np.random.Generator) -> np.ndarray:
+    """Return the rows of a folder in which a quarter of the classes have only `RARE_IMAGES` images."""
+    classes = np.unique(truth)
+    rare = random.choice(classes, len(classes) // 4, replace=False)
+    kept = ~np.isin(truth, rare)
+    for one in rare:
+        rows = np.flatnonzero((truth == one) & (lots >= RESERVED))
+        kept[random.permutation(rows)[:RARE_IMAGES]] = True
+    return np.flatnonzero(kept)
+
+
+def labellings(
+    known: space.Space, truth: np.ndarray, lots: np.ndarray, random: np.random.Generator
+) -> Iterator[tuple[str, dict[str, np.ndarray]]]:
+    """Yield each task with its `predictions` for the images that are never labelled."""
+    held, count = known.vectors[lots < RESERVED], min(PER_CLASS * len(set(truth)), MOST_LABELS)
+    yield "few labels", predictions(known, truth, by_choice(known, truth, lots, count, random), held)
+    rows = with_rare_classes(truth, lots, random)
+    uneven = space.Space(known.vectors[rows])
+    choice.prepare(uneven)
+    labelled = by_choice(uneven, truth[rows], lots[rows], max(count, RARE_LABELS), random)
+    yield "rare classes", predictions(uneven, truth[rows], labelled, held)
+    yield "all labels", predictions(known, truth, {WHOLE: np.flatnonzero(lots >= RESERVED)}, held)
 
 
 def of_classifier(folder: Path) -> Iterator[tuple[str, Scores]]:
     """Yield the scores on the fifth of the images, or of the groups, that is never chosen for a label."""
     file = np.load(folder / "vectors.npz")
     truth, groups = (one.numpy() for one in classes_and_groups(file["ids"].tolist(), folder.name))
-    known, found = space.Space(torch.from_numpy(file["vectors"])), {}
+    known, found = space.Space(torch.from_numpy(file["vectors"])), {task: {} for task in CLASSIFIER_TASKS}
     choice.prepare(known)
     for seed in range(DRAWS):
         random = np.random.default_rng(seed)
         lots = random.random(len(truth))[groups]
-        held = lots < RESERVED
-        for step, said in predictions(known, truth, lots, random).items():
-            right = said == truth
-            recalls = [right[held & (truth == one)].mean() for one in set(truth[held])]
-            found.setdefault(step, []).append([right[held].mean(), np.mean(recalls)])
-    yield "classifier", {step: np.round(100 * np.mean(one, 0), 2).tolist() for step, one in found.items()}
+        held = truth[lots < RESERVED]
+        for task, steps in labellings(known, truth, lots, random):
+            for step, said in steps.items():
+                recalls = [(said[held == one] == one).mean() for one in set(held)]
+                found[task].setdefault(step, []).append([(said == held).mean(), np.mean(recalls)])
+    for task, steps in found.items():
+        yield task, {step: np.round(100 * np.mean(one, 0), 2).tolist() for step, one in steps.items()}
 
 
 def steps_of(sets: Mapping[str, Scores]) -> list[str]:
@@ -247,21 +291,22 @@ def page(results: Mapping[str, Mapping[str, Scores]]) -> str:
 
 def gain(sets: Mapping[str, Scores], step: str, scores: slice) -> str:
     """Return the gain in the mean of some scores: its mean over the sets, and its range."""
+    if step not in steps_of(sets):
+        return "not used"
     gains = [np.subtract(one[WHOLE], one[step])[scores].mean() for one in sets.values()]
     return f"{np.mean(gains):+z.1f} ({min(gains):z.1f} to {max(gains):z.1f})"
 
 
 def write_manual(results: Mapping[str, Mapping[str, Scores]]) -> None:
     """Replace what stands between ``<!-- NAME -->`` and ``<!-- end -->`` in "How it works"."""
-    tasks = {task: sets for task, sets in results.items() if task != "classifier"}
-    adapted, classified = results["300 images"], results["classifier"]
-    of_heads, of_classifiers = [["step", *tasks]], [["step", "accuracy", "balanced accuracy"]]
+    adapted = results["300 images"]
+    of_heads, of_classifiers = [["step", *HEAD_TASKS]], [["step", *CLASSIFIER_TASKS]]
     for step in steps_of(adapted):
         scores = slice(2, 3) if step == "rotating the later axes" else slice(0, 2)
-        of_heads.append([step, *(gain(sets, step, scores) for sets in tasks.values())])
-    for step in steps_of(classified):
-        accuracy, balanced = gain(classified, step, slice(0, 1)), gain(classified, step, slice(1, 2))
-        of_classifiers.append([step, accuracy, balanced])
+        of_heads.append([step, *(gain(results[task], step, scores) for task in HEAD_TASKS)])
+    for step in steps_of(results["few labels"]):
+        gains = [gain(results[task], step, slice(1, 2)) for task in CLASSIFIER_TASKS]
+        of_classifiers.append([step, *gains])
     names, tuned = ", ".join(SETS.get(name, name) for name in adapted), adapted.keys() - UNSEEN
     made = {
         "sets": f"There are {len(adapted)} sets, of which {len(tuned)} served to tune `adapt`: {names}.\n",

@@ -89,6 +89,16 @@ def test_a_handful_of_images_keep_the_cosines_of_the_published_vectors():
     torch.testing.assert_close(cosines(head(new)), cosines(new[:, 4:]), atol=0.02, rtol=0)
 
 
+@pytest.mark.parametrize(("version", "has_axis"), [({"rule": 1}, True), ({"rule": 2}, True), ({}, False)])
+def test_only_earlier_rules_spend_an_axis_on_the_offset(version, has_axis):
+    features = torch.randn(10, 1, 400).repeat(1, 2, 1)
+    features += 5  # the few images hardly vary in the direction of their mean
+    sample = Sample([Layout("opaque", 1, {"out": 400})], features, torch.arange(10), 0)
+    head = fit_head(sample, AdaptSettings(published_share=1, width=12, **version)).head
+    offset = float(head(features[:, 0]).mean(0).norm())
+    assert offset > 0.95 if has_axis else offset < 0.5
+
+
 def test_labels_choose_the_share():
     labels, both = torch.arange(200) % 2, torch.randn(200, 24)
     both[:, 4] += 4 * labels

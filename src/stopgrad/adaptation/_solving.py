@@ -114,10 +114,11 @@ def _solve(
     both = reduced.head.then(modes).beside(sample.unchanged())
     frozen = sample.features[:, : 2 if settings.ignore else 1, sample.frozen]
     small = None if best.views == "mild" else sample.small  # most of its views are strong
-    join = partial(joined, modes(reduced.features[:, 0]), frozen, width=settings.width, small=small)
+    solved, options = modes(reduced.features[:, 0]), rule_options(settings)
+    join = partial(joined, solved, frozen, width=settings.width, small=small, offset_axis=options.offset_axis)
     share = settings.published_share
     if share is None:
-        share = sample.published_share(bool(settings.ignore)) if rule_options(settings).joins_frozen else 0.0
+        share = sample.published_share(bool(settings.ignore)) if options.joins_frozen else 0.0
         if labelled is not None and share:
             share = choose_share(share, join, both(labelled.features), labelled.labels, labelled.groups)
     joining = join(share)

@@ -20,6 +20,8 @@ class RuleOptions(NamedTuple):
     """Let labels improve the head, besides choosing among candidates."""
     reuses_features: bool = False
     """Use the features of an image again: if it has a label, and in `embed`."""
+    offset_axis: bool = True
+    """Count the offset of `joined` in its principal components. This gains no accuracy."""
 
 
 VERSIONS = {
@@ -29,6 +31,7 @@ VERSIONS = {
         joins_frozen=True, fits_labels=True, reuses_features=True,
     ),
 }  # fmt: skip
+VERSIONS[3] = VERSIONS[2]._replace(offset_axis=False)
 
 
 def rule_options(settings: AdaptSettings) -> RuleOptions:

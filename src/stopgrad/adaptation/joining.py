@@ -13,9 +13,9 @@ and dev the root of a total variance. For a share a, the encoder's vector is
    has named what to ignore.
 3. The offset o = [0, d min(1, |m| / dev(f)) m W / |m W|] puts the mean back. With d = a = 1 and
    |m| <= dev(f), the sum is (f + m) / dev(f), which has the frozen network's cosines.
-4. A holds the K leading eigenvectors of X' X + UNSEEN (dev(f)^2 / P) [0, W]' [0, W] + o' o / 4, where X
-   is the bracket of all N images. The second term is the scatter of UNSEEN further images that vary evenly in
-   all P directions, so directions that the sample lacks survive. The third counts o as a quarter of an image.
+4. A holds the K leading eigenvectors of X' X + UNSEEN (dev(f)^2 / P) [0, W]' [0, W], where X is the
+   bracket of all N images. The second term is the scatter of UNSEEN further images that vary evenly in all P
+   directions, so directions that the sample lacks survive. Earlier runs also add o' o / 4.
 
 The form of d and the weights in step 4 are heuristics. These weights change distances only if K < M + P.
 """
@@ -41,7 +41,10 @@ UNSEEN, OFFSET_COUNT = 50, 0.25
 """As how many images the unseen ones and the offset count in step 4. The offset's axis should not lead."""
 
 
-def joined(solved: Tensor, published: Tensor, share: float, width: int, small: Tensor | None = None) -> Head:
+def joined(
+    solved: Tensor, published: Tensor, share: float, width: int, small: Tensor | None = None,
+    offset_axis: bool = False,
+) -> Head:  # fmt: skip
     """Return the map from both kinds of vectors side by side, (N, M + P), to the encoder's, (N, K).
 
     Args:
@@ -50,6 +53,7 @@ def joined(solved: Tensor, published: Tensor, share: float, width: int, small: T
         share: of the variance that the frozen vectors get, from 0 to 1.
         width: largest K.
         small: (N, 2, P), the same network's vectors of the images and of a view, at a cheaper size.
+        offset_axis: whether the offset counts in the principal components, as in earlier runs.
     """
     frozen, modes = published[:, 0], solved.shape[1]
     both = torch.cat([solved, frozen], dim=1)
@@ -67,8 +71,10 @@ def joined(solved: Tensor, published: Tensor, share: float, width: int, small: T
     weight = weighted(_faded(refining, frozen, doubt), share)
     offset = _offset(frozen, weight[modes:], doubt)
     unseen = weight[modes:] * deviation(frozen) * (UNSEEN / frozen.shape[1]) ** 0.5
-    rows = torch.cat([(both - centre) @ weight, unseen, offset * OFFSET_COUNT**0.5])
-    axes = _evened(_principal_axes(rows, width))
+    rows = [(both - centre) @ weight, unseen]
+    if offset_axis:
+        rows.append(offset * OFFSET_COUNT**0.5)
+    axes = _evened(_principal_axes(torch.cat(rows), width))
     return Head(centre, weight @ axes, offset[0] @ axes)
 
 

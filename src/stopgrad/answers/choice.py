@@ -29,8 +29,6 @@ TYPICAL, BEFORE_RANDOM = 12, 40
 """Number of labels that are chosen only for being typical, and after which random images are mixed in."""
 ROUND = 4
 """Images that are chosen at a time for the page. Half as many random ones join them."""
-RARE = 12
-"""Every so many labels, the image is chosen that is least like any labelled one."""
 UNCERTAIN = 0.2
 """A lead of this size lowers an image's weight by the factor e."""
 TEACHERS = 1000
@@ -146,17 +144,13 @@ def _cover(space: Space, labels: Labels, candidates: Tensor, count: int) -> Ints
         weights /= scores.argmax(1).bincount()[scores.argmax(1)]
     gains = torch.cat([(some - covered).relu_() @ weights for some in alike.split(256)])
     taken = list[int]()
-    for number in range(len(done) + 1, len(done) + 1 + min(count, len(candidates))):
-        if number > TYPICAL and number % RARE == 0:
-            known = space.units[torch.cat([done, candidates[taken]])[-TEACHERS:]]
-            best = int((space.units[candidates] @ known.T).amax(1).where(gains >= 0, 2).argmin())
-        else:
-            fresh = set[int]()
-            while (best := int(gains.argmax())) not in fresh:
-                top = gains.topk(min(64, len(gains) - len(taken))).indices
-                top = torch.cat([top, torch.tensor([best])])
-                gains[top] = (alike[top] - covered).relu_() @ weights
-                fresh.update(top.tolist())
+    for _ in range(min(count, len(candidates))):
+        fresh = set[int]()
+        while (best := int(gains.argmax())) not in fresh:
+            top = gains.topk(min(64, len(gains) - len(taken))).indices
+            top = torch.cat([top, torch.tensor([best])])
+            gains[top] = (alike[top] - covered).relu_() @ weights
+            fresh.update(top.tolist())
         taken.append(best)
         gains[best], covered = -1, covered.maximum(alike[best])
     return candidates[taken].numpy()
