@@ -182,27 +182,39 @@ def intervals(printed: Row, rows: list[Row], accuracy: float) -> list[Row]:
     return found
 
 
+def slowest_summary(page: Page, answer: Row) -> float:
+    """Return the seconds for the figures once all is computed. An answer is taken back and given again."""
+    while page.state_after(1)["busy"]:
+        pass
+    page.ask("labels", [answer | {"label": "", "asked": "", "before": answer["label"]}])
+    page.ask("labels", [answer])
+    began = time.monotonic()
+    page.ask("summary")
+    return time.monotonic() - began
+
+
 def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[str]) -> Row:
-    began, shown, waits = time.monotonic(), [], []
+    began, shown, waits, summaries = time.monotonic(), [], [], []
     with labelling(work, flags) as page:
 
-        def timed(route: str, body: object = None) -> Any:
+        def timed(times: list[float], route: str, body: object = None) -> Any:
             asked = time.monotonic()
             reply = page.ask(route, body)
-            waits.append(time.monotonic() - asked)
+            times.append(time.monotonic() - asked)
             return reply
 
         while len(shown) < labels:
-            for offer in timed("next")[: labels - len(shown)]:
+            for offer in timed(waits, "next")[: labels - len(shown)]:
                 page.ask(f"image?{urlencode({'id': offer['id']})}")
                 shown.append(time.monotonic() - began)
-                page.state_after(pause)
-                timed("labels", [offer | {"label": class_of(offer["id"])}])
-            timed("summary")
+                timed(summaries, "summary")  # the page asks after each label, while the person looks
+                page.state_after(max(0, pause - summaries[-1]))
+                timed(waits, "labels", [answer := offer | {"label": class_of(offer["id"])}])
         page.ask("classify", {})
         while not (printed := page.state_after(1)["classified"]):
             pass
-        seconds = time.monotonic() - began
+        seconds, steps = time.monotonic() - began, dict(page.steps)
+        at_the_end = slowest_summary(page, answer)
     with (work / "classes.csv").open(encoding="utf-8-sig", newline="") as file:
         table = list(csv.DictReader(file))
     rows = [row for row in table if not row["label"]]
@@ -211,6 +223,8 @@ def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[st
     details = {
         "seconds to the first image": shown[0],
         "seconds of an answer, 90th percentile": np.quantile(waits, 0.9),
+        "seconds to update the figures, 90th percentile": np.quantile(summaries, 0.9),
+        "the same, once, with all vectors": at_the_end,
         "% decided by the cheap encoder": 100 * np.mean([row.get("decided_by") == "cheap" for row in rows]),
         "mean confidence in %": 100 * np.mean([float(row["confidence"]) for row in rows]),
         "accuracy in % on the frozen networks' images": 100 * np.mean(right),
@@ -219,7 +233,7 @@ def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[st
     }
     scores = accuracies([class_of(row["id"]) for row in rows], [row["class"] for row in rows])
     checked = intervals(printed, table, scores["accuracy"])
-    return scores | {"seconds": seconds, "details": details, "steps": page.steps, "intervals": checked}
+    return scores | {"seconds": seconds, "details": details, "steps": steps, "intervals": checked}
 
 
 def comparison(sides: dict[str, Row]) -> str:
