@@ -19,6 +19,7 @@ import torch
 
 import stopgrad as sg
 from stopgrad.answers import choice
+from stopgrad.answers.cascade import fit_cascade
 from stopgrad.answers.labels import Entry, Labels, lots_of
 from stopgrad.answers.space import Space
 from stopgrad.collection._new_run import NewRun, new_run_for
@@ -98,7 +99,13 @@ def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(ch
     assert Labelling.open(cheap_run, None, None, "cpu").described()["reused"] == 150
 
 
-def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run):
+def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypatch):
+    def fit_and_keep(*arguments, **named):
+        of_page.append(fit_cascade(*arguments, **named))
+        return of_page[-1]
+
+    of_page = []
+    monkeypatch.setattr("stopgrad.collection._preview.fit_cascade", fit_and_keep)
     work = Labelling.open(cheap_run, None, None, "cpu")
     for only_random in [False] * 5 + [True] * 6:
         for row, asked, _ in work.offers(only_random):
@@ -111,11 +118,18 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run):
     assert len(uncertain) > 0
     assert work.supply.full.known[uncertain].all()
     shown, delivered = work.assess(), sg.classify(cheap_run, "classes.csv", quiet=True)
-    model = Saved.read(Path(delivered["classifier"])).model
+    saved = Saved.read(Path(delivered["classifier"]))
+    model = saved.model
+    torch.testing.assert_close(of_page[-1].model.state_dict(), model.state_dict())
+    torch.testing.assert_close(of_page[-1].gate.margins, saved.gate.margins)
     units = torch.nn.functional.normalize(work.supply.full.of(uncertain) - model.mean)
     assert (units @ model.anchors.T).amax(1).tolist() == pytest.approx([1] * len(units), abs=1e-5)
     assert 0.5 < shown["accuracy"]["value"] < 1
     assert (shown["accuracy"], shown["confusions"]) == (delivered["accuracy"], delivered["confusions"])
+
+    work.record.rename("c", "b")  # other labels for the same pool
+    work.assess()
+    assert sorted(of_page[-1].model.classes) == ["a", "b"]
 
 
 @pytest.fixture
