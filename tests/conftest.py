@@ -4,6 +4,7 @@ Properties are tried on the same draws in every run, so that a change is what tu
 for ``make test-search``.
 """
 
+import atexit
 import gc
 import json
 import os
@@ -53,6 +54,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish() -> None:
     """Millions of objects of modules and tests stay to the end: the garbage collector need not visit them."""
     gc.freeze()
+    atexit.register(gc.unfreeze)  # or triton reports its frozen objects as leaks
     gc.set_threshold(20_000)
     gc.enable()
 
