@@ -1,6 +1,9 @@
 """`label RUN --data NEW` starts from what the run knows."""
 
+import os
 from pathlib import Path
+
+import pytest
 
 import stopgrad as sg
 
@@ -56,3 +59,15 @@ def test_one_table_and_one_patient_for_both_folders(run):
     write(("000.png", "red", "Ann"), ("001.png", "green", "Bob"), ("201.png", "red", "Ann"))
     assert "some groups are in both" in str(sg.classify(run, data="new", labels="all.csv").notes)
     assert {one["name"] for one in sg.classify(run, labels="all.csv").classes} == {"red", "green"}
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_the_content_of_the_table_decides_where_labels_start_and_not_its_date(run, is_edited):
+    table, rows = run / "labels.csv", [("id", "label"), ("000.png", "a"), ("001.png", "b")]
+    write_rows(table, rows)
+    classifier = sg.classify(run, labels={"000.png": "x", "001.png": "y"}).classifier
+    if is_edited:
+        write_rows(table, [*rows, ("002.png", "c")])
+    os.utime(table if is_edited else classifier, (0, 0))  # the later file looks older, as it may in a copy
+    summary = open_page(run, None, str(paint(Path("new"), range(200, 206)))).get("summary").json()
+    assert {one["name"] for one in summary["classes"]} == set("abc" if is_edited else "xy")

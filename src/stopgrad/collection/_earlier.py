@@ -16,7 +16,7 @@ from stopgrad.answers.ridge import in_turns
 from stopgrad.answers.space import Space
 from stopgrad.collection.images import Source
 from stopgrad.collection.model_files import FILE, Saved, encoder_digest, save_model
-from stopgrad.collection.purpose import Purpose
+from stopgrad.collection.purpose import Purpose, table_digest
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place
 from stopgrad.embedding.on_demand import FolderVectors
@@ -134,19 +134,26 @@ def _check_reading(purpose: Purpose, source: Source) -> None:
 
 
 def _copy_from_run(source: Source, record: Record, copy: Path) -> None:
-    """Copy the run's classifier. If its labels are newer, or were never classified, they are fitted."""
+    """Copy the run's classifier. If its labels have changed, or were never classified, they are fitted."""
     run = source.loaded.folder.path
     file, table = run / FILE, Places(run, suffix="").last
-    is_current = file.is_file() and (table is None or table.stat().st_mtime <= file.stat().st_mtime)
-    is_current = is_current and Saved.read(file).encoder == encoder_digest(source.loaded)
     try:
-        if not is_current and _fitted_at_home(source, copy):
+        if not _is_current(file, source) and _fitted_at_home(source, copy):
             return
     except UsageError as error:  # its images may be gone
         if table is not None:
             record.add_note(f"the labels in {table} cannot be used: {error}")
     is_usable = file.is_file() and not _was_made_from(_checked(file, source), source, record)
     _write(copy, file.read_bytes() if is_usable else b"")
+
+
+def _is_current(file: Path, source: Source) -> bool:
+    """Whether the run's encoder and table are as they were when this classifier was made."""
+    if not file.is_file():
+        return False
+    saved = Saved.read(file)
+    has_same_table = table_digest(source) in (None, saved.purpose.run_table)
+    return has_same_table and saved.encoder == encoder_digest(source.loaded)
 
 
 def _fitted_at_home(source: Source, copy: Path) -> bool:
@@ -157,8 +164,7 @@ def _fitted_at_home(source: Source, copy: Path) -> bool:
         return False
     _check_reading(purpose := Purpose.of(home, known), source)
     vectors = FolderVectors(home.loaded, home.images.part).full
-    vectors.complete(in_turns(known.labels.index)[:EMBEDDED].numpy(), "Embedding the earlier labels")
-    rows = np.flatnonzero(vectors.known)
+    rows = vectors.complete(in_turns(known.labels.index)[:EMBEDDED].numpy(), "Embedding the earlier labels")
     model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model
     copy.parent.mkdir(parents=True, exist_ok=True)
     copy.unlink(missing_ok=True)

@@ -1,5 +1,6 @@
 """What a classifier was made for, and how other images must be read for it."""
 
+import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -10,6 +11,7 @@ from stopgrad.collection.images import Source
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.record.known import Known
+from stopgrad.record.places import Places
 
 
 @dataclass(frozen=True)
@@ -21,8 +23,9 @@ class Purpose:
         labels: their number.
         cutting: the data settings ``tile`` and, with tiles, ``pixel_size``.
         channels: the names of the bands in use, if the files have any.
-        aligned_from: for an aligned classifier, the SHA-256 of the file that it was made from.
+        aligned_from: for an aligned classifier, a hash of the model that it was made from.
         groups: the `group_hashes` of its labels.
+        run_table: the `table_digest` of the run when it was made.
     """
 
     question: str = ""
@@ -31,6 +34,7 @@ class Purpose:
     channels: list[str] = field(default_factory=list)
     aligned_from: str | None = None
     groups: list[str] = field(default_factory=list, compare=False)
+    run_table: str | None = field(default=None, compare=False)
 
     @classmethod
     def of(cls, source: Source, known: Known) -> "Purpose":
@@ -42,7 +46,8 @@ class Purpose:
             cutting["pixel_size"] = tiles.pixel_size or 0
         channels = [] if stored is None else list(in_use(stored, settings))
         groups = sorted(group_hashes(known.labels, known.group_names))
-        return cls(known.question, int(known.labels.known.sum()), cutting, channels, groups=groups)
+        labels = int(known.labels.known.sum())
+        return cls(known.question, labels, cutting, channels, groups=groups, run_table=table_digest(source))
 
     def extends(self, other: "Purpose") -> bool:
         """Whether it differs from another only in having more labels."""
@@ -80,3 +85,9 @@ class Purpose:
             raise UsageError(f"{differ}; give their order with --set data.bands=...")
         notes.append(differ)
         return None
+
+
+def table_digest(source: Source) -> str | None:
+    """Return the SHA-256 of the run's own table of labels, if any. Unlike a date, it survives a copy."""
+    table = Places(source.loaded.folder.path, suffix="").last
+    return None if table is None else hashlib.sha256(table.read_bytes()).hexdigest()
