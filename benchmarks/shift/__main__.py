@@ -2,7 +2,7 @@
 
 RUN was adapted with the default networks. All folders hold files named CLASS--NAME. HOME gets random labels.
 TEST has other images of the same origin, which are also changed, and each of --others is another lab or
-style. The rivals correct the frozen network's vectors for a logistic regression with class weights.
+style. Then rivals correct the frozen network's vectors for a logistic regression with class weights.
 
 Controls are parts of TEST: a single class, half of the classes, and all with one class taken out of HOME.
 The first two are also taken of the shifted folders. Accuracies are balanced, in %, and means over the draws.
@@ -19,7 +19,7 @@ from benchmarks import harness
 from benchmarks.shift import rivals
 from benchmarks.shift.cached import Images, embedded
 from benchmarks.shift.changes import CHANGES
-from stopgrad.answers import held_out
+from stopgrad.answers import choice, held_out
 from stopgrad.answers.alignment import aligned, obstacle
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.labels import Entry, Labels
@@ -31,21 +31,25 @@ LABELS = 60
 
 
 class Draw(NamedTuple):
-    """The labelled rows of HOME, their classifier, and the same without class weights."""
+    """The labelled rows of HOME, their classifier, and one with islands and without class weights."""
 
     rows: np.ndarray
     model: Model
-    unweighted: Model
+    former: Model
 
 
-def drawn(home: Images, count: int) -> Iterator[Draw]:
+def drawn(home: Images, count: int, suggested: bool = False) -> Iterator[Draw]:
     space, size = Space(home.vectors), len(home.labels)
     for seed in range(count):
-        rows = np.random.default_rng(seed).permutation(size)[:LABELS]
+        random = np.random.default_rng(seed)
+        if suggested:
+            rows = choice.choose(space, Labels.of({}, size), random.random(size), LABELS)
+        else:
+            rows = random.permutation(size)[:LABELS]
         labels = Labels.of({row: Entry(home.labels[row]) for row in rows}, size)
-        with patch.object(held_out, "BALANCE", 0.0):
-            unweighted = fit_classes(space, labels).model
-        yield Draw(rows, fit_classes(space, labels).model, unweighted)
+        with patch.object(held_out, "BALANCE", 0.0), patch("stopgrad.answers.space.ISLAND", np.inf):
+            former = fit_classes(space, labels).model
+        yield Draw(rows, fit_classes(space, labels).model, former)
 
 
 def balanced(predicted: np.ndarray, truth: np.ndarray) -> float:
@@ -73,7 +77,7 @@ def ours(draw: Draw, new: Images) -> dict[str, float]:
         "100 x shift": 100 * shift.distance,
         "% announced": 100 * shift.shifted,
         "% declined": 100 * declined,
-        "no class weights": balanced(classes_of(draw.unweighted, new), new.labels),
+        "islands, no class weights": balanced(classes_of(draw.former, new), new.labels),
         "default": balanced(classes_of(model, new), new.labels),
         "centred": balanced(classes_of(model, centred), new.labels),
         "--align": balanced(classes_of(after, new), new.labels),
@@ -120,6 +124,7 @@ def main() -> None:
     parser.add_argument("--others", type=Path, nargs="*", default=[])
     parser.add_argument("--changes", nargs="*", choices=CHANGES, default=list(CHANGES))
     parser.add_argument("--draws", type=int, default=10)
+    parser.add_argument("--suggested", action="store_true", help="take the labels of --suggest instead")
     given = parser.parse_args()
     home = embedded(given.run, given.home, given.cache / "home.npz")
     folders = {"test": embedded(given.run, given.test, given.cache / "test.npz")}
@@ -128,13 +133,15 @@ def main() -> None:
     for other in given.others:
         folders[other.name] = embedded(given.run, other, given.cache / f"{other.name}.npz")
 
-    draws = list(drawn(home, given.draws))
+    draws = list(drawn(home, given.draws, given.suggested))
     shifts, controls = {}, {"test, a new class": with_new_class(home, folders["test"])}
     for name, new in folders.items():
-        shifts[f"{name} ({len(new.labels)})"] = compared(home, draws, new)
+        results = compared(home, draws, new) if given.others else [ours(draw, new) for draw in draws]
+        shifts[f"{name} ({len(new.labels)})"] = results
         controls[f"{name}, one class"] = with_fewer_classes(draws, new, 1)
         controls[f"{name}, half of the classes"] = with_fewer_classes(draws, new, len(set(new.labels)) // 2)
-    title = f"# {given.cache.name}: {len(home.labels)} images at home, {LABELS} labels, {given.draws} draws\n"
+    labels = f"{LABELS} {'suggested' if given.suggested else 'random'} labels"
+    title = f"# {given.cache.name}: {len(home.labels)} images at home, {labels}, {given.draws} draws\n"
     machine = harness.machine("torch", "skada", "neuroCombat", "harmonypy") + "\n"
     print(page := "\n".join([title, machine, table(shifts), table(controls)]))
     if given.write:

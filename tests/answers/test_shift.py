@@ -4,8 +4,12 @@ import pickle
 
 import numpy as np
 import pytest
+import torch
 
 import stopgrad as sg
+from stopgrad.answers.model import Model
+from stopgrad.answers.ridge import solve
+from stopgrad.answers.space import Space
 
 AXES = np.eye(64)
 OTHER_LAB = 8 * AXES[0] + 12 * AXES[10]
@@ -34,6 +38,12 @@ def test_other_shares_and_small_folders_are_no_alarm(fitted, classes):
 def test_a_single_unfamiliar_image_is_not_trusted(fitted):
     one = vectors(TRUTH[:1]) + OTHER_LAB
     assert fitted.predict_proba(one, shift=fitted.shift(one)).max() <= 0.625 < fitted.predict_proba(one).max()
+
+
+def test_changes_that_cancel_in_the_mean_are_announced(fitted):
+    shift = fitted.shift(new := vectors(TRUTH) + 12 * AXES[10] * np.repeat([1, -1], 60)[:, None])
+    assert (shift.distance, shift.shifted) == (0, True)
+    assert fitted.predict_proba(new, shift=shift).max() < 0.5
 
 
 def test_the_confidence_falls_with_the_shift(fitted):
@@ -70,6 +80,10 @@ def test_an_alignment_serves_later_images_of_one_class_and_leaves_the_original(f
         (vectors(TRUTH[:12]) + OTHER_LAB, "at least 30"),
         (vectors(TRUTH * 0 + 2) + OTHER_LAB, "few classes"),
         (vectors(TRUTH % 2) + 2 * AXES[10], "few classes"),
+        (vectors(TRUTH % 3) + 2.3 * AXES[10], "few classes"),
+        (vectors(TRUTH % 2) * (1 + 2 * AXES[2] + 2 * AXES[3]) + 12 * AXES[10], "similar images"),
+        (vectors(TRUTH * 0) * np.where(np.arange(64) < 20, 2.6, 0.5) + OTHER_LAB, "similar images"),
+        (vectors(TRUTH) + 12 * AXES[10] * np.repeat([1, -1], 60)[:, None], "cannot be told"),
         (np.tile(OTHER_LAB, (40, 1)), "few classes"),
         (vectors(np.minimum(np.arange(120) % 10, 4)), "only some"),
     ],
@@ -91,3 +105,22 @@ def test_class_weights_keep_a_small_class_when_the_evidence_weakens(monkeypatch)
     weighted = recall()
     monkeypatch.setattr("stopgrad.answers.held_out.BALANCE", 0.0)
     assert weighted > recall() + 0.05
+
+
+@pytest.mark.parametrize("is_a_class", [False, True])
+def test_a_label_on_an_island_decides_a_rare_class_but_not_all_images_of_a_lamp(is_a_class):
+    truth, rows, lamp = np.arange(400) % 4, np.arange(400), 14 * AXES[10]
+    home, labels = vectors(truth, seed=0), np.where(rows < 60, truth, -1)
+    home[-7:] += lamp
+    labels[-1] = 4 if is_a_class else truth[-1]
+    fitted = sg.Classifier().fit(home, labels)
+    if is_a_class:
+        assert set(fitted.predict(vectors(TRUTH) + lamp)) == {4}
+    else:
+        assert fitted.score(vectors(TRUTH) + 0.6 * lamp, TRUTH) > 0.95
+    assert fitted.shift(np.tile(home[-7:], (5, 1))).distance == 0
+
+    space = Space(torch.tensor(home).float()).without_islands(torch.arange(60), torch.arange(60) % 4)
+    solution = solve(space, torch.arange(390, 400), torch.eye(10), 0.2)
+    saved = Model.of(space, solution, list("abcdefghij"), (1, 0))
+    torch.testing.assert_close(saved.scores(space.vectors), solution.scores(space, torch.arange(400)))

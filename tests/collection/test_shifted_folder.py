@@ -57,6 +57,9 @@ def test_from_the_notice_to_a_single_later_image(run, stopgrad):
     assert (at_home.shifted, at_home.aligned, set(at_home.column("class"))) == (False, False, {"red"})
     assert "no shift" in at_home.shift["declined"]
 
+    run = run.rename("moved")
+    sg.classify(run, labels=LABELS)
+    assert sg.classify(run, data="one", align=True).aligned
     sg.classify(run, labels=dict(list(LABELS.items())[:20]))
     assert not sg.classify(run, data="one", align=True).aligned  # that alignment is of other labels
 

@@ -32,6 +32,7 @@ def test_tables_and_classifiers_give_the_same_classes(name, monkeypatch):
     sg.classify("run", "c.csv", "data", classifier=f"{name}.safetensors")
     assert_same("c.csv", f"{name}-applied.csv", {"confidence", "value", "low", "high"})
     monkeypatch.setattr("stopgrad.answers.held_out.BALANCE", 0.0)  # that release fitted without class weights
+    monkeypatch.setattr("stopgrad.answers.space.ISLAND", float("inf"))  # kept the islands
     monkeypatch.setattr("stopgrad.answers.trust._mutual_errors", lambda *_: 1)  # and had narrower intervals
     before = Path(f"{name}.csv").read_bytes()
     result = sg.classify("run", "c.csv", "data", labels=f"{name}.csv")

@@ -14,13 +14,15 @@ from typing import NamedTuple
 
 import numpy as np
 import torch
+from scipy.linalg import eigvalsh
 from scipy.optimize import brentq
 from torch import Tensor
 from torch.nn.functional import normalize, one_hot
 
 from stopgrad.answers.model import Model, lead
+from stopgrad.answers.neighbours import nearest
 from stopgrad.answers.ridge import SUPPORT, solve
-from stopgrad.answers.shift import Shift
+from stopgrad.answers.shift import LIMIT, Shift, unfamiliar_share
 from stopgrad.answers.space import Space
 from stopgrad.parts.predictors.fixed_point import PairMoments
 
@@ -31,7 +33,12 @@ AFFECTED = 0.8
 CONTRAST = (0.1, 0.6), (0.53, 0.28)
 """Two distances, and the least contrast at them. A large shift weakens the contrast of any folder."""
 MILD, MILD_CONTRAST = 0.25, 0.5
-"""Below this share of unfamiliar images there is much to lose, and most classes must have this contrast."""
+"""Below this share of unfamiliar images there is much to lose, and three quarters of the directions between
+the classes must have this contrast."""
+COHERENCE, COHERENCE_LOST = 0.4, 0.08
+"""The least `_coherence` of the aligned classes, and the most that aligning may cost of it."""
+TRIED, NEIGHBOURS = 300, 5
+"""It is measured on at most so many images, with so many neighbours of each."""
 MUTUAL = 10
 """Two images are a pair if each is among so many neighbours of the other."""
 WHITENING = 30.0
@@ -48,6 +55,8 @@ NO_LABELS = "an aligned classifier holds guesses, not labels; add to the one tha
 TOO_FEW = "it needs at least {:,} images"
 PARTLY = "only some of the images differ; they may be a new class, or need a folder of their own"
 ONE_SIDED = "the images hardly vary as the classes do; they may be of few classes, or of something else"
+LIKE_SHARES = "the difference cannot be told from a change in the shares of the classes"
+SPLITS = "it would put similar images into different classes; the folder may lack some classes, or be small"
 
 
 class _Sets(NamedTuple):
@@ -71,9 +80,13 @@ def obstacle(model: Model, vectors: Tensor, shift: Shift) -> str | None:
         return TOO_FEW.format(fewest_images(model))
     if not shift.shifted:
         return NOT_SHIFTED
+    if shift.distance <= LIMIT:
+        return LIKE_SHARES
     if shift.affected < AFFECTED:
         return PARTLY
-    return None if _shows_the_classes(model, vectors, shift) else ONE_SIDED
+    if not _shows_the_classes(model, vectors, shift):
+        return ONE_SIDED
+    return SPLITS if _splits_neighbours(model, vectors, shift) else None
 
 
 def _shows_the_classes(model: Model, vectors: Tensor, shift: Shift) -> bool:
@@ -81,11 +94,30 @@ def _shows_the_classes(model: Model, vectors: Tensor, shift: Shift) -> bool:
     if (vectors == vectors[0]).all():
         return False
     known, new, classes = _centred(model, vectors)
-    before, now = (_scores(known, classes, units).var(0) for units in (known, new))
-    is_mild = model.predict(vectors)["unfamiliar"].float().mean() < MILD
-    if is_mild and (now / before).nanquantile(0.25) < MILD_CONTRAST:
-        return False
-    return bool(now.sum() / before.sum() >= np.interp(shift.distance, *CONTRAST))
+    before, now = (_scores(known, classes, units).T.double().cov().numpy() for units in (known, new))
+    if unfamiliar_share(model, vectors) < MILD:
+        floor = 1e-6 * np.eye(len(before))  # the scores add up to 0, so one direction has no variance
+        contrasts = eigvalsh(now, before + floor)[1:]
+        if np.quantile(contrasts, 0.25, method="lower") < MILD_CONTRAST:
+            return False
+    return bool(now.trace() > before.trace() * np.interp(shift.distance, *CONTRAST))
+
+
+def _splits_neighbours(model: Model, vectors: Tensor, shift: Shift) -> bool:
+    """Try an alignment. It fills a missing class with parts of the others, and so cuts through clusters."""
+    rows = np.random.default_rng(0).permutation(len(vectors))[: max(TRIED, fewest_images(model))]
+    space = Space(vectors[rows])
+    before, after = _coherence(model, space), _coherence(aligned(model, space, shift), space)
+    return after < max(COHERENCE, before - COHERENCE_LOST)
+
+
+def _coherence(model: Model, space: Space) -> float:
+    """Return how often neighbours get the same class, from 0 for chance to about 1 (Cohen's kappa)."""
+    classes = model.scores(space.vectors).argmax(1)
+    neighbours = nearest(space.units, space.units, 1 + NEIGHBOURS)[1][:, 1:]
+    same = (classes[neighbours] == classes[:, None]).float().mean()
+    by_chance = (classes.bincount() / len(classes)).square().sum()
+    return float((same - by_chance) / (1.01 - by_chance))  # 0 if all get one class
 
 
 def aligned(model: Model, space: Space, shift: Shift) -> Model:
@@ -112,7 +144,7 @@ def _centred(model: Model, vectors: Tensor) -> _Sets:
 
 
 def _own_scores(model: Model, units: Tensor) -> Tensor:
-    return model.scores(model.mean + units * model.support.norm(dim=1).mean())
+    return model.scores(model.vectors_of(units))
 
 
 def _whitened(units: Tensor) -> Tensor:

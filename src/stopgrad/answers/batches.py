@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from scipy.special import bdtrc, fdtrc
 from torch import Tensor
 
-from stopgrad.answers.held_out import in_unseen_groups, solve_classes
+from stopgrad.answers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.answers.labels import GIVEN, RANDOM, Ints, Labels, Mask
 from stopgrad.answers.regression import fit_values
 from stopgrad.answers.ridge import in_turns
@@ -201,6 +201,7 @@ def _predicted(examples: Examples, rows: Ints, queries: Tensor) -> Floats:
     if examples.values is not None:
         return fit_values(space, truth)[0].predict(queries)["value"].double().numpy()
     labels = Labels(examples.labels.classes, examples.labels.index[rows], examples.labels.asked[rows])
+    space = space_for(space, labels)
     solution = solve_classes(space, labels, in_turns(labels.index))
     taught = torch.from_numpy(np.unique(labels.index[labels.known]))
     kernels = (space.kernel_of(part, solution.support) for part in queries.split(COMPARED))

@@ -119,7 +119,7 @@ def fit_cascade(
         stretched and stretched._replace(inherited=stretched.inherited[pairs.rows]),
     )
     full = hold_out(space, *of_pairs)
-    model = fit_from(space, labels, _among_all(full, rows, groups)).model
+    model = fit_from(labels, _among_all(full, rows, groups)).model
     if first is not None:
         model.familiar = first.model.familiar
     student, seen = _taught(model, pairs, full.solution.support)
@@ -138,7 +138,7 @@ def fit_cascade(
     held = full._replace(scores=delivered(cheap.scores, full.scores), unstretched=full.unstretched or full)
     if cheap.by_groups is not None and full.by_groups is not None:
         held = held._replace(by_groups=delivered(cheap.by_groups, full.by_groups))
-    fit = fit_from(space, labels, _among_all(held, rows, groups))
+    fit = fit_from(labels, _among_all(held, rows, groups))
     fit.model.familiar = model.familiar
     return Cascade(model, gate._replace(calibration=fit.model.calibration), fit, pairs.rows)
 

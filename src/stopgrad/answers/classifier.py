@@ -63,10 +63,10 @@ def fit_classes(
     stretched: Stretched | None = None,
 ) -> Fit:  # fmt: skip
     """Fit all labels. The arguments and errors are those of `hold_out`."""
-    return fit_from(space, labels, hold_out(space, labels, unseen, groups, stretched))
+    return fit_from(labels, hold_out(space, labels, unseen, groups, stretched))
 
 
-def fit_from(space: Space, labels: Labels, held: HeldOut) -> Fit:
+def fit_from(labels: Labels, held: HeldOut) -> Fit:
     """Calibrate a solution on its held-out scores."""
     rows, fair = held.rows, held.fair
     curve = within = _curve(labels, rows, held.scores, fair)
@@ -76,7 +76,7 @@ def fit_from(space: Space, labels: Labels, held: HeldOut) -> Fit:
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
     doubt, against = _doubts(labels, witnesses)
     return Fit(
-        model=Model.of(space, held.solution, labels.classes, curve.tolist()),
+        model=Model.of(held.space, held.solution, labels.classes, curve.tolist()),
         left_out=_of_all(labels, rows, held.scores.argmax(1), -1),
         doubt=_of_all(labels, rows, doubt, 0.0),
         against=_of_all(labels, rows, against, 0.0),

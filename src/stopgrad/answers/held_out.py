@@ -32,7 +32,7 @@ RIDGE, RIDGES = 0.04, (0.2, 1.0)
 """The ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
 BALANCE, PLENTY = 1 / 3, 30
 """A label weighs the size of its class, at most PLENTY, to the power -BALANCE. Without class weights, the
-large classes win wherever the evidence is weak, as it is under another lamp."""
+large classes win wherever the evidence is weak."""
 ENOUGH = 200
 """Number of labels unseen by the encoder that calibrate well enough without the others."""
 
@@ -51,6 +51,8 @@ class Stretched(NamedTuple):
 class HeldOut(NamedTuple):
     """The ``solution`` for the labels of ``rows`` (L,), and what they get without their own label."""
 
+    space: Space
+    """That of the solution, see `space_for`."""
     rows: Tensor
     solution: Solution
     scores: Tensor
@@ -64,6 +66,12 @@ class HeldOut(NamedTuple):
     """(N,)"""
     unstretched: "HeldOut | None" = None
     """The same for the vectors before labels changed them."""
+
+
+def space_for(space: Space, labels: Labels) -> Space:
+    """Return `Space.without_islands` for all labels."""
+    rows = in_turns(labels.index)[:SUPPORT]
+    return space.without_islands(rows, torch.from_numpy(labels.index)[rows])
 
 
 def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
@@ -130,11 +138,11 @@ def hold_out(
             f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
         )
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
-    rows = in_turns(labels.index)
+    space, rows = space_for(space, labels), in_turns(labels.index)
     task = _Task.of(space, labels, rows)
     solution = task.solved(queries)
     truth = torch.from_numpy(labels.index)[rows]
-    held = HeldOut(rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
+    held = HeldOut(space, rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
     apart, fold = task, None if groups is None else group_folds(truth, groups[rows])
     if groups is not None and labels.earlier is not None and labels.earlier.shares_groups:
         apart = _Task.of(space, replace(labels, earlier=None), rows)  # they would give the group away
@@ -174,7 +182,7 @@ def _unlearned(
             outside, inside = (fold != number).nonzero()[:, 0], ((fold == number) & wanted).nonzero()[:, 0]
             taught = outside[learned[tested[outside]]]
             matrix = stretched.solve(vectors[taught], truth[taught]) if len(taught) else torch.eye(len(undo))
-            again = Space(vectors @ matrix)
+            again = Space(vectors @ matrix).without_islands(outside, truth[outside])
             solution = solve(again, outside, targets[tested[outside]], ridge)
             if queries is None:
                 kernel = again.kernel(inside, solution.support)

@@ -27,7 +27,7 @@ class Model(nn.Module):
     anchors: Tensor
     """(A, D), unit vectors."""
     spread: Tensor
-    """(A, T), the scores that have reached each anchor over the graph."""
+    """(A, T), the scores that have reached each anchor over the graph. Those of an island are all 0."""
     calibration: Tensor
     """Slope and intercept from the best class's lead to the log-odds that it is right. For a regression:
     scale and mean of the values, and half the width of their interval."""
@@ -81,9 +81,16 @@ class Model(nn.Module):
     def _scores_and_cosines(self, centred: Tensor) -> tuple[Tensor, Tensor]:
         units = normalize(centred)
         cosines = units @ normalize(self.support).T
-        near, attached = (units @ self.anchors.T).topk(min(ATTACHED, len(self.anchors)))
+        is_island = self.spread.abs().sum(1) == 0
+        to_anchors = (units @ self.anchors.T).masked_fill(is_island, -1)
+        near, attached = to_anchors.topk(min(ATTACHED, len(self.anchors)))
         over_graph = (attachment(near)[..., None] * self.spread[attached]).sum(1)
         return closeness(cosines) @ self.weights + over_graph, cosines
+
+    def vectors_of(self, units: Tensor) -> Tensor:
+        """Return vectors of the usual length in some directions (N, D), such as those of the anchors."""
+        vectors: Tensor = self.mean + units * self.support.norm(dim=1).mean()
+        return vectors
 
     def confidence(self, leads: Tensor) -> Tensor:
         """Return the chance (N,) that the best class is right, from its `lead` (N,)."""

@@ -1,7 +1,9 @@
 """Notice that a folder's images differ from those that a model was made for.
 
 Other shares of the same kinds of images move the mean vector too, but only within the convex hull of the
-kinds. So the measure is the distance of the new mean from that hull: what no reweighting explains.
+kinds. So the measure is the distance of the new mean from that hull: what no reweighting explains. A change
+that makes one kind look like another stays within the hull, and is noticed only if it makes most images
+unfamiliar.
 
 Shapes: N new images, A images of the model, D width of the vectors.
 """
@@ -20,6 +22,8 @@ from stopgrad.answers.neighbours import nearest, unit
 
 LIMIT = 0.1
 """The distance above which images count as shifted."""
+UNFAMILIAR = 0.5
+"""The rise in the share of unfamiliar images above which they count as shifted too."""
 KINDS = 100
 """Least number of clusters that span the hull. That of all images would grow with them, and hide a shift."""
 FEWEST = 20
@@ -37,17 +41,19 @@ class Shift(NamedTuple):
         affected: the share of the images that lie in the direction of the shift.
         images: the number of images that were compared.
         agreement: the share of them that keep their class when their mean is moved to the old one.
+        unfamiliar: the share of them that are unfamiliar, less that of the classifier's own images.
     """
 
     distance: float
     affected: float
     images: int
     agreement: float
+    unfamiliar: float = 0.0
 
     @property
     def shifted(self) -> bool:
         """Whether the images differ by more than the shares of their classes."""
-        return self.distance > LIMIT
+        return self.distance > LIMIT or (self.unfamiliar > UNFAMILIAR and self.images >= FEWEST)
 
 
 def measure_shift(model: Model, vectors: Tensor) -> Shift:
@@ -63,7 +69,16 @@ def measure_shift(model: Model, vectors: Tensor) -> Shift:
     distance = float((offset.square().sum() - by_chance).clamp(min=0).sqrt())
     moved = (new - mixture) @ normalize(offset, dim=0) > offset.norm() / 3
     affected = float(moved.float().mean()) if distance else 0.0
-    return Shift(distance, affected, len(new), _agreement(model, vectors))
+    some = vectors[np.random.default_rng(0).permutation(len(vectors))[:BATCH]]
+    centred = some - vectors.mean(0) + model.mean
+    agreement = float((model.scores(some).argmax(1) == model.scores(centred).argmax(1)).float().mean())
+    unfamiliar = unfamiliar_share(model, some) - unfamiliar_share(model, model.vectors_of(model.anchors))
+    return Shift(distance, affected, len(new), agreement, max(unfamiliar, 0.0))
+
+
+def unfamiliar_share(model: Model, vectors: Tensor) -> float:
+    """Return the share of vectors (N, D) that are far from all labelled images."""
+    return float(model.predict(vectors)["unfamiliar"].float().mean())
 
 
 def lowered(confidence: Tensor, shift: Shift, classes: int, unfamiliar: Tensor) -> Tensor:
@@ -75,15 +90,10 @@ def lowered(confidence: Tensor, shift: Shift, classes: int, unfamiliar: Tensor) 
         is_suspect = unfamiliar & (shift.images < FEWEST)
         return torch.where(is_suspect, (confidence + 1 / classes) / 2, confidence)
     beyond_chance = max(0.0, (classes * shift.agreement - 1) / (classes - 1))
-    kept = min(beyond_chance**2, 1 - shift.distance)
+    size = shift.distance if shift.distance > LIMIT else shift.unfamiliar
+    kept = min(beyond_chance**2, 1 - size)
     kept = max(kept, 0.02)  # a little remains, to keep the order of the images
     return kept * confidence + (1 - kept) / classes
-
-
-def _agreement(model: Model, vectors: Tensor) -> float:
-    some = vectors[np.random.default_rng(0).permutation(len(vectors))[:BATCH]]
-    centred = some - vectors.mean(0) + model.mean
-    return float((model.scores(some).argmax(1) == model.scores(centred).argmax(1)).float().mean())
 
 
 def _kinds(known: Tensor, count: int) -> Tensor:

@@ -10,12 +10,13 @@ from typing import Any, TypedDict
 
 import numpy as np
 import torch
+from safetensors.torch import save
 from torch import Tensor
 
 from stopgrad.answers.alignment import AFFECTED, ASSUMES, TWICE, aligned, fewest_images, obstacle
 from stopgrad.answers.labels import Ints, lots_of
 from stopgrad.answers.model import BATCH, Model
-from stopgrad.answers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift
+from stopgrad.answers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift, unfamiliar_share
 from stopgrad.answers.space import Space
 from stopgrad.collection._side_by_side import examples_of, examples_of_run, side_by_side
 from stopgrad.collection.fitting import UNFAMILIAR, Answers
@@ -107,7 +108,7 @@ def compare(saved: Saved, file: Path, images: NewImages, align: bool) -> Compari
     found = Comparison(saved, file, shift, reason, align, saved, file, shift)
     if not align:
         return found
-    origin = hashlib.sha256(file.read_bytes()).hexdigest()
+    origin = _digest(model)
     chosen: Path | None = None
     if reason is None:
         chosen = _save_aligned(saved, origin, images, shift)
@@ -121,6 +122,11 @@ def compare(saved: Saved, file: Path, images: NewImages, align: bool) -> Compari
     saved = Saved.read(chosen)
     remaining = measure_shift(saved.model, vectors)
     return found if remaining.shifted else replace(found, saved=saved, file=chosen, remaining=remaining)
+
+
+def _digest(model: Model) -> str:
+    """Hash what a model computes. Its file also names the run, and so differs if a copy of that writes it."""
+    return hashlib.sha256(json.dumps(model.classes).encode() + save(model.state_dict())).hexdigest()
 
 
 def _save_aligned(saved: Saved, origin: str, images: NewImages, shift: Shift) -> Path:
@@ -147,7 +153,7 @@ def _earlier(source: Source, origin: str) -> Iterator[tuple[Path, Model]]:
 
 
 def _knows(model: Model, vectors: Tensor) -> bool:
-    return bool(model.predict(vectors)["unfamiliar"].float().mean() <= 0.5)
+    return unfamiliar_share(model, vectors) <= 0.5
 
 
 def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path | None:
@@ -156,7 +162,7 @@ def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path | None:
         return None
     distances = []
     for model in models.values():
-        known = model.mean + model.anchors * model.support.norm(dim=1).mean()
+        known = model.vectors_of(model.anchors)
         distances.append(torch.cat([torch.cdist(some, known).amin(1) for some in vectors.split(BATCH)]))
     votes = torch.stack(distances).argmin(0).bincount()
     return list(models)[int(votes.argmax())] if votes.max() >= AFFECTED * len(vectors) else None
@@ -192,8 +198,10 @@ def report_shift(found: Comparison, collection: Collection, answers: Answers, co
 
 def _sentences(found: Comparison) -> list[str]:
     shift, those = found.shift, "those that the classifier was made for"
-    if shift.shifted:
+    if shift.distance > LIMIT:
         says = [f"These images differ from {those} (shift {shift.distance:.2f}; up to {LIMIT} is usual)."]
+    elif shift.shifted:
+        says = [f"These images differ from {those}: most of them are unfamiliar."]
     elif shift.images < FEWEST:
         says = [f"Too few images to tell whether they differ from {those}."]
     else:
