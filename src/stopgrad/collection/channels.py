@@ -7,6 +7,7 @@ from typing import IO, Any
 from xml.etree import ElementTree
 
 from stopgrad.data.sources import DataSettings, Part
+from stopgrad.data.sources.decoding.formats.raster import library
 from stopgrad.data.sources.decoding.formats.tiff import image_series
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import in_bucket, open_file
@@ -91,11 +92,12 @@ def _is_tiff(file: str | IO[bytes]) -> bool:
 
 def _names_in(file: str | IO[bytes]) -> Names:
     """Return a file's channels, if each has a name of its own."""
+    damage = ValueError, OSError, struct.error, ElementTree.ParseError, library("tifffile").TiffFileError
     try:
         opened = open_file(file) if isinstance(file, str) else nullcontext(file)
         with opened as stream, image_series(stream) as (series, _):
             names = _of_header(series[0].parent)
-    except (ValueError, OSError, struct.error, ElementTree.ParseError):  # decoding reports a damaged file
+    except damage:  # decoding reports a damaged file
         return ()
     return tuple(names) if all(names) and len(set(names)) == len(names) > 1 else ()
 

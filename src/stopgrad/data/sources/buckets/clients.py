@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import sys
 import threading
 from collections.abc import Iterator, Mapping
 from datetime import datetime
@@ -190,3 +191,13 @@ def _version(entry: Mapping[str, Any]) -> int:
     seconds = when.timestamp() if isinstance(when, datetime) else when
     tag = str(entry.get("ETag") or entry.get("etag") or seconds).strip('"')
     return int(seconds) * 10**9 + int.from_bytes(hashlib.sha256(tag.encode()).digest()) % 10**9
+
+
+def _forget_event_loop() -> None:
+    """Older versions of fsspec would wait forever for the loop's thread, which a forked process lacks."""
+    if reset := getattr(sys.modules.get("fsspec.asyn"), "reset_lock", None):
+        reset()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_forget_event_loop)
