@@ -81,9 +81,9 @@ def test_an_alignment_serves_later_images_of_one_class_and_leaves_the_original(f
         (vectors(TRUTH * 0 + 2) + OTHER_LAB, "few classes"),
         (vectors(TRUTH % 2) + 2 * AXES[10], "few classes"),
         (vectors(TRUTH % 3) + 2.3 * AXES[10], "few classes"),
-        (vectors(TRUTH % 2) * (1 + 2 * AXES[2] + 2 * AXES[3]) + 12 * AXES[10], "similar images"),
         (vectors(TRUTH * 0) * np.where(np.arange(64) < 20, 2.6, 0.5) + OTHER_LAB, "similar images"),
         (vectors(TRUTH) + 12 * AXES[10] * np.repeat([1, -1], 60)[:, None], "cannot be told"),
+        (vectors(TRUTH % 3) + 12 * AXES[10], "few classes"),
         (np.tile(OTHER_LAB, (40, 1)), "few classes"),
         (vectors(np.minimum(np.arange(120) % 10, 4)), "only some"),
     ],
@@ -124,3 +124,10 @@ def test_a_label_on_an_island_decides_a_rare_class_but_not_all_images_of_a_lamp(
     solution = solve(space, torch.arange(390, 400), torch.eye(10), 0.2)
     saved = Model.of(space, solution, list("abcdefghij"), (1, 0))
     torch.testing.assert_close(saved.scores(space.vectors), solution.scores(space, torch.arange(400)))
+
+
+def test_an_alignment_that_cuts_clear_clusters_is_declined_whatever_the_contrast(fitted, monkeypatch):
+    monkeypatch.setattr("stopgrad.answers.alignment.MILD_CONTRAST", 0.0)
+    two_classes = vectors(TRUTH % 2) * (1 + 2 * AXES[2] + 2 * AXES[3]) + 12 * AXES[10]
+    with pytest.warns(UserWarning, match="similar images"):
+        assert fitted.align(two_classes).score(two_classes, TRUTH % 2) == 1

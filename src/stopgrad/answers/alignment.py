@@ -35,6 +35,8 @@ CONTRAST = (0.1, 0.6), (0.53, 0.28)
 MILD, MILD_CONTRAST = 0.25, 0.5
 """Below this share of unfamiliar images there is much to lose, and three quarters of the directions between
 the classes must have this contrast."""
+FAR, LIKENESS = 0.4, 0.7
+"""The same holds beyond this distance, if so much `_likeness` is left: the images have only moved."""
 COHERENCE, COHERENCE_LOST = 0.4, 0.08
 """The least `_coherence` of the aligned classes, and the most that aligning may cost of it."""
 TRIED, NEIGHBOURS = 300, 5
@@ -95,12 +97,18 @@ def _shows_the_classes(model: Model, vectors: Tensor, shift: Shift) -> bool:
         return False
     known, new, classes = _centred(model, vectors)
     before, now = (_scores(known, classes, units).T.double().cov().numpy() for units in (known, new))
-    if unfamiliar_share(model, vectors) < MILD:
+    has_only_moved = shift.distance > FAR and _likeness(known[: len(model.anchors)], new) > LIKENESS
+    if has_only_moved or unfamiliar_share(model, vectors) < MILD:
         floor = 1e-6 * np.eye(len(before))  # the scores add up to 0, so one direction has no variance
         contrasts = eigvalsh(now, before + floor)[1:]
         if np.quantile(contrasts, 0.25, method="lower") < MILD_CONTRAST:
             return False
     return bool(now.trace() > before.trace() * np.interp(shift.distance, *CONTRAST))
+
+
+def _likeness(known: Tensor, new: Tensor) -> float:
+    """Return the mean cosine of new images with their nearest old one, relative to that among the old."""
+    return float(nearest(new, known, 1)[0].mean() / nearest(known, known, 2)[0][:, -1].mean())
 
 
 def _splits_neighbours(model: Model, vectors: Tensor, shift: Shift) -> bool:
