@@ -39,7 +39,7 @@ def test_a_cluster_of_our_own_takes_no_step_that_asks_a_metadata_server(address,
 
     def init(**_):
         node = Mock(_gcs_address=None, _gcs_client=None, all_processes={})
-        node.get_log_file_names.return_value = ("out", "err")
+        node.get_log_file_names.return_value = node.get_log_file_handles.return_value = ("out", "err")
         node.start_api_server = lambda **options: Node.start_api_server(node, **options)
         Node.start_head_processes(node)
         tpus = TPUAcceleratorManager.get_current_node_num_accelerators()

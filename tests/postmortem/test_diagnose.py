@@ -261,7 +261,7 @@ def test_fail_on_collapse_decides_the_exit_status(vectors, rng, command):
         (["x.npy", "--image-size", "32"], "--image-size: only for a checkpoint"),
         (["x.npy", "--model", "timm/resnet18"], "--model: needs --data"),
         (["empty"], "no run and no readable file of vectors"),
-        (["x.npy", "--device", "gpu"], "'--device': Value error, 'gpu' is not one of"),
+        (["x.npy", "--device", "gpu"], "'gpu' is not one of 'auto', 'cpu'"),
     ],
 )
 def test_bad_input_is_one_line_and_status_2(tmp_path, rng, monkeypatch, command, arguments, says):
