@@ -6,6 +6,9 @@ from pathlib import Path
 import pytest
 
 import stopgrad as sg
+from stopgrad.collection.images import Source
+from stopgrad.collection.model_files import Saved, save_model
+from stopgrad.collection.purpose import Purpose
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 from .test_page import open_page, save
@@ -71,3 +74,13 @@ def test_the_content_of_the_table_decides_where_labels_start_and_not_its_date(ru
     os.utime(table if is_edited else classifier, (0, 0))  # the later file looks older, as it may in a copy
     summary = open_page(run, None, str(paint(Path("new"), range(200, 206)))).get("summary").json()
     assert {one["name"] for one in summary["classes"]} == set("abc" if is_edited else "xy")
+
+
+@pytest.mark.parametrize(("in_table", "expected"), [("ab", "xyz"), ("abc", "abc")])
+def test_a_smaller_table_does_not_replace_the_classifier_of_an_earlier_release(run, in_table, expected):
+    ids = "000.png", "001.png", "002.png"
+    write_rows(run / "labels.csv", [("id", "label"), *zip(ids, in_table, strict=False)])
+    file = Path(sg.classify(run, labels=dict(zip(ids, "xyz", strict=True))).classifier)
+    save_model(Saved.read(file).model, Purpose(), file, Source.labelled(run, None, None, "cpu")[0].loaded)
+    summary = open_page(run, None, str(paint(Path("new"), range(200, 206)))).get("summary").json()
+    assert {one["name"] for one in summary["classes"]} == set(expected)

@@ -11,7 +11,7 @@ import numpy as np
 
 from stopgrad.answers.alignment import NO_LABELS
 from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.earlier import are_among, examples_in
+from stopgrad.answers.earlier import MOST, are_among, examples_in
 from stopgrad.answers.ridge import in_turns
 from stopgrad.answers.space import Space
 from stopgrad.collection.images import Source
@@ -25,9 +25,6 @@ from stopgrad.files import whole_file
 from stopgrad.record.history import folder_beside
 from stopgrad.record.places import Places
 from stopgrad.record.record import Record
-
-EMBEDDED = 300
-"""Most of the labelled images of a run that the page waits for."""
 
 
 def begin(
@@ -152,19 +149,30 @@ def _is_current(file: Path, source: Source) -> bool:
     if not file.is_file():
         return False
     saved = Saved.read(file)
-    has_same_table = table_digest(source) in (None, saved.purpose.run_table)
-    return has_same_table and saved.encoder == encoder_digest(source.loaded)
+    if saved.encoder != encoder_digest(source.loaded):
+        return False
+    if table_digest(source) in (None, saved.purpose.run_table):
+        return True
+    if saved.purpose.labels is not None or not saved.model.classes:
+        return False
+    # earlier releases kept no hash; a classifier with more labels than the table was made from another one
+    _, record = _home(source)
+    return len(saved.model.support) > int(record.read().labels.known.sum())
+
+
+def _home(source: Source) -> tuple[Source, Record]:
+    return Source.labelled(source.run, None, None, source.loaded.embedder.device.type)
 
 
 def _fitted_at_home(source: Source, copy: Path) -> bool:
     """Save a classifier for the run's own images, and return whether they have the labels for one."""
-    home, record = Source.labelled(source.run, None, None, source.loaded.embedder.device.type)
+    home, record = _home(source)
     known = record.read()
     if known.values is not None or len(known.labels.classes) < 2:
         return False
     _check_reading(purpose := Purpose.of(home, known), source)
     vectors = FolderVectors(home.loaded, home.images.part).full
-    rows = vectors.complete(in_turns(known.labels.index)[:EMBEDDED].numpy(), "Embedding the earlier labels")
+    rows = vectors.complete(in_turns(known.labels.index)[:MOST].numpy(), "Embedding the earlier labels")
     model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model
     copy.parent.mkdir(parents=True, exist_ok=True)
     copy.unlink(missing_ok=True)
