@@ -1,15 +1,19 @@
 """Noticing a shift and aligning to it, on vectors of four classes."""
 
 import pickle
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 
 import stopgrad as sg
-from stopgrad.answers.model import Model
+from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.labels import Labels
+from stopgrad.answers.model import Model, lead
 from stopgrad.answers.ridge import solve
 from stopgrad.answers.space import Space
+from stopgrad.collection._preview import predictions
 
 AXES = np.eye(64)
 OTHER_LAB = 8 * AXES[0] + 12 * AXES[10]
@@ -131,3 +135,14 @@ def test_an_alignment_that_cuts_clear_clusters_is_declined_whatever_the_contrast
     two_classes = vectors(TRUTH % 2) * (1 + 2 * AXES[2] + 2 * AXES[3]) + 12 * AXES[10]
     with pytest.warns(UserWarning, match="similar images"):
         assert fitted.align(two_classes).score(two_classes, TRUTH % 2) == 1
+
+
+def test_the_page_leaves_out_the_same_islands_as_the_classifier():
+    rows, truth = np.arange(400), np.arange(400) % 4
+    home = torch.tensor(vectors(truth, seed=0) + np.outer(rows >= 393, 14 * AXES[10])).float()
+    labels = Labels(tuple("abcd"), np.where((rows < 60) | (rows == 399), truth, -1), np.full(400, ""))
+    known = SimpleNamespace(labels=labels, lots=np.ones(400), take=lambda _: known)
+    classes, leads = predictions(SimpleNamespace(rows=rows, space=Space(home)), known)
+    scores = fit_classes(Space(home), labels).model.scores(home)
+    assert classes.tolist() == scores.argmax(1).tolist()
+    assert leads == pytest.approx(lead(scores).numpy(), abs=1e-4)

@@ -23,7 +23,7 @@ from stopgrad.answers.cascade import fit_cascade
 from stopgrad.answers.labels import Entry, Labels, lots_of
 from stopgrad.answers.space import Space
 from stopgrad.collection._new_run import NewRun, new_run_for
-from stopgrad.collection._preview import Rounds
+from stopgrad.collection._preview import CascadeRounds
 from stopgrad.collection.labelling import Labelling
 from stopgrad.collection.model_files import Saved
 from stopgrad.errors import UsageError
@@ -114,7 +114,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypa
     background.start()
     settled(background.state)
     background.close()
-    uncertain = Rounds(work.pool, work.record.read()).uncertain
+    uncertain = CascadeRounds(work.pool, work.record.read()).uncertain
     assert len(uncertain) > 0
     assert work.supply.full.known[uncertain].all()
     shown, delivered = work.assess(), sg.classify(cheap_run, "classes.csv", quiet=True)

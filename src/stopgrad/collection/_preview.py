@@ -3,6 +3,7 @@
 Shapes: N images of the folder. Classes are numbered as in its labels, and are -1 outside the pool.
 """
 
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -11,7 +12,7 @@ from numpy.typing import NDArray
 
 from stopgrad.answers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.answers.classifier import Fit, fit_classes
-from stopgrad.answers.held_out import solve_classes
+from stopgrad.answers.held_out import solve_classes, space_for
 from stopgrad.answers.labels import Ints
 from stopgrad.answers.model import lead
 from stopgrad.answers.ridge import in_turns
@@ -47,7 +48,7 @@ def scored_exactly(pool: Pool, known: Known) -> Scored:
     return scored._replace(predicted=predictions(pool, known)[0])
 
 
-class Rounds:
+class CascadeRounds:
     """The two rounds of a cascade, with the images that have both vectors so far.
 
     Attributes:
@@ -68,8 +69,9 @@ class Rounds:
             self._added = places[self._first.uncertain(cheap, novelty, self._inside.lots)]
         self.uncertain = pool.rows[self._added]
 
+    @cached_property
     def scored(self) -> Scored:
-        """Score each label as the cascade would deliver it."""
+        """Each label, scored as the cascade would deliver it."""
         pool, known = self.pool, self.known
         if (cascade := self._first) is not None:
             if len(added := self._with_both(self._added)):
@@ -92,9 +94,10 @@ class Rounds:
 def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:
     """Return the classes (N,), and by how much each leads."""
     labels = known.take(pool.rows).labels
-    solution = solve_classes(pool.space, labels, in_turns(labels.index))
+    space = space_for(pool.space, labels)
+    solution = solve_classes(space, labels, in_turns(labels.index))
     batches = torch.arange(len(pool.rows)).split(8192)
-    scores = torch.cat([solution.scores(pool.space, rows) for rows in batches])
+    scores = torch.cat([solution.scores(space, rows) for rows in batches])
     return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
         lead(scores).numpy(), pool.rows, known
     )

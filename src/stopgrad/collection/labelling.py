@@ -66,7 +66,7 @@ class Labelling:
             self.supply = Supply(FirstLook(record.images.part, encoder.settings.sources), most=MOST)
         self.supply.fill(FIRST)
         self.pool = self.supply.pool()
-        self._rounds: preview.Rounds | None = None
+        self._rounds: preview.CascadeRounds | None = None
 
     @classmethod
     def open(
@@ -232,17 +232,17 @@ class Labelling:
         if not self._can_score(known, pool):
             return preview.Scored()
         if may_cascade(self.source, known):
-            return self._rounds_for(known, pool).scored()
+            return self._rounds_for(known, pool).scored
         return preview.scored_exactly(pool, known)
 
     def _can_score(self, known: Known, pool: Pool) -> bool:
         has_sample = RandomSample.of(known.labels, known.lots, known.later).size >= trust.FEWEST
         return isinstance(self.encoder, Source) and has_sample and preview.can_fit(pool.rows, known)
 
-    def _rounds_for(self, known: Known, pool: Pool) -> preview.Rounds:
+    def _rounds_for(self, known: Known, pool: Pool) -> preview.CascadeRounds:
         rounds = self._rounds  # another thread may replace it
         if rounds is None or rounds.known is not known or rounds.pool is not pool:
-            rounds = self._rounds = preview.Rounds(pool, known)
+            rounds = self._rounds = preview.CascadeRounds(pool, known)
         return rounds
 
 
