@@ -90,8 +90,16 @@ def test_a_compiled_part_in_evaluation_mode_is_not_read():
     assert monitor.readings[0].scalars["view_distance"] == pytest.approx(distance(alone, *views(0)), rel=1e-5)
 
 
+class OwnLayers(torch.nn.Sequential):
+    """PyTorch 2.11 compiles a module in place only if its forward method is not one of PyTorch's."""
+
+    def forward(self, x):
+        return super().forward(x)
+
+
 def test_looking_in_evaluation_mode_compiles_nothing():
     net, graphs = fresh(), []
+    net.encoder = OwnLayers(*net.encoder)
 
     def backend(module, inputs):
         graphs.append(module)
