@@ -124,3 +124,21 @@ def test_every_command_is_one_of_ours_with_the_runs_own_paths(node, method, tmp_
         assert program == "stopgrad"
         assert any(word.startswith("runs/my run") for word in words)
         assert commands[name].make_context(name, list(words))  # refuses a flag that it does not have
+
+
+@pytest.mark.parametrize(("probe", "tested", "knn_gain", "headline", "named"), [
+    (0.547, 53, -0.01, "With a linear classifier, the encoder is worse", True),
+    (0.547, 10, -0.01, "no better", False),
+    (0.72, 53, -0.01, "no better", False),
+    (0.72, 5000, -0.01, "With a linear classifier, the encoder is worse", True),
+    (0.99, 53, -0.01, "no better", False),
+    (None, 53, -0.1, "The encoder is worse", False),
+    (0.547, 53, 0.1, "has learned", True),
+])  # fmt: skip
+def test_a_clear_loss_of_accuracy_is_named(probe, tested, knn_gain, headline, named, tmp_path):
+    before = {"knn": 0.6, "linear_probe": 0.774}
+    now = {"knn": 0.6 + knn_gain, "linear_probe": probe, "learned": learned(knn_gain > 0, knn_gain)}
+    said = answer(run_of(tmp_path, **now, untrained=before, read={"splits": {"test": tested}, "given": []}))
+    assert headline in said.headline
+    assert ("linear classifier" in said.learned) == named
+    assert not named or f"fell from 77.4 to {100 * probe:.1f} % on {tested:,} test images" in said.learned

@@ -17,7 +17,7 @@ from stopgrad.shell import quote
 Tone = Literal["good", "bad", "open", "none"]
 NO_FAULT = "no fault found"
 MEANING = {
-    "healthy": "The vectors of different images differ in many directions.",
+    "healthy": "The spread and the rank of the vectors are above the thresholds for a collapse.",
     "complete-collapse": "All images get nearly the same vector.",
     "dimensional-collapse": "The vectors of the images differ in only a few directions.",
     "predictor-collapse": "The predictor gives nearly the same output for all images.",
@@ -113,7 +113,7 @@ def answer(run: Run) -> Answer:
     if kept:
         return Answer("open", NO_FAULT, "Training did not clearly improve the encoder.", learned)
     if better is False:
-        return Answer("open", NO_FAULT, "The encoder is no better than before training.", learned)
+        return Answer("open", NO_FAULT, _not_better(run), learned)
     if finite(run.summary.get("quality")):
         return Answer("none", NO_FAULT, "It is not clear how much the encoder has learned.", learned)
     return Answer("none", NO_FAULT, "How much the encoder has learned was not measured.", learned)
@@ -268,7 +268,36 @@ def _gained(run: Run) -> str:
     than = "the start had" if name == "the start" else "before training"
     compared = f"{abs(gain):.1f} points {'more' if gain >= 0 else 'less'} than {than}"
     sure = f" (95 % interval {100 * ends[0]:+.1f} to {100 * ends[1]:+.1f})" if ends else ""
-    return f"{says}. That is {compared}{sure}."
+    return f"{says}. That is {compared}{sure}. {_probe_fall(run)}".rstrip()
+
+
+def _not_better(run: Run) -> str:
+    """Return the headline for an encoder without a clear gain. It names a clear loss of accuracy."""
+    ends = _part(run.summary, "learned").get("interval")
+    if finite(run.summary.get("knn")) and ends and ends[1] < 0:
+        return "The encoder is worse than before training."
+    if _probe_fall(run):
+        return "With a linear classifier, the encoder is worse than before training."
+    return "The encoder is no better than before training."
+
+
+def _probe_fall(run: Run) -> str:
+    """Describe a clear fall of the linear probe's accuracy; empty if there is none.
+
+    A summary does not say which images were right, so the two accuracies count as independent samples.
+    """
+    now, before = run.summary.get("linear_probe"), run.before[1].get("linear_probe")
+    tested = _part(_part(run.summary, "read"), "splits").get("test")
+    if not (finite(now) and finite(before) and tested):
+        return ""
+    pooled = (now + before) / 2
+    standard_error = math.sqrt(2 * pooled * (1 - pooled) / tested)
+    if before - now <= 1.96 * standard_error:
+        return ""
+    return (
+        f"The accuracy of a linear classifier fell from {100 * before:.1f} to {100 * now:.1f} % "
+        f"on {tested:,} test images."
+    )
 
 
 def _quality(run: Run) -> str:
