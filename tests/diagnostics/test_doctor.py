@@ -415,3 +415,54 @@ def test_a_loss_that_rises_from_its_lowest_is_no_divergence_before_it_passes_its
     low = [-0.1, -0.9, -0.95, -0.95, -0.9]
     assert verdict(*low, -0.8, -0.7, -0.6, -0.6, -0.6) == "healthy"
     assert verdict(*low, -0.5, 0.2, 0.5, 0.6, 0.6) == "diverged"
+
+
+def test_a_part_that_does_not_learn_comes_before_a_loss_that_drifts_up():
+    still = {"moved_predictor": lambda i: 0.0, "moved_projector": lambda i: 0.1}
+    assert examine(run(loss=lambda i: -0.02 + 0.001 * i, **still)).verdict == "untrained-part"
+    assert examine(run(loss=after(4, 1e9, -0.02), **still)).verdict == "diverged"
+
+
+@pytest.mark.parametrize("start", [-0.02, 0.0, 0.001])
+def test_a_small_rise_of_a_loss_near_zero_has_a_low_confidence(start):
+    small, large = (examine(run(loss=after(1, start + rise, start))) for rise in (0.01, 10.0))
+    assert small.verdict == large.verdict == "diverged"
+    assert small.confidence < 0.55
+    assert large.confidence > 0.9
+
+
+def test_vectors_just_above_the_thresholds_are_not_praised():
+    found = examine(run(z__std=lambda i: 0.06, z__effective_rank=lambda i: 2.7, z__dim=lambda i: 32))
+    assert [item.says for item in found.evidence if item.of == "z"] == [
+        "the spread of z is above the threshold for a collapse",
+        "the rank of z is above the threshold for a collapse",
+    ]
+
+
+@pytest.mark.parametrize(("std", "rank", "fallen"), [
+    (0.9, 30.0, []), (0.02, 30.0, ["std"]), (0.9, 1.2, ["effective_rank"]),
+])  # fmt: skip
+def test_a_leak_says_if_the_run_has_collapsed(std, rank, fallen):
+    found = examine(
+        run(target_gradient=lambda i: 1.0, z__std=lambda i: std, z__effective_rank=lambda i: rank)
+    )
+    assert (found.verdict, found.confidence) == ("target-leak", 1.0)
+    assert [item.measure for item in found.evidence if "has collapsed" in item.says] == fallen
+
+
+def test_a_printed_diagnosis_has_a_line_for_each_statement():
+    found = replace(examine(BROKEN["target-leak"]), unjudged=("Only one view was seen.",))
+    assert str(found).splitlines() == [
+        "target-leak since step 40 (confidence 1.00)",
+        f"cause: {found.cause}",
+        "z: std 0.9, effective rank 30",
+        "evidence:",
+        "  - a gradient flows into the target (1, threshold 0.5)",
+        "fixes:",
+        "  - detach the target's output, or compute it under torch.no_grad()",
+        "unjudged:",
+        "  - Only one view was seen.",
+    ]
+    assert (
+        str(replace(examine(run()), evidence=(), measures={}, confidence=0.9)) == "healthy (confidence 0.90)"
+    )

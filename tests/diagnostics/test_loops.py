@@ -4,9 +4,11 @@ import math
 
 import pytest
 import torch
-from monitored_loops import barlow_twins, joint, siamese, simclr, vicreg
+from monitored_loops import DIM, HIDDEN, WIDTH, barlow_twins, joint, mlp, siamese, simclr, vicreg, watch
+from monitored_loops import views as views_at
 from torch import nn
 
+import stopgrad as sg
 from stopgrad.diagnostics.monitor import Monitor
 
 
@@ -130,3 +132,68 @@ def test_the_loss_is_remembered_for_steps_that_are_read():
         optimizer.step()
         monitor.remember_loss(torch.tensor(float(step)))
     assert [reading.loss for reading in monitor.readings] == [0, 2]
+
+
+def with_our_parts(predictor, loss=sg.isoloss, after_step=False, steps=41, named=True):
+    """A loop around the predictor that ``predictor()`` builds, with ``loss(z1, z2, p1, p2)``."""
+    torch.manual_seed(0)
+    net = nn.ModuleDict({"head": mlp(WIDTH, HIDDEN, DIM), "predictor": predictor()})
+    z = []
+
+    def loss_at(step):
+        z[:] = [net["head"](x) for x in views_at(step)]
+        return loss(*z, *(net["predictor"](one) for one in z))
+
+    def after(step):
+        if after_step:
+            net["predictor"].after_step(z)
+
+    optimizer = torch.optim.Adam(net.parameters(), lr=0.03)
+    return watch(net, optimizer, loss_at, "", steps, after, predictor="predictor" if named else None)
+
+
+def simsiam(z1, z2, p1, p2):
+    return sg.byol_loss(p1, p2, z1, z2)
+
+
+@pytest.mark.parametrize(("freq", "loss"), [(1, sg.isoloss), (5, sg.isoloss), (5, simsiam)])
+def test_a_forgotten_after_step_is_named(freq, loss):
+    found = with_our_parts(lambda: sg.DirectPred(DIM, freq=freq), loss).verdict()
+    assert found.verdict == "untrained-part"
+    assert "after_step" in found.cause
+    assert ["after_step" in fix.change for fix in found.fixes] == [True]
+
+
+@pytest.mark.parametrize("steps", [1, 11, 41])
+def test_after_step_is_not_missed_in_a_loop_that_calls_it(steps):
+    monitor = with_our_parts(lambda: sg.DirectPred(DIM), after_step=True, steps=steps)
+    assert monitor.verdict().verdict == "healthy"
+
+
+def test_isoloss_with_a_learned_predictor_is_told_to_use_directpred():
+    found = with_our_parts(lambda: mlp(DIM, DIM, DIM)).verdict()
+    assert found.verdict == "untrained-part"
+    assert "sg.isoloss" in found.cause
+    assert "sg.DirectPred" in found.fixes[0].change
+
+
+@pytest.mark.parametrize("named", [False, True])
+def test_a_collapse_without_a_predictor_is_told_to_add_one(named):
+    found = with_our_parts(nn.Identity, simsiam, steps=151, named=named).verdict()
+    assert found.verdict == "complete-collapse"
+    assert "no predictor" in found.cause
+    assert "add a predictor" in found.fixes[0].change
+
+
+@pytest.mark.parametrize("loop", [
+    lambda: siamese(steps=41, predictor=None),
+    lambda: siamese(steps=41),
+    lambda: joint(simclr, steps=41),
+    lambda: joint(vicreg, steps=41),
+])  # fmt: skip
+def test_a_method_that_has_a_predictor_or_needs_none_is_not_said_to_lack_it(loop):
+    monitor = loop()
+    monitor.readings[-1].nodes["z"]["std"] = 0.001
+    monitor.readings[-1].scalars["prediction_distance"] = 0.0  # as after any complete collapse
+    assert monitor.verdict().verdict == "complete-collapse"
+    assert "no predictor" not in str(monitor.verdict().cause)

@@ -123,7 +123,7 @@ def test_report_of_a_whole_run(make_run):
         "no fault found",
         "std of z 0.8",
         "≥ 0.05",
-        "z spreads over the sphere",
+        "the spread of z is above the threshold for a collapse",
         "90.0",
         "+30.0",
     ):

@@ -298,6 +298,11 @@ class Attached:
         means = {"pull": fmean(pull)} if pull else {}
         return {name: max(own) for name, own in signs.items() if own} | means
 
+    def predictor_updates(self) -> int | None:
+        """Return how often ``after_step`` has run on a predictor such as DirectPred; None for other kinds."""
+        moments = getattr(self.predictor, "moments", None)
+        return getattr(moments, "steps", None)
+
     def _leaks(self, moved: Sequence[float]) -> bool | None:
         """Whether a gradient reaches z around the predictor, or reaches a slow copy; None if not known."""
         predicted = not self._loose and any("p" in view.gradients for view in self._views)

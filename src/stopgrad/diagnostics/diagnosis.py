@@ -68,9 +68,9 @@ class Evidence:
 
 OF_VECTORS = {
     ("std", True): "all {} point in nearly the same direction",
-    ("std", False): "{} spreads over the sphere",
+    ("std", False): "the spread of {} is above the threshold for a collapse",
     ("effective_rank", True): "{} varies only along a few directions",
-    ("effective_rank", False): "{} uses many directions",
+    ("effective_rank", False): "the rank of {} is above the threshold for a collapse",
     ("finite", True): "{} contains NaN or infinity",
 }
 """The meaning of a measure of vectors, by its name and whether it is below its threshold."""
@@ -118,6 +118,22 @@ class Diagnosis:
     fixes: tuple[Fix, ...] = ()
     measures: dict[str, dict[str, Any]] = field(default_factory=dict)
     unjudged: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        """Return the diagnosis for reading, with one statement on each line."""
+        since = "" if self.first_bad_step is None else f" since step {self.first_bad_step}"
+        lines = [f"{self.verdict}{since} (confidence {self.confidence:.2f})"]
+        if self.cause:
+            lines.append(f"cause: {self.cause}")
+        z = self.measures.get("z", {})
+        if z.get("std") is not None and z.get("effective_rank") is not None:
+            lines.append(f"z: std {z['std']:.3g}, effective rank {z['effective_rank']:.3g}")
+        evidence = [f"{e.says} ({e.value:.3g}, threshold {e.threshold:.3g})" for e in self.evidence]
+        fixes = [f"{fix.change} ({fix.flags})" if fix.flags else fix.change for fix in self.fixes]
+        for title, items in (("evidence", evidence), ("fixes", fixes), ("unjudged", list(self.unjudged))):
+            if items:
+                lines += [f"{title}:", *(f"  - {item}" for item in items)]
+        return "\n".join(lines)
 
     def advice(self) -> str:
         """Return one line with the verdict, the first bad step, the cause, and what to change first."""

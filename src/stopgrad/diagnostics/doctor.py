@@ -11,6 +11,7 @@ rule holds outnumber the others by most. So a single good reading after it does 
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Reading
@@ -20,7 +21,7 @@ from stopgrad.diagnostics.rules import RULES, Readings, Rule, spread_of
 # Measures that are certain, however near they are to their threshold
 CERTAIN = {
     "finite", "target_gradient", "target_moved", "view_distance", "zero_rows", "pull", "old_gradient",
-    "moved", "evaluation_mode",
+    "moved", "evaluation_mode", "predictor_updates",
 }  # fmt: skip
 FEWEST_IMAGES = 64
 """With fewer training images, about 8 are held out, and 8 vectors have a low rank whatever the encoder."""
@@ -71,12 +72,23 @@ def examine(readings: Sequence[Reading], facts: Mapping[str, Any] | None = None)
                 "too-few-images", 1.0, None, evidence, few, fixes_for("too-few-images", few, facts), measures
             )
         cause = cause_of(rule.verdict, facts or {}, readings)
+        confidence = _confidence(evidence, diverged=rule.verdict == "diverged")
+        if rule.verdict == "target-leak":
+            evidence += _collapse(course)
         return Diagnosis(
-            rule.verdict, _confidence(evidence), readings[first].step, evidence, cause,
+            rule.verdict, confidence, readings[first].step, evidence, cause,
             fixes_for(rule.verdict, cause, facts), measures,
         )  # fmt: skip
     evidence = tuple(spread_of(readings, last))
     return Diagnosis("healthy", _confidence(evidence), None, evidence, None, (), measures)
+
+
+def _collapse(readings: Readings) -> tuple[Evidence, ...]:
+    """Return the evidence that z has collapsed at the last reading; empty if it has not."""
+    if not {"std", "effective_rank"} <= readings[-1].nodes.get("z", {}).keys():
+        return ()
+    fallen = [item for item in spread_of(readings, len(readings) - 1) if item.of == "z" and item.below]
+    return tuple(replace(item, says=f"the run has collapsed: {item.says}") for item in fallen)
 
 
 def _since(rule: Rule, readings: Readings) -> int | None:
@@ -98,10 +110,18 @@ def _since(rule: Rule, readings: Readings) -> int | None:
     return first
 
 
-def _confidence(evidence: Sequence[Evidence]) -> float:
+def _confidence(evidence: Sequence[Evidence], diverged: bool = False) -> float:
     """Return 0.5 if a measure equals its threshold, and 0.91 if the closest one differs by a factor of 10."""
-    margins = [_margin(item) for item in evidence]
+    margins = [_margin(_away_from_zero(item) if diverged else item) for item in evidence]
     return 0.5 + 0.5 * min(margins, default=1.0)
+
+
+def _away_from_zero(item: Evidence) -> Evidence:
+    """Shift a loss so that its threshold is at least 1. Near or below 0, their ratio means nothing."""
+    if item.measure != "loss" or item.threshold >= 1:
+        return item
+    size = max(1.0, abs(item.threshold))
+    return replace(item, value=size + item.value - item.threshold, threshold=size)
 
 
 def _margin(item: Evidence) -> float:

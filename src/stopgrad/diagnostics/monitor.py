@@ -8,7 +8,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
-from statistics import fmean
+from statistics import fmean, median
 from typing import Any, Self
 
 import torch
@@ -19,7 +19,7 @@ from stopgrad.diagnostics.attached import Attached
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.remedies import throws
-from stopgrad.diagnostics.rules import lost_directions
+from stopgrad.diagnostics.rules import IDENTICAL, lost_directions
 from stopgrad.diagnostics.spread import alignment, pixel_correlation, view_correlation, view_noise
 from stopgrad.diagnostics.statistics import VectorStatistics
 from stopgrad.diagnostics.targets import Matrices, following, of_parts
@@ -155,7 +155,8 @@ class Monitor:
                 "verdict: at least one reading is needed; an attached monitor has one after a forward pass "
                 "through the projector, a backward pass, and a step of the model's optimiser"
             )
-        found = examine(self.readings, {**self._found, **self.facts})
+        inferred = {"predictor": "identity"} if _lacks_predictor(self.readings) else {}
+        found = examine(self.readings, {**self._found, **inferred, **self.facts})
         return replace(found, unjudged=unjudged(self.readings, self._found))
 
     def state_dict(self, readings: bool = True) -> dict[str, Any]:
@@ -273,6 +274,8 @@ class Monitor:
             scalars["lr"] = fmean(rates)  # of all groups, because some may have no warm-up
         if (largest := seen.targets.largest_step(sample, optimizer)) is not None:
             scalars["largest_step"] = largest
+        if (updates := seen.predictor_updates()) is not None:
+            scalars["predictor_updates"] = float(updates)
         self._found = seen.facts()
         reading = self._read(seen.nodes(), seen.loss, None, scalars, seen.evaluated(), seen.images)
         reading.scalars.update(gradient_norms(seen.targets.parts))
@@ -343,6 +346,18 @@ class Monitor:
                     self._writer.add_scalar(f"monitor/{node}/{name}", value, reading.step)
             for name, value in reading.scalars.items():
                 self._writer.add_scalar(f"monitor/{name}", value, reading.step)
+
+
+def _lacks_predictor(readings: Sequence[Reading]) -> bool:
+    """Whether the loss does nothing but pull z itself straight towards the other view's z.
+
+    Negatives, a variance term or a predictor that was not named all turn the gradient another way.
+    """
+    predicted = (reading for reading in readings if "p" in reading.nodes)
+    if any(reading.scalars.get("prediction_distance", math.inf) >= IDENTICAL for reading in predicted):
+        return False
+    pulls = [reading.scalars["pull"] for reading in readings if "pull" in reading.scalars]
+    return bool(pulls) and median(pulls) >= SAME
 
 
 def unjudged(readings: Sequence[Reading], found: Mapping[str, Any]) -> tuple[str, ...]:

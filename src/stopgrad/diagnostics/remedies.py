@@ -34,7 +34,11 @@ TOO_FAST = "a learning rate above that of all published recipes for this batch s
 THROWN = "a learning rate so high that a step was larger than the weights it changed"
 LARGE_STEPS = "a learning rate so high that a single step changed the weights very much"
 TOO_MUCH_DECAY = "a weight decay above that of all published recipes"
-NOT_TAUGHT = "no gradient reaches the predictor: the loss detaches the prediction instead of the target"
+NOT_TAUGHT = (
+    "no gradient reaches the predictor: the loss detaches the prediction instead of the target, "
+    "or it is sg.isoloss, which trains no predictor"
+)
+_NOT_COMPUTED = "predictor.after_step is never called"
 NOT_HELD = "this part has a gradient, but no optimiser updates it"
 SLOW = "the predictor learns more slowly than the encoder (Tian et al. 2021, section 3)"
 
@@ -115,9 +119,14 @@ OTHER_VIEW = Fix(
 )
 
 OTHER_SIDE = Fix(
-    "detach the target in the loss, and not the prediction",
-    "the predictor learns, and the target becomes a constant",
+    "detach the target in the loss, and not the prediction; with sg.isoloss, use sg.DirectPred as predictor",
+    "the predictor follows the encoder, and the target is a constant",
     f"{CHEN}, section 4.1",
+)
+_AFTER_STEP = Fix(
+    "call predictor.after_step((z1, z2)) after every optimiser step",
+    "the predictor is computed from the projections",
+    f"{TIAN}, section 4",
 )
 HOLD = Fix(
     "give the optimiser the parameters of all parts that have to learn, at a learning rate above 0",
@@ -227,6 +236,8 @@ def cause_of(verdict: Verdict, facts: Mapping[str, Any], readings: Sequence[Read
     if verdict == "target-leak":
         return NO_STOP_GRADIENT
     if verdict == "untrained-part":
+        if readings[-1].scalars.get("predictor_updates") == 0:
+            return _NOT_COMPUTED
         taught = (
             "gradient_norm_predictor" in readings[-1].scalars or "moved_predictor" not in readings[-1].scalars
         )
@@ -299,6 +310,8 @@ def fixes_for(verdict: Verdict, cause: str | None, facts: Mapping[str, Any] | No
     """
     if cause == BLANK:
         return (LOOK,)  # no change of the training helps
+    if cause == _NOT_COMPUTED:
+        return (_AFTER_STEP,)
     fixes = FIXES.get(verdict, ())
     first = FIRST.get(cause or "")
     if first is not None and verdict != "target-leak":

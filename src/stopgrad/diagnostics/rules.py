@@ -169,6 +169,8 @@ def _rising(readings: Readings, i: int) -> list[Evidence]:
         return [Evidence("loss", "loss", now, limit, False, "the loss is extremely large")]
     if known < 8 or _hardly_moved(readings[i]):  # with the same weights, only the batches differ
         return []
+    if _untrained(readings, i):  # the cause, of which a drifting loss is a symptom
+        return []
     end = float(losses.values[known - known // 4 : known].sum()) / (known // 4)
     fallen = start - float(losses.lowest[known - 1])
     threshold = start + max(RISEN * fallen, 0.05 * abs(start))
@@ -243,6 +245,8 @@ def _untrained(readings: Sequence[Reading], i: int) -> list[Evidence]:
     now, moved = readings[i].scalars, _moved(readings[i])
     if not max(moved.values(), default=0.0) > FAR:
         return []
+    if now.get("predictor_updates") == 0:
+        return _below("predictor_updates", "predictor", 0.0, 1.0, "the predictor has never been computed")
     return [
         Evidence("moved", name, far, STILL, True, f"the {name} does not learn, but other parts do")
         for name, far in moved.items()
