@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from scipy.special import bdtrc, fdtrc
 from torch import Tensor
 
+from stopgrad.answers._copies import one_of_each
 from stopgrad.answers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.answers.labels import GIVEN, RANDOM, Ints, Labels, Mask
 from stopgrad.answers.regression import fit_values
@@ -154,12 +155,16 @@ class _Scores(NamedTuple):
         tested = np.isfinite(examples.truth) & np.isin(examples.labels.asked, (GIVEN, RANDOM)) & (batch >= 0)
         if examples.learned is not None:
             tested &= in_unseen_groups(~examples.learned, torch.from_numpy(batch))
+        labelled = np.isfinite(examples.truth) & (batch >= 0)
+        repeated = labelled & ~one_of_each(examples.vectors, labelled, ~tested)
+        tested &= ~repeated
+        used = (batch >= 0) & ~repeated
         count = min(FOLDS, int(batch.max()) + 1)
         units = np.arange(len(batch)) if examples.groups is None else examples.groups.numpy()
         units = np.unique(units, return_inverse=True)[1]
         at_random = np.random.default_rng(0).permutation(units.max() + 1)[units]
         left_out, mixed = (
-            _cross_validated(examples, np.where(batch >= 0, numbers % count, -1), tested, units)
+            _cross_validated(examples, np.where(used, numbers % count, -1), tested, units)
             for numbers in (batch, at_random)
         )
         scored = np.isfinite(left_out) & np.isfinite(mixed)

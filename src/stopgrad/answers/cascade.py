@@ -130,17 +130,26 @@ def fit_cascade(
     if (gate := _gate(model, pairs, student, usual)) is None:
         return None
 
-    def delivered(of_cheap: Tensor, of_full: Tensor) -> Tensor:
-        decided = gate.decides(of_cheap, seen.signs[full.rows])
-        return of_cheap.where(decided[:, None], of_full)
-
     # full vectors are the better witnesses against a label
-    held = full._replace(scores=delivered(cheap.scores, full.scores), unstretched=full.unstretched or full)
-    if cheap.by_groups is not None and full.by_groups is not None:
-        held = held._replace(by_groups=delivered(cheap.by_groups, full.by_groups))
+    held = _delivered(gate, seen.signs, cheap, full)._replace(unstretched=full.unstretched or full)
     fit = fit_from(labels, _among_all(held, rows, groups))
     fit.model.familiar = model.familiar
     return Cascade(model, gate._replace(calibration=fit.model.calibration), fit, pairs.rows)
+
+
+def _delivered(gate: Gate, signs: Tensor, cheap: HeldOut, full: HeldOut) -> HeldOut:
+    """Return ``full`` with the cheap scores wherever these decide. ``signs`` are those of all pairs."""
+
+    def routed(of_cheap: Tensor, of_full: Tensor) -> Tensor:
+        decided = gate.decides(of_cheap, signs[full.rows])
+        return of_cheap.where(decided[:, None], of_full)
+
+    held = full._replace(scores=routed(cheap.scores, full.scores))
+    if cheap.by_groups is not None and full.by_groups is not None:
+        held = held._replace(by_groups=routed(cheap.by_groups, full.by_groups))
+    if cheap.distinct is not None and full.distinct is not None:
+        held = held._replace(distinct=_delivered(gate, signs, cheap.distinct, full.distinct))
+    return held
 
 
 def fit_gate(model: Model, pairs: Pairs, random: Mask) -> Gate | None:
@@ -229,4 +238,5 @@ def _excess(model: Model, vectors: Tensor, support: Tensor | None) -> Tensor:
 def _among_all(held: HeldOut, rows: Tensor, groups: Tensor | None) -> HeldOut:
     """Turn positions among the pairs into rows of all images."""
     witnesses = held.unstretched and _among_all(held.unstretched, rows, None)
-    return held._replace(rows=rows[held.rows], groups=groups, unstretched=witnesses)
+    distinct = held.distinct and _among_all(held.distinct, rows, groups)
+    return held._replace(rows=rows[held.rows], groups=groups, unstretched=witnesses, distinct=distinct)

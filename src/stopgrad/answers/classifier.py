@@ -51,7 +51,7 @@ class Fit(NamedTuple):
     def confidence(self, leads: Tensor) -> Tensor:
         """Return the confidence (N,) for the images that were fitted, from their `lead` (N,)."""
         apart = self.model.confidence(leads)
-        if self.by_groups is None:
+        if self.by_groups is None or self.by_groups.groups is None:
             return apart
         groups = self.by_groups.groups
         beside_a_label = torch.isin(groups, groups[torch.from_numpy(self.left_out >= 0)])
@@ -68,11 +68,12 @@ def fit_classes(
 
 def fit_from(labels: Labels, held: HeldOut) -> Fit:
     """Calibrate a solution on its held-out scores."""
-    rows, fair = held.rows, held.fair
-    curve = within = _curve(labels, rows, held.scores, fair)
-    if held.by_groups is not None and held.fair_by_groups is not None:
-        fair = held.fair_by_groups
-        curve = _curve(labels, rows, held.by_groups, fair, held.groups)
+    rows, tested = held.rows, held.distinct or held
+    fair = tested.fair
+    curve = within = _curve(labels, tested.rows, tested.scores, fair)
+    if tested.by_groups is not None and tested.fair_by_groups is not None:
+        fair = tested.fair_by_groups
+        curve = _curve(labels, tested.rows, tested.by_groups, fair, tested.groups)
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
     doubt, against = _doubts(labels, witnesses)
     return Fit(
@@ -121,13 +122,17 @@ def _doubts(labels: Labels, held: HeldOut) -> tuple[Tensor, Tensor]:
     scores, truth = held.scores, torch.from_numpy(labels.index)[held.rows]
     at_label, class_size = (torch.arange(len(truth)), truth), truth.bincount()[truth]
     behind = scores.amax(1) - scores[at_label]
-    against = chance_of(behind, _curve(labels, held.rows, scores, held.fair), len(labels.classes))
+    tested = held.distinct or held
+    against = chance_of(behind, _curve(labels, tested.rows, tested.scores, tested.fair), len(labels.classes))
     doubtful = (behind > 0) & (against > WRONG) & (class_size >= FEWEST_WITNESSES)
     doubt = 1 - (SHARPNESS * scores).softmax(1)[at_label]
     return doubt * (class_size > 1), against * doubtful  # the only label of a class cannot be predicted
 
 
 def _by_groups(labels: Labels, held: HeldOut) -> ByGroups | None:
+    if (distinct := held.distinct) is not None:
+        predicted = _of_all(labels, distinct.rows, distinct.scores.argmax(1), -1)
+        return _by_groups(labels, distinct) or ByGroups(predicted, None)
     if held.groups is None or len(held.groups.unique()) in (1, len(held.groups)):
         return None
     if len(held.groups[held.rows].unique()) == 1:  # no label is left to predict this group from

@@ -20,6 +20,7 @@ from torch import Tensor
 
 from stopgrad._caller import state_kept
 from stopgrad.answers import choice, trust
+from stopgrad.answers._copies import one_of_each
 from stopgrad.answers.alignment import NO_LABELS, TWICE, aligned, obstacle
 from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.answers.calibration import probabilities
@@ -276,7 +277,7 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
         values, numbers = np.full(count, np.nan), _group_numbers(groups, count)
         values[known] = check_array(given, dtype=np.float64, ensure_2d=False, input_name="y")
         model, error = fit_values(Space(vectors), values, numbers)
-        self.figures_ = trust.assess_values(error, known, np.ones(count, bool), numbers)
+        self.figures_ = trust.assess_values(error, one_of_each(vectors, known), np.ones(count, bool), numbers)
         measured = Labels(("",), np.where(known, 0, -1), np.full(count, GIVEN))
         self.figures_["batches"] = _compared(Examples(vectors, measured, values, numbers), batches)
         self._model = model.double()

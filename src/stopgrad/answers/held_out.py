@@ -12,8 +12,9 @@ import torch
 from torch import Tensor
 from torch.nn.functional import one_hot
 
+from stopgrad.answers._copies import one_of_each
 from stopgrad.answers.earlier import LEAST_RIDGE, prior_of
-from stopgrad.answers.labels import Labels, Mask
+from stopgrad.answers.labels import RANDOM, Labels, Mask
 from stopgrad.answers.ridge import (
     SUPPORT,
     Prior,
@@ -66,6 +67,8 @@ class HeldOut(NamedTuple):
     """(N,)"""
     unstretched: "HeldOut | None" = None
     """The same for the vectors before labels changed them."""
+    distinct: "HeldOut | None" = None
+    """If copies of an image are labelled: the same with only one of them. It stands for new images."""
 
 
 def space_for(space: Space, labels: Labels) -> Space:
@@ -138,7 +141,20 @@ def hold_out(
             f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
         )
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
-    space, rows = space_for(space, labels), in_turns(labels.index)
+    space = space_for(space, labels)
+    held = _held_out(space, labels, unseen, groups, stretched, queries)
+    kept = one_of_each(space.vectors, labels.known, ~unseen, labels.labelled_as(RANDOM))
+    if kept.sum() == labels.known.sum():
+        return held
+    distinct = replace(labels, index=np.where(kept, labels.index, -1))
+    return held._replace(distinct=_held_out(space, distinct, unseen, groups, stretched, queries))
+
+
+def _held_out(
+    space: Space, labels: Labels, unseen: Mask, groups: Tensor | None, stretched: Stretched | None,
+    queries: Queries | None,
+) -> HeldOut:  # fmt: skip
+    rows = in_turns(labels.index)
     task = _Task.of(space, labels, rows)
     solution = task.solved(queries)
     truth = torch.from_numpy(labels.index)[rows]

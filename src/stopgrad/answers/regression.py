@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 from sklearn.metrics import r2_score
 from torch import Tensor
 
+from stopgrad.answers._copies import one_of_each
 from stopgrad.answers.held_out import in_unseen_groups
 from stopgrad.answers.labels import Mask
 from stopgrad.answers.model import Model
@@ -27,24 +28,27 @@ def fit_values(
     The model's intervals hold 95 % of these errors. Below `FEWEST` values there are neither.
     With ``groups`` (N,), such as scenes or patients, whole groups are left out. Only images that are
     ``unseen`` (N,) by the encoder are scored, since a class that it has learned may give the value away.
+    The model learns from all copies of an image, but the error is measured with only one of them.
     """
-    rows = in_turns(np.where(np.isfinite(values), 0, -1))
-    known = torch.from_numpy(values)[rows]
+    all_rows = in_turns(np.where(np.isfinite(values), 0, -1))
+    known = torch.from_numpy(values)[all_rows]
     if len(known.unique()) < 2:
         raise UsageError("the measurements are all equal; a regression needs at least two different values")
     mean, scale = float(known.mean()), float(known.std(correction=0))
-    targets = ((known - mean) / scale)[:, None]
+    all_targets = ((known - mean) / scale)[:, None]
+    unseen = np.ones(len(values), bool) if unseen is None else unseen
+    distinct = torch.from_numpy(one_of_each(space.vectors, np.isfinite(values), ~unseen))[all_rows]
+    rows, targets = all_rows[distinct], all_targets[distinct]
 
     def loss(ridge: float) -> float:
         left_out = solve(space, rows[:SUPPORT], targets[:SUPPORT], ridge).left_out
         return float((left_out - targets[:SUPPORT]).square().mean())
 
-    solution = solve(space, rows, targets, ridge := min(RIDGES, key=loss))
-    unseen = np.ones(len(values), bool) if unseen is None else unseen
+    solution = solve(space, all_rows, all_targets, ridge := min(RIDGES, key=loss))
     fair = torch.from_numpy(in_unseen_groups(unseen, groups))[rows]
     if fair.sum() < FEWEST:
         return Model.of(space, solution, (), (scale, mean, math.inf)), None
-    predicted = solution.left_out
+    predicted = (solution if distinct.all() else solve(space, rows, targets, ridge)).left_out
     if groups is not None and (fold := group_folds(torch.zeros_like(rows), groups[rows])) is not None:
         predicted = from_other_folds(space, rows, targets, ridge, fold)
     errors = (predicted - targets)[fair, 0].abs()

@@ -59,10 +59,13 @@ class Confusion(TypedDict):
 
 
 class ByGroups(NamedTuple):
-    """The class (N,) that each labelled image gets without any label of its group, and the groups (N,)."""
+    """The class (N,) that each labelled image gets without any label of its group, and the groups (N,).
+
+    Of labelled copies, all but one get -1 and are not learned from. If that is all, ``groups`` is None.
+    """
 
     predicted: Ints
-    groups: Tensor
+    groups: Tensor | None
 
 
 def proportion(hits: float, count: float) -> Interval:
@@ -83,7 +86,7 @@ def assess(
         left_out: (N,), the class that each labelled image gets from all other labels; -1 or None if unknown.
         unseen: (N,), the images whose label has not shaped the encoder. No others are scored.
         by_groups: replaces ``left_out`` in ``cross_validated`` and ``new_groups``. The ``accuracy`` needs no
-            groups: the sample stands for the other images of the folder, which share its groups.
+            groups: the sample stands for the other images of the folder, which share its groups and copies.
         predicted: (N,), the class of each image without a label. It narrows the shares.
         lots, later: see `RandomSample.of`.
     """
@@ -258,7 +261,9 @@ def _verdict(
     request = f"Label {counted(needed, 'more random image')}."
     if sample.left is not None and sample.left < needed:
         request = (
-            f"It takes {counted(needed, 'more random image')}, but the folder has {sample.left} to draw."
+            f"It takes {counted(needed, 'more random image')}, but the folder has {sample.left} to draw "
+            "(each image has a chance of one in five). Label all images, or draw a sample yourself: see "
+            "'Small folders' in the manual."
         )
     if accuracy:
         count = accuracy["images"]

@@ -119,9 +119,10 @@ def doubts(pool: Pool, known: Known, matrix: NDArray[np.float32] | None) -> tupl
 
 def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
     left_out = _classes(fit.left_out, rows, known)
-    if fit.by_groups is None or known.groups is None:
+    if fit.by_groups is None:
         return Scored(left_out)
-    return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), known.groups))
+    groups = None if fit.by_groups.groups is None else known.groups
+    return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), groups))
 
 
 def _classes(numbers: Ints, rows: Ints, known: Known) -> Ints:

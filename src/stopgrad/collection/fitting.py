@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.answers import trust
+from stopgrad.answers._copies import one_of_each
 from stopgrad.answers.cascade import Gate
 from stopgrad.answers.classifier import Fit, fit_classes
 from stopgrad.answers.held_out import Stretched
@@ -108,7 +109,8 @@ def _values(collection: Collection, known: Known, values: NDArray[np.float64]) -
     model, error = fit_values(collection.space, values, known.groups, ~known.learned)
     columns = _columns(model, collection)
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
-    figures = trust.assess_values(error, np.isfinite(values), ~known.learned, known.groups)
+    measured = one_of_each(collection.vectors, np.isfinite(values), known.learned)
+    figures = trust.assess_values(error, measured, ~known.learned, known.groups)
     return Answers(model, columns, figures)
 
 

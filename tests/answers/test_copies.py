@@ -1,0 +1,56 @@
+"""A copy of an image is no test of it. The labels here are noise, so only a copy can give one away."""
+
+import numpy as np
+import pytest
+import torch
+
+import stopgrad as sg
+from stopgrad.answers import trust
+from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.space import Space
+
+from .test_figures import labels_of
+
+RANDOM = np.random.default_rng(0)
+ONCE, NEW = RANDOM.normal(size=(2, 100, 64)).astype(np.float32)
+TWICE = np.r_[ONCE, ONCE[:50], ONCE[50:] + 1e-5 * NEW[50:]]  # another batch rounds differently
+COINS, VALUES = np.tile(RANDOM.integers(0, 2, 100), 2), np.tile(RANDOM.normal(size=100), 2)
+
+
+@pytest.mark.parametrize("groups", [None, np.arange(200) // 10])
+def test_copies_raise_neither_the_cross_validation_nor_the_confidence(groups):
+    classifier = sg.Classifier().fit(TWICE, COINS, groups=groups)
+    crossed = classifier.figures_["cross_validated"]
+    assert crossed["low"] < 0.5 < crossed["high"]
+    assert crossed["images"] == 100
+    assert classifier.predict_proba(NEW).max(1).mean() < 0.6
+
+
+def test_the_copy_of_a_learned_label_is_not_cross_validated():
+    labels, unseen = labels_of(COINS, given=range(200)), np.arange(200) < 170
+    fit = fit_classes(Space(torch.from_numpy(TWICE)), labels, unseen)
+    assert trust.assess(labels, fit.left_out, unseen, fit.by_groups)["cross_validated"]["images"] == 70
+
+
+def test_random_images_stand_for_the_unlabelled_ones_which_have_labelled_copies_too():
+    classifier = sg.Classifier().fit(TWICE, np.r_[COINS[:140], [-1] * 60], random=np.arange(100, 140))
+    accuracy = classifier.figures_["accuracy"]
+    assert accuracy["value"] == pytest.approx(classifier.score(TWICE[140:], COINS[140:]), abs=0.05)
+    assert (accuracy["images"], classifier.figures_["new_groups"]) == (40, None)
+
+
+def test_copies_do_not_lower_the_error_of_measurements():
+    assert sg.Regressor().fit(TWICE, VALUES).figures_["error"]["r2"] < 0.1
+    few = sg.Regressor().fit(TWICE, np.where(np.arange(200) % 100 < 12, VALUES, np.nan))
+    assert "Measure 8 more" in few.figures_["verdict"]
+
+
+def test_a_copy_in_another_batch_does_not_give_its_label_away():
+    batches = sg.Classifier().fit(TWICE, COINS, batches=np.arange(200) // 50).figures_["batches"]
+    assert max(batches["left_out"]["value"], batches["mixed"]["value"]) < 0.65
+
+
+def test_two_classes_for_one_image_give_a_guess():
+    y = np.full(200, -1)
+    y[[0, 100]] = 0, 1
+    assert sg.Classifier().fit(TWICE, y).predict_proba(NEW).max() < 0.6
