@@ -18,10 +18,11 @@ from torch import Tensor
 
 from stopgrad.answers.earlier import prior_of
 from stopgrad.answers.held_out import solve_classes
-from stopgrad.answers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Ints, Labels
+from stopgrad.answers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, SKIPPED, Ints, Labels
 from stopgrad.answers.model import lead
 from stopgrad.answers.ridge import in_turns
 from stopgrad.answers.space import ANCHORS, Space
+from stopgrad.answers.trust import FEWEST
 
 Lots = NDArray[np.float64]
 
@@ -73,11 +74,13 @@ def chosen_round(space: Space, labels: Labels, lots: Lots) -> list[Offer]:
 
 
 def with_random(chosen: Sequence[Offer], labels: Labels, lots: Lots) -> list[Offer]:
-    """Mix random images into a round. They need no vector."""
+    """Mix random images into a round, if there are enough for an accuracy. They need no vector."""
     if not chosen:
         return [Offer(row, RANDOM) for row in draw(labels, lots, ROUND).tolist()]
     offers = list(chosen)
-    if labels.known.sum() >= (BEFORE_RANDOM if labels.earlier is None else TYPICAL):
+    is_due = labels.known.sum() >= (BEFORE_RANDOM if labels.earlier is None else TYPICAL)
+    in_sample = (lots < RESERVED) & (labels.asked != SKIPPED) & ~labels.labelled_as(GIVEN)
+    if is_due and in_sample.sum() >= FEWEST:
         for at, row in enumerate(draw(labels, lots, ROUND // 2).tolist()):
             offers.insert(3 * at, Offer(row, RANDOM))
     return offers

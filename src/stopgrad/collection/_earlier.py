@@ -54,24 +54,26 @@ def begin(
     _use(copy, record)
 
 
-def resume(source: Source, record: Record, classifier: str | Path | None) -> None:
-    """Let labels add to the user's ``classifier``, or else to the one with which their table began."""
+def resume(source: Source, record: Record, classifier: str | Path | None) -> Path | None:
+    """Let labels add to the user's ``classifier``, or else to that with which they began. Return its file."""
     known, copies = record.read(), _copies(source, record.tables)
     if not known.labels.classes or str(classifier) == NONE:
-        return
+        return None
+    used = None
     if classifier is not None:
         if known.values is not None:
             raise UsageError("--classifier: only classes can add to it, and these labels are measurements")
-        _use(_checked(Path(classifier), source), record, whatever_classes=True)
+        _use(used := _checked(Path(classifier), source), record, whatever_classes=True)
     elif began_with_one(source, record):
         name = _name(source)
         if kept := [file for file in copies if file.name == name]:
-            _use(kept[-1], record)
+            _use(used := kept[-1], record)
         else:
             record.add_note(
                 "these labels began with the classifier of another encoder, which is not used; "
                 "to add them to one of this run, give it to --classifier"
             )
+    return None if record.read().labels.earlier is None else used
 
 
 def began_with_one(source: Source, record: Record) -> bool:

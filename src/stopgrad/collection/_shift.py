@@ -18,6 +18,7 @@ from stopgrad.answers.labels import Ints, lots_of
 from stopgrad.answers.model import BATCH, Model
 from stopgrad.answers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift, unfamiliar_share
 from stopgrad.answers.space import Space
+from stopgrad.collection._own_tables import CLASSES, OwnTables
 from stopgrad.collection._side_by_side import examples_of, examples_of_run, side_by_side
 from stopgrad.collection.fitting import UNFAMILIAR, Answers
 from stopgrad.collection.images import Collection, Source
@@ -196,6 +197,19 @@ def report_shift(found: Comparison, collection: Collection, answers: Answers, co
     answers.figures.update(shifted=shift.shifted, shift=figures, aligned=found.is_aligned)
 
 
+def report_unchecked(earlier: Path, collection: Collection, answers: Answers) -> None:
+    """Begin the verdict with a warning, if labels add to an ``earlier`` classifier and give no accuracy."""
+    figures, vectors = answers.figures, collection.vectors
+    if figures["accuracy"] or None not in answers.columns["label"]:
+        return
+    if answers.gate is not None:
+        vectors = NewImages(collection.source, in_cascade=True).sample(COMPARED)[1]
+    warning = "The classes and their counts are unchecked here"
+    if measure_shift(Saved.read(earlier).model, vectors).shifted:
+        warning = f"These images differ from those of the earlier labels. {warning}, and may be far off"
+    figures["verdict"] = f"{warning}. {figures['verdict']}"
+
+
 def _sentences(found: Comparison) -> list[str]:
     shift, those = found.shift, "those that the classifier was made for"
     if shift.distance > LIMIT:
@@ -231,5 +245,6 @@ def next_commands(found: Comparison, source: Source, data: Mapping[str, Any], ou
         words += ["--classifier", str(found.original_file)]
     commands = [["label", *words]]
     if found.obstacle is None and not found.asked:
-        commands.insert(0, ["classify", *words, "--align", "--out", str(out or "classes.csv")])
+        out = out or OwnTables.of(source).name_for(CLASSES)
+        commands.insert(0, ["classify", *words, "--align", "--out", str(out)])
     return [" ".join(["stopgrad", *map(quote, command)]) for command in commands]

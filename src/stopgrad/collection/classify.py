@@ -11,7 +11,15 @@ from torch import nn
 from stopgrad.collection import _earlier as earlier
 from stopgrad.collection._batches import check_batches, compare_batches
 from stopgrad.collection._geo_files import check_layers, write_layers
-from stopgrad.collection._shift import Comparison, NewImages, compare, next_commands, report_shift
+from stopgrad.collection._own_tables import CLASSES, OwnTables, labels_name
+from stopgrad.collection._shift import (
+    Comparison,
+    NewImages,
+    compare,
+    next_commands,
+    report_shift,
+    report_unchecked,
+)
 from stopgrad.collection._side_by_side import examples_of
 from stopgrad.collection.cascade import Cascading, is_large, may_cascade
 from stopgrad.collection.class_maps import draw_scenes
@@ -62,6 +70,7 @@ class Outcome:
     file: Path
     notes: list[str]
     known: Known | None = None
+    labels_name: str = ""
     replaced: Path | None = None
     is_lowered: bool = False
     """Whether a shift has cost the table confidence, or its intervals."""
@@ -207,7 +216,7 @@ def _from_labels(
 ) -> Outcome:  # fmt: skip
     """Fit a new model. Images without any label get the run's saved one."""
     source, record = Source.labelled(run, data, labels, device)
-    earlier.resume(source, record, classifier)
+    added_to = earlier.resume(source, record, classifier)
     known, file = record.read(), source.loaded.folder.path / FILE
     notes = list(known.notes)
     if not known.labels.classes:
@@ -222,6 +231,8 @@ def _from_labels(
     purpose = Purpose.of(source, known)
     _check_maps(source, outputs)
     collection, answers = _fitted(source, known, exact, notes)
+    if added_to is not None:
+        report_unchecked(added_to, collection, answers)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays
         file = file.with_stem(file.stem + source.suffix)
     elif labels is None and not source.own and file.exists():  # its subfolders may be plates or days
@@ -229,7 +240,9 @@ def _from_labels(
             f"this folder has its own labels; to apply the run's, add --classifier {quote(str(run))}"
         )
         file = file.with_stem(file.stem + source.suffix)
-    return Outcome(collection, answers, purpose, file, notes, known.take(collection.rows))
+    return Outcome(
+        collection, answers, purpose, file, notes, known.take(collection.rows), labels_name(record)
+    )
 
 
 def _fitted(source: Source, known: Known, exact: bool, notes: list[str]) -> tuple[Collection, Answers]:
@@ -336,6 +349,8 @@ def _write(outcome: Outcome, table: dict[str, list[Any]], outputs: Outputs) -> s
             )
     else:
         notes = write_result(out, table)
+        if isinstance(out, Path) and out.match(f"{CLASSES.stem}*{CLASSES.suffix}"):
+            OwnTables.of(outcome.collection.source, outcome.labels_name).remember(out)
     outcome.notes += notes
     return _draw_maps(outcome, MapFolder(out))
 

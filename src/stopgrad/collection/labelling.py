@@ -17,6 +17,7 @@ from stopgrad.collection import _earlier as earlier
 from stopgrad.collection import _preview as preview
 from stopgrad.collection._first_look import MOST, FirstLook
 from stopgrad.collection._new_run import NewRun
+from stopgrad.collection._own_tables import OwnTables, labels_name
 from stopgrad.collection._pool import FIRST, Pool, Supply, Task, drawable
 from stopgrad.collection.cascade import may_cascade
 from stopgrad.collection.images import Collection, Source, data_changes
@@ -187,9 +188,17 @@ class Labelling:
         figures = trust.assess(
             labels, left_out, ~known.learned, by_groups, predicted=predicted, lots=lots, later=known.later
         )
-        if (lots < RESERVED).sum() < trust.FEWEST and not labels.known.all():
+        if (lots < RESERVED).sum() < trust.FEWEST and not labels.known.all() and not figures["accuracy"]:
             notes.append("this folder is too small to draw the random images for an accuracy")
+        order = self.record.in_order(labels.classes)
+        figures["classes"].sort(key=lambda one: order.index(one["name"]))
         return {**figures, "labelled": int(labels.known.sum()), "notes": notes}
+
+    def out_for(self, wanted: Path) -> Path:
+        """Return a name for the table of classes under which it replaces no other."""
+        record = self.record
+        tables = OwnTables(self.folder, record.settings, record.own, record.images.part, labels_name(record))
+        return tables.name_for(wanted)
 
     def command(self, out: Path) -> str:
         """Return the command that classifies these images with these labels."""

@@ -8,12 +8,14 @@ import atexit
 import contextvars
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from threading import Event, Thread
 from typing import Any
 
 import torch
+from filelock import FileLock, Timeout
 
 from stopgrad.collection._new_run import NewRun
 from stopgrad.collection._pool import Task
@@ -39,7 +41,10 @@ ADAPTING, EMBEDDING = "Adapting the encoder", "Embedding the images"
 
 
 class Background:
-    """Keeps ``work`` growing, and replaces it when its run is finished. `classify` writes ``out``."""
+    """Keeps ``work`` growing, and replaces it when its run is finished.
+
+    `classify` writes ``out``, or beside it if that is another table.
+    """
 
     def __init__(self, work: Labelling, out: Path, own_network: bool = False) -> None:
         self.work, self.out = work, out
@@ -184,11 +189,23 @@ class Background:
         self._version += 1
 
     def _write_classes(self) -> None:
-        work, title, asked_for = self.work, f"Writing {self.out.name}", self._asked_for
+        """Wait for other pages in this folder, which could choose the same free name, and then write."""
+        with ExitStack() as stack:
+            try:
+                stack.enter_context(FileLock(self.out.with_name(f".{self.out.name}.lock"), timeout=PAUSE))
+            except Timeout:
+                self._task, self._step = "Waiting for the table of another page", None
+                return
+            except (NotImplementedError, OSError):  # no locks here, or `check_result` will say what is wrong
+                pass
+            self._write_to(self.work.out_for(self.out))
+
+    def _write_to(self, out: Path) -> None:
+        work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for
         given, self._task, self._step = work.arguments, title, None
-        call = partial(_classified, given.run, self.out, given.data, labels=work.table, device=given.device)
+        call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
         try:
-            check_result(self.out)
+            check_result(out)
             if self._uses_objects:
                 result = call()
             else:

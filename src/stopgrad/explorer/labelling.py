@@ -6,7 +6,6 @@ import os
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from pathlib import Path
 from threading import Lock
 from typing import Annotated, Any, Literal
 
@@ -17,6 +16,7 @@ from starlette.concurrency import run_in_threadpool
 from torch import Tensor
 
 from stopgrad.answers.labels import RESERVED, Entry
+from stopgrad.collection._own_tables import CLASSES
 from stopgrad.collection.labelling import Labelling
 from stopgrad.collection.similar import cheap_vector_of, groups_of, query_reading, vector_of
 from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
@@ -28,7 +28,6 @@ from stopgrad.explorer._background import PAUSE, Background
 from stopgrad.explorer._framed import framed
 from stopgrad.record.table import Conflict
 
-CLASSES = Path("classes.csv")
 GRID = 24
 """Number of images that are shown together."""
 LARGEST = 2**28
@@ -99,6 +98,7 @@ class LabelPage:
         work = self.work
         with self._one_thread():
             figures = work.assess()
+        out = work.out_for(self.background.out).name
         return {
             **figures,
             "run": str(work.arguments.run),
@@ -110,7 +110,8 @@ class LabelPage:
             "tiled": bool(work.record.settings.tile),
             "adapted": work.can_refit,
             "lost": len(work.record.lost()),
-            "command": work.command(CLASSES),
+            "out": out,
+            "command": work.command(CLASSES.with_name(out)),
         }
 
     def progress(self) -> dict[str, Any]:
@@ -118,7 +119,7 @@ class LabelPage:
         return self.background.state()
 
     def classify(self) -> None:
-        """Write classes.csv in the background."""
+        """Write the table of classes in the background."""
         self.background.classify()
 
     def retry(self) -> None:

@@ -5,7 +5,7 @@ A *key* is the text by which a line of the table names its image.
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Set
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -55,6 +55,7 @@ class History:
         labels: its label at the last reading.
         unclear: the keys that were answered after their names had passed to other images.
         confirmed: what the page has saved. An editor may write an old copy over the table.
+        class_order: the classes in the order of the page's keyboard shortcuts.
     """
 
     images: dict[str, Fingerprint] = field(default_factory=dict)
@@ -63,6 +64,7 @@ class History:
     unclear: set[str] = field(default_factory=set)
     confirmed: dict[str, Entry] = field(default_factory=dict)
     origin: Origin = field(default_factory=Origin)
+    class_order: list[str] = field(default_factory=list)
 
     @classmethod
     def read(cls, folder: Path) -> "History":
@@ -74,6 +76,7 @@ class History:
                     history.images[key] = Fingerprint(name, Status(*status), *hashes)
                 history.names, history.labels = dict(content["names"]), dict(content["labels"])
                 history.unclear, history.origin = set(content["unclear"]), Origin(**content["origin"])
+                history.class_order = list(content.get("class_order", ()))
         if (folder / _CONFIRMED).is_file():
             with _opened(folder / _CONFIRMED, CONFIRMED) as content:
                 history.confirmed = {key: Entry(*entry) for key, entry in content["labels"].items()}
@@ -91,6 +94,20 @@ class History:
             known.pop(key, None)
         self.unclear.discard(key)
 
+    def in_order(self, classes: Iterable[str]) -> list[str]:
+        """Return each class once, in the ``class_order``. New ones come last."""
+        places = {name: place for place, name in enumerate(self.class_order)}
+        return sorted(dict.fromkeys(filter(None, classes)), key=lambda name: places.get(name, len(places)))
+
+    def keep_order(self, before: Iterable[str], remaining: Set[str], saved: Iterable[Entry]) -> None:
+        """Update the ``class_order`` for new labels. A class that gets another name keeps its place."""
+        order, names = self.in_order(before), self.in_order(entry.label for entry in saved)
+        gone = [name for name in order if name not in remaining and name not in names]
+        new = [name for name in names if name not in order]
+        if gone and new:
+            order[order.index(gone[0])] = new.pop(0)
+        self.class_order = order + new
+
     def save(self, folder: Path) -> None:
         """Write all but the confirmed labels."""
         content = {
@@ -99,6 +116,7 @@ class History:
             "names": self.names,
             "labels": self.labels,
             "unclear": sorted(self.unclear),
+            "class_order": self.class_order,
         }
         _write(folder / _RECORD, RECORD.stamped(content))
 

@@ -1,7 +1,7 @@
 """The labels of a folder from all their sources. Rows are those of all its images; no vector is needed."""
 
 import copy
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -140,8 +140,9 @@ class Record:
                 raise UsageError(f"Not saved: {self.path} holds measurements; add to it with --suggest.")
             # a class whose labels all change may get another spelling
             classes = {line.label for row, line in lines.items() if line.label and row not in changes}
-            classes.update(() if self._earlier is None else self._earlier.names.tolist())
-            existing = {line.label for line in lines.values()}
+            earlier = [] if self._earlier is None else self._earlier.names.tolist()
+            classes.update(earlier)
+            existing = dict.fromkeys(line.label for line in lines.values())
             spelled = {}
             for row, (typed, asked) in changes.items():
                 now = lines.get(row, Line("", ""))
@@ -154,8 +155,14 @@ class Record:
                 elif asked == RANDOM != now.asked and self._draw.lots[row] >= RESERVED:
                     raise UsageError(f"{self.ids[row]} is not in the random sample")
                 spelled[row] = Entry(label, asked)
+            said.history.keep_order([*existing, *earlier], classes, spelled.values())
             self._write(said, spelled, confirm=True)
         return spelled
+
+    def in_order(self, classes: Iterable[str]) -> list[str]:
+        """Return classes in the order of the page's keys, which no edit of the table changes."""
+        with self._threads:
+            return self._said()[-1].history.in_order(classes) if self.tables else list(classes)
 
     def rename(self, old: str, new: str) -> int:
         """Give a class another name, which may be that of a second class. Return the number of labels."""
@@ -404,7 +411,10 @@ class Record:
 
     def _about_lost(self) -> Iterator[str]:
         if lost := len(self.lost()):
-            yield f"{self.path} lacks {counted(lost, 'label')} of the page; stopgrad label restores them"
+            yield (
+                f"{self.path}: {counted(lost, 'label')} of the page changed or removed; the table is used as "
+                "it is. In stopgrad label, choose 'Keep my edits' or 'Restore them'"
+            )
 
     @contextmanager
     def _changing(self) -> Iterator[tuple[Said, dict[int, Line]]]:

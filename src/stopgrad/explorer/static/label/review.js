@@ -80,6 +80,7 @@ export class Review {
     this.more.hidden = !found.more;
     this.heading.textContent = `${number(found.total)} ${predicted ? "predicted" : "labelled"} as “${name}”`;
     this.about.textContent = `Tick those that are wrong. The ${predicted ? "least certain" : "most doubtful"} come first.`;
+    if (!predicted) this.about.append(" Random images come last, unsorted and without hints, so check them all.");
     if (predicted && !this.labels.state.complete) this.about.append(" Not all images have a prediction yet.");
   }
 

@@ -6,7 +6,7 @@ import { address, reviewAddress } from "./labels.js";
 const DIGITS = [..."1234567890"], SIDE = 768, RECENT = 8;
 const WHY = {
   chosen: "Chosen because its label helps with many others.",
-  random: "Drawn at random to measure the accuracy, so there is no suggestion.",
+  random: "Drawn at random, so there is no suggestion.",
 };
 
 export class Single {

@@ -72,14 +72,14 @@ export class Summary {
     this.written.replaceChildren();
     if (classifying) this.written.append(note("The table is written in the background. Keep stopgrad running."));
     if (!classified) return;
-    const { images, out, labels, classes, notes, headline } = classified;
-    const accuracy = headline ? ` Its accuracy is ${headline}.` : "";
+    const { images, out, labels, classes, notes, headline, verdict } = classified;
+    const accuracy = headline ? ` Its accuracy is ${headline}.` : ` ${verdict}`;
     const textContent = `${number(images)} images are in ${out}, from ${number(labels)} labels.${accuracy}`;
     this.written.append(make("p", { textContent }), classTable(classes ?? [], "images"), ...notes.map(note));
   }
 
   draw() {
-    const { classes, file, lost, command, adapted } = this.labels.state, content = JSON.stringify(this.labels.state);
+    const { classes, file, lost, command, adapted, out } = this.labels.state, content = JSON.stringify(this.labels.state);
     if (content === this.drawn) return; // new links would lose the focus, or a click
     this.drawn = content;
     this.lost.hidden = !lost;
@@ -87,6 +87,7 @@ export class Summary {
     if (this.command.textContent !== command) { // lines break between words, not after a flag's dashes
       this.command.replaceChildren(...command.split(/(?<= )/).map((textContent) => make("span", { textContent })));
     }
+    this.write.textContent = `Write ${out}`;
     this.refit.hidden = !adapted;
     this.refit.disabled = this.write.disabled = classes.length < 2;
     this.figures.replaceChildren(...figuresOf(this.labels.state));
