@@ -228,7 +228,9 @@ def test_cross_validation_holds_out_whole_scenes(run, photos):
     Path("many").mkdir()
     for number in range(12):
         tile = np.asarray(Image.open(photos / f"{number:03}.png"))
-        tifffile.imwrite(f"many/s{number}.tif", np.tile(tile, (2, 3, 1)))
+        scene = np.tile(tile, (2, 3, 1))
+        scene += np.random.default_rng(number).integers(0, 3, scene.shape, np.uint8)  # alike, but no copies
+        tifffile.imwrite(f"many/s{number}.tif", scene)
     labels = table("p" * 6 + "q" * 6, "s{}.tif".format)  # each kind has both
     leaking, told = (
         sg.classify(run, "c.csv", data, labels=labels, tile=SIDE, quiet=True)["cross_validated"]["value"]
