@@ -54,3 +54,14 @@ def test_two_classes_for_one_image_give_a_guess():
     y = np.full(200, -1)
     y[[0, 100]] = 0, 1
     assert sg.Classifier().fit(TWICE, y).predict_proba(NEW).max() < 0.6
+
+
+@pytest.mark.parametrize("rounding", [0, 1e-5])
+def test_a_class_that_was_copied_under_another_name_lowers_the_figures(rounding):
+    y = np.arange(100) % 2
+    clear = ONCE + 8 * np.eye(64)[y]
+    vectors, y = np.r_[clear, clear[::2] + rounding * NEW[:50]], np.r_[y, [2] * 50]
+    classifier = sg.Classifier().fit(vectors, y, batches=np.arange(150) % 7)
+    crossed = classifier.figures_["cross_validated"]
+    assert crossed["images"] == 150
+    assert max(crossed["value"], classifier.figures_["batches"]["mixed"]["value"]) <= 2 / 3

@@ -102,12 +102,12 @@ def test_the_figures_count_a_mistake_that_only_the_cheap_vector_makes():
 
 def test_copies_are_cross_validated_once_and_as_they_are_delivered():
     full = FULL[PAIRED]
-    full[59] = full[58]
+    full[59] = full[56]  # of the same class
     cheap = full.clone()
     cheap[2] = full[3]
     pairs = Pairs(PAIRED, full, cheap, torch.zeros(len(full)))
     predicted = fit_cascade(pairs, labels_of(PAIRED[:60]), np.ones(1500, bool)).fit.by_groups.predicted
-    assert predicted[PAIRED[[2, 58, 59]]].tolist() == [TRUTH[PAIRED[3]], TRUTH[PAIRED[58]], -1]
+    assert predicted[PAIRED[[2, 56, 59]]].tolist() == [TRUTH[PAIRED[3]], TRUTH[PAIRED[56]], -1]
 
 
 def test_unfamiliar_images_get_the_full_encoder_and_so_do_all_where_cheap_vectors_tell_nothing():
