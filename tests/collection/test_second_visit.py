@@ -25,6 +25,8 @@ def press_write(run, data=None, labels=None):
     if background.classified is None:
         return background.failure
     assert command.endswith(f"--out {background.classified['out']}")
+    says_so = "classes.csv was left as it is" in str(background.classified["notes"])
+    assert says_so == (background.classified["out"] != "classes.csv")
     return background.classified["out"]
 
 

@@ -7,6 +7,7 @@ import os
 import re
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 
 from stopgrad.collection.images import Source
@@ -41,7 +42,8 @@ class OwnTables:
     def remember(self, table: Path) -> None:
         """Add a table that was just written."""
         with suppress(OSError, ReadFailure, UnreadableImage), self._list.open("ab") as file:
-            file.write(self._digest(table) + b" " + self._picture_of(table) + b"\n")
+            digest = self._digest(table)
+            file.write(digest + b" " + self._picture_of(_middle_id(table, digest)) + b"\n")
 
     def name_for(self, wanted: Path) -> Path:
         """Return the first of NAME, NAME-FOLDER, NAME-FOLDER-2, ... that is an own table, or else is free."""
@@ -63,15 +65,13 @@ class OwnTables:
         written = self._list.read_bytes()
         if (digest := self._digest(table)) not in written:
             return False
-        picture = self._picture_of(table)
+        picture = self._picture_of(_middle_id(table, digest))
         return bool(picture) and digest + b" " + picture in written
 
-    def _picture_of(self, table: Path) -> bytes:
-        """Hash a table's middle image, if it is still there. A folder may be emptied and filled again."""
-        with table.open(encoding="utf-8-sig", newline="") as file:
-            listed = [line["id"] for line in csv.DictReader(file)]
+    def _picture_of(self, listed: str) -> bytes:
+        """Hash an image of a table, if it is still there. A folder may be emptied and filled again."""
         for row, name in enumerate(self.part.ids):
-            if as_text(name) == listed[len(listed) // 2]:
+            if listed.endswith(name) and as_text(name) == listed:  # the quick test first
                 return hashlib.sha256(self.part.decode(row).tobytes()).hexdigest().encode()
         return b""
 
@@ -83,6 +83,14 @@ class OwnTables:
 def labels_name(record: Record) -> str:
     """Return the name of the last table of labels, if any. Another table may answer another question."""
     return next((table.name for table in reversed(record.tables) if table.is_file()), "")
+
+
+@lru_cache
+def _middle_id(table: Path, _digest: bytes) -> str:
+    """Parse a table only once for each content, since the page asks after every label."""
+    with table.open(encoding="utf-8-sig", newline="") as file:
+        listed = [line["id"] for line in csv.DictReader(file)]
+    return listed[len(listed) // 2]
 
 
 def _is_free(table: Path) -> bool:

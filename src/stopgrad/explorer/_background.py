@@ -214,6 +214,8 @@ class Background:
             self._classify.clear()
             self._report(error)
             return
+        if out != self.out and self.out.is_file():
+            result["notes"].append(f"{self.out.name} was left as it is; the new classes are in {out.name}")
         if self._asked_for is asked_for:  # or else the button was pressed again, for other labels
             self.classified = result
             self._classify.clear()
