@@ -65,3 +65,18 @@ def test_a_class_that_was_copied_under_another_name_lowers_the_figures(rounding)
     crossed = classifier.figures_["cross_validated"]
     assert crossed["images"] == 150
     assert max(crossed["value"], classifier.figures_["batches"]["mixed"]["value"]) <= 2 / 3
+
+
+def test_blank_images_in_every_class_all_count():
+    y = np.arange(200) % 2
+    vectors = np.r_[ONCE + 8 * np.eye(64)[y[:100]], np.ones((100, 64))]
+    crossed = sg.Classifier().fit(vectors, y).figures_["cross_validated"]
+    assert crossed["images"] == 200
+    assert crossed["value"] <= 0.75  # half of the blank images must be wrong
+
+
+def test_copies_with_different_measurements_show_in_the_error():
+    y = np.arange(100) % 2
+    clear = ONCE + 8 * np.eye(64)[y]
+    error = sg.Regressor().fit(np.r_[clear, clear], np.r_[y, y + 5.0]).figures_["error"]
+    assert error["mean_absolute"] >= 2.5

@@ -1,6 +1,11 @@
 """Labelled copies of one image. In a cross-validation, each would give the other's label away."""
 
+from typing import Any
+
 import numpy as np
+from numpy.typing import NDArray
+from scipy.sparse import coo_array
+from scipy.sparse.csgraph import connected_components
 from scipy.spatial import KDTree
 from torch import Tensor
 
@@ -12,26 +17,35 @@ DIRECTIONS = 6
 """Width of the random projection in which copies are sought. A tree is fast only in few dimensions."""
 
 
-def one_of_each(vectors: Tensor, labelled: Mask, *preferred: Mask, classes: Ints | None = None) -> Mask:
+def one_of_each(vectors: Tensor, labelled: Mask, *preferred: Mask, truth: NDArray[Any]) -> Mask:
     """Return the ``labelled`` images (N,) without those that repeat another's vector (N, D).
 
-    The masks ``preferred`` (N,) decide in turn which of the copies stays. With ``classes`` (N,), one stays
-    for each class: the classifier learns from a contradiction, so its test must not be spared it.
+    The masks ``preferred`` (N,) decide in turn which of the copies stays. If the copies of an image differ in
+    their class or measurement, ``truth`` (N,), all stay: a test must not be spared that contradiction.
     """
     rows = np.flatnonzero(labelled)
     if len(rows) < 2:
         return labelled
     for mask in reversed(preferred):
         rows = rows[np.argsort(~mask[rows], kind="stable")]
+    image = _image_numbers(vectors[rows])
+    firsts = rows[np.unique(image, return_index=True)[1]]
+    disputed = image[truth[rows] != truth[firsts][image]]
+    kept = np.zeros_like(labelled)
+    kept[firsts] = True
+    kept[rows[np.isin(image, disputed)]] = True
+    return kept
+
+
+def _image_numbers(vectors: Tensor) -> Ints:
+    """Number the vectors (N, D) from 0, with the same number for copies."""
     projection = np.random.default_rng(0).normal(size=(vectors.shape[1], DIRECTIONS))
-    points = vectors[rows].numpy() @ projection
-    classes = np.zeros(len(labelled), np.int64) if classes is None else classes
-    # equal points go first, since many blank images would make too many pairs
-    firsts = np.sort(np.unique(np.column_stack([points, classes[rows]]), axis=0, return_index=True)[1])
-    rows, points = rows[firsts], points[firsts]
+    # equal points are joined first, since many blank images would make too many pairs
+    points, point_of = np.unique(vectors.numpy() @ projection, axis=0, return_inverse=True)
+    if vectors.shape[1] < DIRECTIONS:  # so narrow that different images come close by chance
+        return point_of
     usual = np.median(np.linalg.norm(points - np.median(points, axis=0), axis=1))
     pairs = KDTree(points).query_pairs(ROUNDING * usual, output_type="ndarray")
-    agree = classes[rows[pairs[:, 0]]] == classes[rows[pairs[:, 1]]]
-    kept = np.zeros_like(labelled)
-    kept[np.delete(rows, pairs[agree, 1])] = True
-    return kept
+    graph = coo_array((np.ones(len(pairs)), (pairs[:, 0], pairs[:, 1])), shape=(len(points), len(points)))
+    _, numbers = connected_components(graph, directed=False)
+    return np.asarray(numbers[point_of], np.int64)

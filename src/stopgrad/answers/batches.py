@@ -156,8 +156,7 @@ class _Scores(NamedTuple):
         if examples.learned is not None:
             tested &= in_unseen_groups(~examples.learned, torch.from_numpy(batch))
         labelled = np.isfinite(examples.truth) & (batch >= 0)
-        classes = examples.labels.index if examples.values is None else None
-        repeated = labelled & ~one_of_each(examples.vectors, labelled, ~tested, classes=classes)
+        repeated = labelled & ~one_of_each(examples.vectors, labelled, ~tested, truth=examples.truth)
         tested &= ~repeated
         used = (batch >= 0) & ~repeated
         count = min(FOLDS, int(batch.max()) + 1)

@@ -143,7 +143,7 @@ def hold_out(
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
     space = space_for(space, labels)
     held = _held_out(space, labels, unseen, groups, stretched, queries)
-    kept = one_of_each(space.vectors, labels.known, ~unseen, labels.labelled_as(RANDOM), classes=labels.index)
+    kept = one_of_each(space.vectors, labels.known, ~unseen, labels.labelled_as(RANDOM), truth=labels.index)
     if kept.sum() == labels.known.sum():
         return held
     distinct = replace(labels, index=np.where(kept, labels.index, -1))

@@ -28,7 +28,7 @@ def fit_values(
     The model's intervals hold 95 % of these errors. Below `FEWEST` values there are neither.
     With ``groups`` (N,), such as scenes or patients, whole groups are left out. Only images that are
     ``unseen`` (N,) by the encoder are scored, since a class that it has learned may give the value away.
-    The model learns from all copies of an image, but the error is measured with only one of them.
+    The model learns from all copies of an image, but if their values agree, only one of them is scored.
     """
     all_rows = in_turns(np.where(np.isfinite(values), 0, -1))
     known = torch.from_numpy(values)[all_rows]
@@ -37,7 +37,8 @@ def fit_values(
     mean, scale = float(known.mean()), float(known.std(correction=0))
     all_targets = ((known - mean) / scale)[:, None]
     unseen = np.ones(len(values), bool) if unseen is None else unseen
-    distinct = torch.from_numpy(one_of_each(space.vectors, np.isfinite(values), ~unseen))[all_rows]
+    kept = one_of_each(space.vectors, np.isfinite(values), ~unseen, truth=values)
+    distinct = torch.from_numpy(kept)[all_rows]
     rows, targets = all_rows[distinct], all_targets[distinct]
 
     def loss(ridge: float) -> float:

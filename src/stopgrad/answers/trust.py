@@ -61,7 +61,7 @@ class Confusion(TypedDict):
 class ByGroups(NamedTuple):
     """The class (N,) that each labelled image gets without any label of its group, and the groups (N,).
 
-    Of copies in a class, all but one get -1 and are not learned from. If that is all, ``groups`` is None.
+    Of copies that agree, all but one get -1 and are not learned from. If that is all, ``groups`` is None.
     """
 
     predicted: Ints

@@ -109,7 +109,7 @@ def _values(collection: Collection, known: Known, values: NDArray[np.float64]) -
     model, error = fit_values(collection.space, values, known.groups, ~known.learned)
     columns = _columns(model, collection)
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
-    measured = one_of_each(collection.vectors, np.isfinite(values), known.learned)
+    measured = one_of_each(collection.vectors, np.isfinite(values), known.learned, truth=values)
     figures = trust.assess_values(error, measured, ~known.learned, known.groups)
     return Answers(model, columns, figures)
 
