@@ -1,6 +1,7 @@
 """The headline trials on photographs: what is planned, and how learning rates are chosen."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from PIL import Image
@@ -8,7 +9,7 @@ from PIL import Image
 from stopgrad.lab import findings
 from stopgrad.lab.ledger import control
 from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.rules import FAILS, HOLDS, UNDECIDED, Greater, Indistinguishable, Tuned
+from stopgrad.lab.ledger.rules import CONDITIONAL, FAILS, HOLDS, UNDECIDED, Greater, Indistinguishable, Tuned
 from stopgrad.lab.ledger.scale import SCALES, named
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
@@ -18,6 +19,8 @@ from stopgrad.lab.papers import EXPERIMENTS, HEADLINES
 from stopgrad.lab.papers.halvagal2023.isoloss import CHOSEN_ON, ISOLOSS
 
 THERE = {name: EXPERIMENTS[name].at(SCALES["photographs"]) for name in HEADLINES}
+UNTUNED = replace(EXPERIMENTS["tian2021-tbl9"], rule_at={}).at(SCALES["photographs"])
+"""Three arms, one of them with fewer seeds."""
 
 
 @pytest.fixture
@@ -38,7 +41,7 @@ def test_one_command_plans_all_of_them(reproduce, photos):
 
 def test_raft_trains_for_long_and_its_control_has_the_same_encoder():
     runs = [own[1].spec["settings"] for own in THERE["raft2021-collapse"].trials(1).values()]
-    assert [s["epochs"] * (s["data"]["limit"] // s["batch_size"]) for s in runs] == [1406, 8436, 8436]
+    assert [s["epochs"] * (s["data"]["limit"] // s["batch_size"]) for s in runs] == [1406, 8436, 8436, 8436]
     assert {(s["encoder"]["name"], s["view_size"]) for s in runs} == {("convnet-s", 16)}
 
 
@@ -58,8 +61,33 @@ def test_learning_rates_are_chosen_on_validation_images(store, best_on_validatio
     assert ('chose "DirectPred, rate 0.1"' in markdown.render([row])) == (best_on_validation == 0.1)
 
 
-def test_an_arm_with_fewer_seeds_gets_all_that_the_user_asks_for():
+@pytest.mark.parametrize(
+    ("best_on_validation", "outcome"), [("learned", CONDITIONAL), ("learned, no EMA, rate x10", FAILS)]
+)
+def test_directpred_must_beat_the_linear_predictor_that_validation_images_choose(
+    store, best_on_validation, outcome
+):
     claim = THERE["tian2021-tbl9"]
+    on_test_images = {"directpred": 0.5, "two layers": 0.5, "learned, no EMA, rate x10": 0.6}
+    for arm, trials in claim.trials(2).items():
+        numbers = {"diverged": 0.0, "linear_probe": on_test_images.get(arm, 0.4)}
+        for trial in trials.values():
+            store.put(trial, Result(numbers, {"knn": [0.4 if arm == best_on_validation else 0.3]}), 1.0)
+    assert read_row(claim, store, seeds=2).verdict.outcome == outcome
+
+
+@pytest.mark.parametrize("series", [{}, {"knn": [0.3, None]}])
+def test_trials_without_validation_accuracy_keep_their_verdict_where_nothing_is_tuned(store, series):
+    claim = EXPERIMENTS["tian2021-tbl9"].at(SCALES["imagenet"])
+    for arm, trials in claim.trials(2).items():
+        numbers = {"diverged": 0.0, "linear_probe": 0.6 if arm == "learned" else 0.7}
+        for trial in trials.values():
+            store.put(trial, Result(numbers, series), 1.0)
+    assert read_row(claim, store, seeds=2).verdict.outcome == HOLDS
+
+
+def test_an_arm_with_fewer_seeds_gets_all_that_the_user_asks_for():
+    claim = UNTUNED
     assert [len(own) for own in claim.trials().values()] == [16, 3, 16]
     assert claim.to_dict()["seeds_of_arms"]["learned"] == [1, 2, 3]
     assert [len(own) for own in claim.trials(5).values()] == [5, 5, 5]
@@ -114,6 +142,16 @@ def test_on_other_images_every_learning_rate_has_all_seeds(photos):
     assert (len(ours["IsoLoss, rate 0.1"]), len(ours["IsoLoss, rate 0.4"])) == (1, 6)
 
 
+@pytest.mark.parametrize("name", ["tian2021-tbl9", "halvagal2023-isoloss"])
+def test_the_candidates_that_win_in_the_stored_trials_have_their_seeds(name):
+    claim = EXPERIMENTS[name].at(replace(SCALES["photographs"], images=CHOSEN_ON))
+    row = read_row(claim, TrialStore(Path(__file__).parents[2] / DEFAULT))
+    found = row.verdict.statistics
+    if "conditional" in found:
+        found = found["conditional"]["statistics"]["parts"][0]["statistics"]
+    assert min(len(row.records[arm]) for arm in found["chosen"].values()) == 3
+
+
 def test_a_divergence_on_a_seed_that_the_other_arm_lacks_decides_nothing():
     a, b = ({seed: {"knn": value} for seed in (1, 2, 3)} for value in (0.6, 0.5))
     b[4] = {"diverged": 1.0}
@@ -123,7 +161,7 @@ def test_a_divergence_on_a_seed_that_the_other_arm_lacks_decides_nothing():
 
 
 def test_tables_show_an_arm_with_fewer_seeds(store):
-    claim = THERE["tian2021-tbl9"]
+    claim = UNTUNED
     for trials in (*claim.trials().values(), control.trials(claim)):
         for seed, trial in trials.items():
             store.put(trial, Result({"linear_probe": seed / 100}), 1.0)
@@ -135,7 +173,7 @@ def test_tables_show_an_arm_with_fewer_seeds(store):
 
 
 def test_a_preliminary_verdict_reads_more_seeds_than_the_shortest_arm_has(store):
-    claim = THERE["tian2021-tbl9"]
+    claim = UNTUNED
     for trials in claim.trials().values():
         for trial in list(trials.values())[:5]:
             store.put(trial, Result({"linear_probe": 0.5}), 1.0)
@@ -144,7 +182,7 @@ def test_a_preliminary_verdict_reads_more_seeds_than_the_shortest_arm_has(store)
 
 
 def test_a_finding_shows_the_arms_whose_control_is_not_finished(store):
-    claim = THERE["tian2021-tbl9"]
+    claim = UNTUNED
     for trials in claim.trials(4).values():
         for trial in trials.values():
             store.put(trial, Result({"linear_probe": 0.5}), 1.0)

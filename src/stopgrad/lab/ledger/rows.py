@@ -145,11 +145,20 @@ def read_row(
 
 
 def _derived(record: Record, experiment: Experiment) -> Record:
-    """Return a record with the measures of `Experiment.derived`."""
-    result = record.result
-    more = {
-        name: compute(result) for name, compute in experiment.derived.items() if name not in result.numbers
-    }
+    """Return a record with the measures of `Experiment.derived`.
+
+    A measure whose inputs were not recorded is left out, unless the rule reads it.
+    """
+    result, more = record.result, {}
+    needed = {measure for _, measure in experiment.rule.reads()}
+    for name, compute in experiment.derived.items():
+        if name in result.numbers:
+            continue
+        try:
+            more[name] = compute(result)
+        except (LookupError, TypeError):  # a series is missing, or has None for an epoch
+            if name in needed:
+                raise
     return replace(record, result=replace(result, numbers=result.numbers | more))
 
 

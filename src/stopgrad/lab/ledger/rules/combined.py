@@ -81,7 +81,7 @@ class Tuned(DecisionRule):
 
     ``candidates`` gives the arms for each name that ``check`` reads. The arm with the highest mean of
     ``measure`` is chosen, so this measure must come from other images than those of the check. The mean is
-    over the seeds that all candidates have.
+    over the seeds that all candidates have. In a tie, the first one wins.
     """
 
     candidates: Mapping[str, tuple[str, ...]]

@@ -4,7 +4,8 @@ from dataclasses import replace
 from typing import Any
 
 from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Survives, Tuned
-from stopgrad.lab.ledger.schema import Arm, Result, Trained
+from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.papers.tuning import CHOSEN_ON, candidate, validation_knn
 
 PROBE = "linear_probe"
 
@@ -28,12 +29,10 @@ CLAIM = All(
     Survives("IsoLoss, no EMA"),
 )
 
-RATES = (0.1, 0.4)
+RATES = (0.1, 0.4, 1.6)
 """Learning rates on photographs beside the scale's 0.025. DirectPred's own recipe has a constant 0.12."""
 CHOSEN = {"DirectPred": 0.4, "IsoLoss": 0.4, "DirectPred, no EMA": 0.1, "IsoLoss, no EMA": 0.4}
 """The rates that the first seed chose on `CHOSEN_ON`. Only there, the other `RATES` have no further seeds."""
-CHOSEN_ON = "60000 images, 10 classes, 82b20c4594c0"
-"""The JPEG copy of CIFAR-10 that the stored trials use."""
 SEEDS = {"DirectPred": 6, "IsoLoss": 6, "DirectPred, no EMA": 3, "IsoLoss, no EMA": 3}
 """Numbers of seeds on photographs. With EMA, the gap between the methods is smaller."""
 
@@ -41,18 +40,12 @@ SEEDS = {"DirectPred": 6, "IsoLoss": 6, "DirectPred, no EMA": 3, "IsoLoss, no EM
 def _at_rate(arm: Arm, lr: float) -> Arm:
     changes, seeds = {**arm.changes, "optimizer": {"lr": lr}}, SEEDS[arm.name]
     stored = seeds if lr == CHOSEN[arm.name] else 1
-    return Arm(f"{arm.name}, rate {lr}", changes, seeds=seeds, seeds_on={CHOSEN_ON: stored})
+    return candidate(f"{arm.name}, rate {lr}", changes, seeds, stored)
 
 
 SLOWEST = tuple(replace(arm, seeds=SEEDS[arm.name], seeds_on={CHOSEN_ON: 3}) for arm in ARMS)
 FASTER = {arm.name: [_at_rate(arm, lr) for lr in RATES] for arm in ARMS}
 CANDIDATES = {name: (name, *(arm.name for arm in arms)) for name, arms in FASTER.items()}
-
-
-def validation_knn(result: Result) -> float:
-    """Return the last kNN accuracy on the validation images; 0 if the run diverged."""
-    return 0.0 if result.numbers["diverged"] else float(result.series["knn"][-1])
-
 
 ISOLOSS = Trained(
     id="halvagal2023-isoloss",
@@ -64,10 +57,11 @@ ISOLOSS = Trained(
     arms_at={"photographs": (*SLOWEST, *(arm for arms in FASTER.values() for arm in arms))},
     seeds_at={"photographs": max(SEEDS.values())},
     compared="On both, IsoLoss beats DirectPred. Without EMA, DirectPred learns at a learning rate of 0.025, "
-    "but fails at 0.2 on digits, and in its one run at 0.4 on CIFAR-10 (docs/papers/halvagal2023.md).",
+    "but fails at 0.2 on digits, and at 0.4 and 1.6 on CIFAR-10 (docs/papers/halvagal2023.md).",
     rule=CLAIM,
     rule_at={"photographs": Tuned(CANDIDATES, "validation_knn", CLAIM)},
     derived={"validation_knn": validation_knn},
     corrected=f"eps was 0.1, and the paper has none; {NARROWED}; on photographs, both methods had the "
-    "same learning rate, and three seeds with EMA were added after three had left that check open",
+    "same learning rate, and three seeds with EMA were added after three had left that check open; the "
+    "rate 1.6 was added because the highest rate had won",
 )

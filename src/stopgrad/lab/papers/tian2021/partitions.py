@@ -37,7 +37,7 @@ PARTITIONS = Trained(
         Greater("partitions", "directpred", PROBE),
     ),
     tried="Both readings of the method: that of the authors' code and that of the paper's text. Both are "
-    "within one point of plain DirectPred: below it in a first run, and above it in a second on another "
-    "machine. The paper's gain is 0.3 points, which is too small for our five seeds to show reliably. Not "
+    "within one point of plain DirectPred, and the sign of the difference has varied between "
+    "machines. The paper's gain is 0.3 points, which is too small for our five seeds to show reliably. Not "
     "tried: other numbers of partitions, and more seeds.",
 )

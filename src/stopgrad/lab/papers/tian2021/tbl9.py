@@ -1,14 +1,53 @@
 """Table 9 of Tian et al. 2021: DirectPred on ImageNet, tested on `digits`."""
 
+from collections.abc import Mapping
 from dataclasses import replace
+from typing import Any
 
-from stopgrad.lab.ledger.rules import NARROWED, All, Greater, HoldsIf, Unreachable
-from stopgrad.lab.ledger.schema import Trained
-from stopgrad.lab.papers.tian2021.arms import DIRECTPRED, LEARNED, PROBE, TWO_LAYERS
+from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater, HoldsIf, Tuned, Unreachable
+from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.papers.tian2021.arms import DIRECTPRED, LEARNED, PROBE, SAME, TWO_LAYERS
+from stopgrad.lab.papers.tuning import candidate, validation_knn
 
 TOP5 = "linear_probe_top5"
 _AS_GOOD = Greater("directpred", "two layers", PROBE, by=-0.01)
 _LEADS = (Greater("directpred", "learned", PROBE), Greater("two layers", "learned", PROBE))
+
+TUNED_SEEDS = 3
+"""Seeds of the comparisons with the linear predictor on photographs."""
+CHOSEN = ("two layers, no EMA", "learned, no EMA, rate x30")
+"""The candidates that the first seed chose in the stored trials."""
+
+
+def _variant(arm: Arm, words: str, changes: Mapping[str, Any]) -> Arm:
+    name = f"{arm.name}, {words}"
+    stored = TUNED_SEEDS if name in CHOSEN else 1
+    return candidate(name, {**arm.changes, **changes}, TUNED_SEEDS, stored)
+
+
+def _faster(arm: Arm, *factors: int) -> list[Arm]:
+    """Return an arm's variants whose predictor has a multiple of the learning rate."""
+    return [_variant(arm, f"rate x{k}", {"optimizer": {"predictor": {"lr_scale": k}}}) for k in factors]
+
+
+_WITH_EMA = replace(LEARNED, seeds=TUNED_SEEDS)
+_WITHOUT_EMA = Arm("learned, no EMA", {**LEARNED.changes, **SAME}, seeds=TUNED_SEEDS)
+CANDIDATES = {
+    "two layers": (TWO_LAYERS, _variant(TWO_LAYERS, "no EMA", SAME)),
+    "directpred": (DIRECTPRED, _variant(DIRECTPRED, "no EMA", SAME)),
+    "learned": (_WITH_EMA, *_faster(_WITH_EMA, 3, 10), _WITHOUT_EMA, *_faster(_WITHOUT_EMA, 3, 10, 30)),
+}
+"""On photographs, the linear predictor is tuned. An EMA slows short runs down, so all three may drop it."""
+_NAMES = {name: tuple(arm.name for arm in arms) for name, arms in CANDIDATES.items()}
+
+
+def _on_small_images(*leads: DecisionRule) -> DecisionRule:
+    return HoldsIf(
+        "small images and networks stand in for ImageNet and ResNet-50",
+        All(*leads, _AS_GOOD, Unreachable("ImageNet, ResNet-50, 300 epochs of LARS at batch 4096")),
+        All(*leads, _AS_GOOD),
+    )
+
 
 TBL9 = Trained(
     id="tian2021-tbl9",
@@ -24,22 +63,19 @@ TBL9 = Trained(
         "directpred": {PROBE: 0.724, TOP5: 0.910},
     },
     corrected=f"{NARROWED}; it also counted against DirectPred if it was better than two layers; on "
-    "photographs, the number of seeds was raised to 16 after three had left that check open",
-    rule=HoldsIf(
-        "small images and networks stand in for ImageNet and ResNet-50",
-        All(
-            *_LEADS,
-            _AS_GOOD,
-            Unreachable("ImageNet, ResNet-50, 300 epochs of LARS at batch 4096"),
-        ),
-        All(*_LEADS, _AS_GOOD),
-    ),
-    compared="On both, DirectPred and two layers clearly beat the learned linear predictor. On digits, "
-    "DirectPred is also better than two layers. On CIFAR-10 it is within a point of them, as in the "
-    "paper (docs/papers/tian2021.md).",
+    "photographs, the number of seeds was raised to 16 after three had left that check open, and the linear "
+    "predictor was untuned",
+    rule=_on_small_images(*_LEADS),
+    compared="On both, DirectPred and two layers clearly beat an untuned linear predictor. It was tuned only "
+    "on CIFAR-10, and there it catches up. On digits, DirectPred is also better than two layers. On CIFAR-10 "
+    "with an EMA it is within a point of them, as in the paper (docs/papers/tian2021.md).",
     # In the first three seeds, DirectPred minus two layers had a standard deviation of 1.2 points. If the
     # true gap is the paper's 0.1, 16 seeds show with a probability of 80 % that it is below 1.
     seeds_at={"photographs": 16},
-    arms_at={"photographs": (replace(LEARNED, seeds=3),)},  # it is 6 points behind
-    rule_at={"imagenet": All(*_LEADS, _AS_GOOD)},
+    arms_at={"photographs": tuple(arm for arms in CANDIDATES.values() for arm in arms)},
+    rule_at={
+        "imagenet": All(*_LEADS, _AS_GOOD),
+        "photographs": _on_small_images(Tuned(_NAMES, "validation_knn", All(*_LEADS))),
+    },
+    derived={"validation_knn": validation_knn},
 )
