@@ -77,7 +77,7 @@ def test_incomplete_settings_have_no_family(parts):
         ("directpred", ("DirectPred", "no forecast is made")),
         ("simsiam", ("MLP", "no forecast is made")),
         ("simsiam-np", ("lack a predictor", "expect a collapse")),
-        ("simclr", ("only with other methods", "0 of 8")),
+        ("simclr", ("only with other methods", "0 of 11")),
     ],
 )
 def test_a_report_states_the_record_of_its_method(method, words, tmp_path):

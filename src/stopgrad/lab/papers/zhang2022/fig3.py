@@ -19,6 +19,8 @@ FIG3 = Trained(
         see="In the paper, SimSiam still learns with a learned inverse, but is slightly less accurate.",
     ),
     corrected=NARROWED,
+    compared="On both, SimSiam learns with the inverse predictor, and is less accurate on average. On "
+    "CIFAR-10, three seeds do not tell this loss from noise (docs/papers/zhang2022.md).",
     rule=All(
         Survives("inverse predictor"),
         Greater("SimSiam", "inverse predictor", PROBE),
