@@ -127,9 +127,11 @@ def export_onnx(model: Model, collection: Collection, path: Path) -> None:
             raise UsageError("--onnx: the encoder is too large for one file; export it with stopgrad export")
         encoder = onnx.load(exported["model"])
         described = json.loads(Path(exported["description"]).read_bytes())
-    head = onnx.compose.add_prefix(
-        _traced(model, collection.vectors[:CHECKED]), "head/", rename_outputs=False
-    )
+    head = onnx.compose.add_prefix(_traced(model, collection.vectors[:CHECKED]), "head/")
+    # the outputs get their names back; onnx 1.17 would prefix them even with rename_outputs=False
+    for output, name in zip(head.graph.output, model.outputs, strict=True):
+        head.graph.node.append(onnx.helper.make_node("Identity", [output.name], [name]))
+        output.name = name
     whole = onnx.compose.merge_models(encoder, head, [("features", head.graph.input[0].name)])
     onnx.helper.set_model_props(whole, {"classes": json.dumps(model.classes), "input": described["input"]})
     with whole_file(path) as temporary:
