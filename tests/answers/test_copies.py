@@ -80,3 +80,8 @@ def test_copies_with_different_measurements_show_in_the_error():
     clear = ONCE + 8 * np.eye(64)[y]
     error = sg.Regressor().fit(np.r_[clear, clear], np.r_[y, y + 5.0]).figures_["error"]
     assert error["mean_absolute"] >= 2.5
+
+
+def test_copies_whose_measurements_nearly_agree_do_not_give_each_other_away():
+    rounded = np.r_[VALUES[:100], VALUES[100:].round(2)]
+    assert sg.Regressor().fit(TWICE, rounded).figures_["error"]["r2"] < 0.1

@@ -3,6 +3,7 @@
 from typing import Any
 
 import numpy as np
+import torch
 from numpy.typing import NDArray
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
@@ -35,6 +36,19 @@ def one_of_each(vectors: Tensor, labelled: Mask, *preferred: Mask, truth: NDArra
     kept[firsts] = True
     kept[rows[np.isin(image, disputed)]] = True
     return kept
+
+
+def merged(vectors: Tensor, targets: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+    """Merge the copies among vectors (N, D) with targets (N, 1) into M images, in their order.
+
+    Returns:
+        The position of each image's first copy (M,), its mean target (M, 1), and each vector's image (N,).
+    """
+    numbers = _image_numbers(vectors)
+    first_copy = torch.from_numpy(np.unique(numbers, return_index=True)[1][numbers])
+    firsts, image, counts = first_copy.unique(return_inverse=True, return_counts=True)
+    sums = torch.zeros_like(targets[firsts]).index_add(0, image, targets)
+    return firsts, sums / counts[:, None], image
 
 
 def _image_numbers(vectors: Tensor) -> Ints:

@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 from sklearn.metrics import r2_score
 from torch import Tensor
 
-from stopgrad.answers._copies import one_of_each
+from stopgrad.answers._copies import merged, one_of_each
 from stopgrad.answers.held_out import in_unseen_groups
 from stopgrad.answers.labels import Mask
 from stopgrad.answers.model import Model
@@ -28,7 +28,7 @@ def fit_values(
     The model's intervals hold 95 % of these errors. Below `FEWEST` values there are neither.
     With ``groups`` (N,), such as scenes or patients, whole groups are left out. Only images that are
     ``unseen`` (N,) by the encoder are scored, since a class that it has learned may give the value away.
-    The model learns from all copies of an image, but if their values agree, only one of them is scored.
+    Copies of an image are left out together. If their values agree, only one of them is scored.
     """
     all_rows = in_turns(np.where(np.isfinite(values), 0, -1))
     known = torch.from_numpy(values)[all_rows]
@@ -39,21 +39,24 @@ def fit_values(
     unseen = np.ones(len(values), bool) if unseen is None else unseen
     kept = one_of_each(space.vectors, np.isfinite(values), ~unseen, truth=values)
     distinct = torch.from_numpy(kept)[all_rows]
-    rows, targets = all_rows[distinct], all_targets[distinct]
+    scored, truth = all_rows[distinct], all_targets[distinct]
+    firsts, targets, image = merged(space.vectors[scored], truth)
+    rows = scored[firsts]
 
     def loss(ridge: float) -> float:
         left_out = solve(space, rows[:SUPPORT], targets[:SUPPORT], ridge).left_out
         return float((left_out - targets[:SUPPORT]).square().mean())
 
     solution = solve(space, all_rows, all_targets, ridge := min(RIDGES, key=loss))
-    fair = torch.from_numpy(in_unseen_groups(unseen, groups))[rows]
+    fair = torch.from_numpy(in_unseen_groups(unseen, groups))[scored]
     if fair.sum() < FEWEST:
         return Model.of(space, solution, (), (scale, mean, math.inf)), None
-    predicted = (solution if distinct.all() else solve(space, rows, targets, ridge)).left_out
+    predicted = (solution if len(rows) == len(all_rows) else solve(space, rows, targets, ridge)).left_out
     if groups is not None and (fold := group_folds(torch.zeros_like(rows), groups[rows])) is not None:
         predicted = from_other_folds(space, rows, targets, ridge, fold)
-    errors = (predicted - targets)[fair, 0].abs()
+    predicted = predicted[image]
+    errors = (predicted - truth)[fair, 0].abs()
     half = scale * float(errors.kthvalue(math.ceil(0.95 * (len(errors) + 1))).values)
-    r2 = float(r2_score(targets[fair].numpy(), predicted[fair].numpy()))
+    r2 = float(r2_score(truth[fair].numpy(), predicted[fair].numpy()))
     error = {"mean_absolute": scale * float(errors.mean()), "r2": r2}
     return Model.of(space, solution, (), (scale, mean, half)), error
