@@ -64,7 +64,7 @@ TBL9 = Trained(
     },
     corrected=f"{NARROWED}; it also counted against DirectPred if it was better than two layers; on "
     "photographs, the number of seeds was raised to 16 after three had left that check open, and the linear "
-    "predictor was untuned",
+    "predictor was untuned; its factor 30 was added after 10 had won",
     rule=_on_small_images(*_LEADS),
     compared="On both, DirectPred and two layers clearly beat an untuned linear predictor. It was tuned only "
     "on CIFAR-10, and there it catches up. On digits, DirectPred is also better than two layers. On CIFAR-10 "

@@ -17,6 +17,6 @@ MSE = Trained(
     picture=partial(arms.draw, names=(PROBE, "z.std", "p.std")),
     rule=Greater("SimSiam", "unnormalised MSE", PROBE, by=0.05),
     corrected="a diverged run with the squared error counted against the claim; such seeds are now left out",
-    compared="On digits, the squared error is clearly less accurate. On CIFAR-10 all its runs diverge, which "
+    compared="On digits, the squared error diverges or is far less accurate. On CIFAR-10 all diverge, which "
     "fits the claim, but leaves no accuracy to compare (docs/papers/zhang2022.md).",
 )
