@@ -6,7 +6,9 @@ import torch
 
 import stopgrad as sg
 from stopgrad.answers import trust
+from stopgrad.answers._copies import joined_groups
 from stopgrad.answers.classifier import fit_classes
+from stopgrad.answers.regression import fit_assessed
 from stopgrad.answers.space import Space
 
 from .test_figures import labels_of
@@ -85,3 +87,52 @@ def test_copies_with_different_measurements_show_in_the_error():
 def test_copies_whose_measurements_nearly_agree_do_not_give_each_other_away():
     rounded = np.r_[VALUES[:100], VALUES[100:].round(2)]
     assert sg.Regressor().fit(TWICE, rounded).figures_["error"]["r2"] < 0.1
+
+
+PATIENTS = np.arange(200) // 5  # 20 patients, each filed again under a second number
+ALIKE = TWICE + 3 * NEW[PATIENTS % 20]
+SHUFFLED = np.random.default_rng(1).permutation(200)
+
+
+def test_a_patient_who_is_filed_twice_is_no_new_patient():
+    classes = COINS[PATIENTS % 20]
+    once = sg.Classifier().fit(ALIKE[SHUFFLED], classes[SHUFFLED], groups=PATIENTS[SHUFFLED] % 20)
+    twice = sg.Classifier().fit(ALIKE[SHUFFLED], classes[SHUFFLED], groups=PATIENTS[SHUFFLED])
+    assert twice.figures_["cross_validated"] == once.figures_["cross_validated"]
+
+
+@pytest.mark.parametrize("noise", [0, 0.01])
+def test_a_patient_who_is_filed_twice_does_not_give_a_measurement_away(noise):
+    values = VALUES[PATIENTS % 20] + noise * np.cos(np.arange(200))
+    once = sg.Regressor().fit(ALIKE[SHUFFLED], values[SHUFFLED], groups=PATIENTS[SHUFFLED] % 20)
+    twice = sg.Regressor().fit(ALIKE[SHUFFLED], values[SHUFFLED], groups=PATIENTS[SHUFFLED])
+    assert twice.figures_["error"] == once.figures_["error"]
+
+
+@pytest.mark.parametrize(
+    ("images", "joined"),
+    [
+        ([[1, 2], [1, 2], [1, 2], [3, 4]], [0, 0, 0, 3]),
+        ([[1, 2, 3, 4, 5], [6], [1, 2, 7]], [0, 1, 0]),
+        ([[0, 0, 0, 1], [0, 0, 0, 2], [0, 3]], [0, 1, 2]),  # a blank tile in each scene
+        ([[0, 1], [0, 2], [0]], [0, 1, 0]),  # and a scene with nothing else
+    ],
+)
+def test_groups_are_joined_only_if_most_of_one_is_in_the_other(images, joined):
+    groups = np.repeat(np.arange(len(images)), [len(group) for group in images])
+    vectors = torch.from_numpy(ONCE[np.concatenate(images)])
+    found = joined_groups(vectors, np.ones(len(groups), bool), torch.from_numpy(groups))
+    assert found.tolist() == [joined[group] for group in groups]
+
+
+def test_repeated_measurements_of_few_images_give_no_error():
+    figures = sg.Regressor().fit(ONCE[np.arange(20) % 4], VALUES[:20]).figures_
+    assert figures["error"] is None
+    assert "Measure 16 more" in figures["verdict"]
+
+
+def test_the_copy_of_a_learned_image_is_not_scored_whatever_its_measurement():
+    values, unseen = np.r_[VALUES[:100], VALUES[100:] + 0.01], np.arange(200) < 112
+    _, figures = fit_assessed(Space(torch.from_numpy(TWICE)), values, unseen=unseen)
+    assert figures["error"] is None
+    assert "Measure 8 more" in figures["verdict"]

@@ -51,6 +51,31 @@ def merged(vectors: Tensor, targets: Tensor) -> tuple[Tensor, Tensor, Tensor]:
     return firsts, sums / counts[:, None], image
 
 
+def joined_groups(vectors: Tensor, labelled: Mask, groups: Tensor | None) -> Tensor | None:
+    """Return the ``groups`` (N,) with one number for a patient or scene that was filed twice.
+
+    A group joins the one that shares most of its ``labelled`` images, if these are more than half of them.
+    One shared image is not enough, since a blank tile would then join all scenes.
+    """
+    if groups is None or labelled.sum() < 2:
+        return groups
+    numbers, group_of = np.unique(groups.numpy(), return_inverse=True)
+    image = _image_numbers(vectors[labelled])
+    pairs = np.unique([group_of[labelled], image], axis=1)
+    holds = coo_array((np.ones(pairs.shape[1]), tuple(pairs))).tocsr()
+    held_by = holds.T.tocsr()
+    repeated = holds @ (holds.sum(0) > 1)
+    partner = np.arange(len(numbers))
+    for group in np.flatnonzero(2 * repeated > holds.sum(1)):
+        shared = (holds[[group]] @ held_by).toarray()[0]
+        size, shared[group] = shared[group], 0
+        if 2 * shared.max() > size:
+            partner[group] = shared.argmax()
+    joined = _components(np.c_[np.arange(len(numbers)), partner], len(numbers))
+    lowest = numbers[np.unique(joined, return_index=True)[1]]
+    return torch.from_numpy(lowest[joined[group_of]])
+
+
 def _image_numbers(vectors: Tensor) -> Ints:
     """Number the vectors (N, D) from 0, with the same number for copies."""
     projection = np.random.default_rng(0).normal(size=(vectors.shape[1], DIRECTIONS))
@@ -60,6 +85,10 @@ def _image_numbers(vectors: Tensor) -> Ints:
         return point_of
     usual = np.median(np.linalg.norm(points - np.median(points, axis=0), axis=1))
     pairs = KDTree(points).query_pairs(ROUNDING * usual, output_type="ndarray")
-    graph = coo_array((np.ones(len(pairs)), (pairs[:, 0], pairs[:, 1])), shape=(len(points), len(points)))
-    _, numbers = connected_components(graph, directed=False)
-    return np.asarray(numbers[point_of], np.int64)
+    return _components(pairs, len(points))[point_of]
+
+
+def _components(pairs: NDArray[Any], count: int) -> Ints:
+    """Number ``count`` items from 0, with the same number for those that ``pairs`` (P, 2) connect."""
+    graph = coo_array((np.ones(len(pairs)), (pairs[:, 0], pairs[:, 1])), shape=(count, count))
+    return np.asarray(connected_components(graph, directed=False)[1], np.int64)

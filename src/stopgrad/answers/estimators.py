@@ -20,7 +20,6 @@ from torch import Tensor
 
 from stopgrad._caller import state_kept
 from stopgrad.answers import choice, trust
-from stopgrad.answers._copies import one_of_each
 from stopgrad.answers.alignment import NO_LABELS, TWICE, aligned, obstacle
 from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.answers.calibration import probabilities
@@ -28,7 +27,7 @@ from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.earlier import added_to, examples_in, group_hashes
 from stopgrad.answers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
 from stopgrad.answers.model import Model, lead
-from stopgrad.answers.regression import fit_values
+from stopgrad.answers.regression import fit_assessed
 from stopgrad.answers.shift import Shift, lowered, measure_shift
 from stopgrad.answers.space import Space
 from stopgrad.errors import UsageError
@@ -276,9 +275,7 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
             raise UsageError("y: no row has a measurement")
         values, numbers = np.full(count, np.nan), _group_numbers(groups, count)
         values[known] = check_array(given, dtype=np.float64, ensure_2d=False, input_name="y")
-        model, error = fit_values(Space(vectors), values, numbers)
-        distinct = one_of_each(vectors, known, truth=values)
-        self.figures_ = trust.assess_values(error, distinct, np.ones(count, bool), numbers)
+        model, self.figures_ = fit_assessed(Space(vectors), values, numbers)
         measured = Labels(("",), np.where(known, 0, -1), np.full(count, GIVEN))
         self.figures_["batches"] = _compared(Examples(vectors, measured, values, numbers), batches)
         self._model = model.double()

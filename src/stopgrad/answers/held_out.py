@@ -12,7 +12,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import one_hot
 
-from stopgrad.answers._copies import one_of_each
+from stopgrad.answers._copies import joined_groups, one_of_each
 from stopgrad.answers.earlier import LEAST_RIDGE, prior_of
 from stopgrad.answers.labels import RANDOM, Labels, Mask
 from stopgrad.answers.ridge import (
@@ -142,6 +142,7 @@ def hold_out(
         )
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
     space = space_for(space, labels)
+    groups = joined_groups(space.vectors, labels.known, groups)
     held = _held_out(space, labels, unseen, groups, stretched, queries)
     kept = one_of_each(space.vectors, labels.known, ~unseen, labels.labelled_as(RANDOM), truth=labels.index)
     if kept.sum() == labels.known.sum():

@@ -1,6 +1,7 @@
 """Predict a measurement, such as an age or a concentration, from the images that have one."""
 
 import math
+from typing import Any
 
 import numpy as np
 import torch
@@ -8,13 +9,13 @@ from numpy.typing import NDArray
 from sklearn.metrics import r2_score
 from torch import Tensor
 
-from stopgrad.answers._copies import merged, one_of_each
+from stopgrad.answers._copies import joined_groups, merged, one_of_each
 from stopgrad.answers.held_out import in_unseen_groups
 from stopgrad.answers.labels import Mask
 from stopgrad.answers.model import Model
 from stopgrad.answers.ridge import SUPPORT, from_other_folds, group_folds, in_turns, solve
 from stopgrad.answers.space import Space
-from stopgrad.answers.trust import FEWEST
+from stopgrad.answers.trust import FEWEST, assess_values
 from stopgrad.errors import UsageError
 
 RIDGES = (0.03, 0.3, 3.0)
@@ -23,9 +24,17 @@ RIDGES = (0.03, 0.3, 3.0)
 def fit_values(
     space: Space, values: NDArray[np.float64], groups: Tensor | None = None, unseen: Mask | None = None
 ) -> tuple[Model, dict[str, float] | None]:
-    """Fit ``values`` (N,), NaN where there is none; also return the leave-one-out error.
+    """Return the model of `fit_assessed`, and its error alone."""
+    model, figures = fit_assessed(space, values, groups, unseen)
+    return model, figures["error"]
 
-    The model's intervals hold 95 % of these errors. Below `FEWEST` values there are neither.
+
+def fit_assessed(
+    space: Space, values: NDArray[np.float64], groups: Tensor | None = None, unseen: Mask | None = None
+) -> tuple[Model, dict[str, Any]]:
+    """Fit ``values`` (N,), NaN where there is none; also return the leave-one-out error with a verdict.
+
+    The model's intervals hold 95 % of these errors. Below `FEWEST` images there are neither.
     With ``groups`` (N,), such as scenes or patients, whole groups are left out. Only images that are
     ``unseen`` (N,) by the encoder are scored, since a class that it has learned may give the value away.
     Copies of an image are left out together. If their values agree, only one of them is scored.
@@ -48,9 +57,12 @@ def fit_values(
         return float((left_out - targets[:SUPPORT]).square().mean())
 
     solution = solve(space, all_rows, all_targets, ridge := min(RIDGES, key=loss))
-    fair = torch.from_numpy(in_unseen_groups(unseen, groups))[scored]
-    if fair.sum() < FEWEST:
-        return Model.of(space, solution, (), (scale, mean, math.inf)), None
+    groups = joined_groups(space.vectors, np.isfinite(values), groups)
+    seen = torch.from_numpy(~in_unseen_groups(unseen, groups))[scored]
+    fair = ~torch.isin(image, image[seen])
+    fair_images = fair[firsts].numpy()
+    if fair_images.sum() < FEWEST:
+        return Model.of(space, solution, (), (scale, mean, math.inf)), assess_values(None, fair_images)
     predicted = (solution if len(rows) == len(all_rows) else solve(space, rows, targets, ridge)).left_out
     if groups is not None and (fold := group_folds(torch.zeros_like(rows), groups[rows])) is not None:
         predicted = from_other_folds(space, rows, targets, ridge, fold)
@@ -59,4 +71,4 @@ def fit_values(
     half = scale * float(errors.kthvalue(math.ceil(0.95 * (len(errors) + 1))).values)
     r2 = float(r2_score(truth[fair].numpy(), predicted[fair].numpy()))
     error = {"mean_absolute": scale * float(errors.mean()), "r2": r2}
-    return Model.of(space, solution, (), (scale, mean, half)), error
+    return Model.of(space, solution, (), (scale, mean, half)), assess_values(error, fair_images)

@@ -124,11 +124,8 @@ def assess(
     }
 
 
-def assess_values(
-    error: dict[str, float] | None, measured: Mask, unseen: Mask, groups: Tensor | None
-) -> dict[str, Any]:
-    """Return the ``error`` of `fit_values` with a ``verdict``. The other arguments have the shape (N,)."""
-    fair = in_unseen_groups(unseen, groups)[measured]
+def assess_values(error: dict[str, float] | None, fair: Mask) -> dict[str, Any]:
+    """Return the ``error`` of a regression with a ``verdict``. ``fair`` says which measured images count."""
     if error is not None:
         verdict = (
             f"Each measured image, predicted from the others, is off by {error['mean_absolute']:.3g} on "

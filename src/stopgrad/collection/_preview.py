@@ -121,7 +121,10 @@ def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
     left_out = _classes(fit.left_out, rows, known)
     if fit.by_groups is None:
         return Scored(left_out)
-    groups = None if fit.by_groups.groups is None else known.groups
+    groups = None
+    if fit.by_groups.groups is not None and known.groups is not None:
+        groups = known.groups.clone()
+        groups[rows] = fit.by_groups.groups  # the fit may have joined some
     return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), groups))
 
 

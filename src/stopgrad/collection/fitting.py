@@ -9,13 +9,12 @@ from numpy.typing import NDArray
 
 from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.answers import trust
-from stopgrad.answers._copies import one_of_each
 from stopgrad.answers.cascade import Gate
 from stopgrad.answers.classifier import Fit, fit_classes
 from stopgrad.answers.held_out import Stretched
 from stopgrad.answers.labels import Mask
 from stopgrad.answers.model import Model, chance_of, lead
-from stopgrad.answers.regression import fit_values
+from stopgrad.answers.regression import fit_assessed
 from stopgrad.collection.counts import count_classes
 from stopgrad.collection.images import Collection
 from stopgrad.progress import phase
@@ -106,11 +105,9 @@ def stretched_of(collection: Collection, known: Known) -> Stretched | None:
 
 
 def _values(collection: Collection, known: Known, values: NDArray[np.float64]) -> Answers:
-    model, error = fit_values(collection.space, values, known.groups, ~known.learned)
+    model, figures = fit_assessed(collection.space, values, known.groups, ~known.learned)
     columns = _columns(model, collection)
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
-    measured = one_of_each(collection.vectors, np.isfinite(values), known.learned, truth=values)
-    figures = trust.assess_values(error, measured, ~known.learned, known.groups)
     return Answers(model, columns, figures)
 
 
