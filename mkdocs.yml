@@ -23,6 +23,7 @@ extra_css: [assets/tables.css]
 hooks: [docs/hooks.py]
 exclude_docs: |
   hooks.py
+  pictures.py
   results/ledger.html
   /tutorials/*
   !/tutorials/*.ipynb
