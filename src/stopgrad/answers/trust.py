@@ -235,12 +235,13 @@ def _estimate(interval: Interval) -> Estimate:
 def _percent(share: float) -> str:
     """Round to whole percent, but not to 0 or 100.
 
-    >>> [_percent(share) for share in (0, 0.0004, 0.916, 0.997, 1)]
-    ['0', '0.04', '92', '99.7', '100']
+    >>> [_percent(share) for share in (0, 0.0004, 0.916, 0.997, 0.99903, 1)]
+    ['0', '0.04', '92', '99.7', '99.9', '100']
     """
     margin = 100 * min(share, 1 - share)
     digits = -math.floor(math.log10(margin)) if 1e-9 < margin <= 0.5 else 0
-    return f"{100 * share:.{digits}f}"
+    text = f"{100 * share:.{digits}f}"
+    return text.rstrip("0") if digits else text
 
 
 def _headline(accuracy: Estimate) -> str:
