@@ -55,6 +55,7 @@ class RunFolder:
         self.inherited_labels = path / "inherited-labels.json"
         self.label_table = path / "refit-labels.jsonl"
         self.neighbours = path / "neighbours.npz"
+        self.vectors = path / "vectors"
         self.known_vectors = path / "known-vectors"
         self.cheap_head = path / "cheap-head.pt"
         self.cheap_vectors = path / "cheap-vectors"

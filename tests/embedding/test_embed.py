@@ -353,3 +353,12 @@ def test_a_result_does_not_give_the_vectors_of_a_later_call(run):
         _ = first.vectors
     with pytest.raises(UsageError, match="data=images"):
         sg.embed(run, np.zeros((2, 8, 8), np.uint8))
+
+
+def test_the_vectors_that_duplicates_has_saved_are_not_computed_again(run, embed, check, photos, draw):
+    own = shutil.copytree(run, photos.parent / "own")
+    sg.duplicates(own, data="photos", quiet=True)
+    Image.fromarray(draw(20, 24, 99)).save(photos / "a" / "00.bmp")
+    assert embed(run=own) == 1
+    check("v.parquet")
+    assert embed("z.npz", run=own, layer="z") == 20

@@ -56,7 +56,7 @@ def draw_scenes(
         return
     legend, kinds = _by_class(answers, sorted(classes)) if classes else _by_value(np.array(answers, float))
     rows = np.fromiter(map(part.row, range(len(part))), np.int64)
-    overviews = collection.source.loaded.folder.path / "vectors" / "scenes"
+    overviews = collection.source.loaded.folder.vectors / "scenes"
     for own in np.split(np.arange(len(rows)), np.flatnonzero(np.diff(tiles.scene[rows])) + 1):
         scene = int(tiles.scene[rows[own[0]]])
         if tiles.sides[scene].max() <= tiles.sizes[scene]:  # an ordinary image

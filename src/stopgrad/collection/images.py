@@ -81,7 +81,7 @@ class Source:
 
     def embedded(self) -> "Collection":
         """Compute the vectors that are missing; `UsageError` if no image can be read."""
-        out = self.loaded.folder.path / "vectors" / f"images{self.suffix}.npz"
+        out = self.loaded.folder.vectors / f"images{self.suffix}.npz"
         counts = pipeline.run(
             self.loaded, lambda: self.images, out, None, layer="h", precision="fp32", fast=False, backup=False
         )

@@ -126,7 +126,7 @@ class FullVectors(VectorCache):
             ids = part.ids
             unknown = np.flatnonzero(~self.known).tolist()
             self._read_contents([row for row in unknown if adapted is None or ids[row] in adapted])
-        for output in OutputCache.below(loaded.folder.path / "vectors"):
+        for output in OutputCache.below(loaded.folder.vectors):
             output.copy_unfinished_into(self._store, self._folder, self._keys)
             output.copy_new_into(self._store, self._folder)
 

@@ -23,6 +23,7 @@ from stopgrad.errors import UsageError, first_line
 from stopgrad.evaluation.vector_files import Floats, read_blocks, read_ids
 from stopgrad.files import replace_file
 from stopgrad.progress import phase
+from stopgrad.run import RunFolder
 
 log = logging.getLogger(__name__)
 
@@ -59,11 +60,14 @@ class OutputCache:
         for own, vectors in self._rows_of_output(records, useful):
             store.add(folder, own, vectors)
 
-    def copy_new_into(self, store: VectorStore, folder: Path) -> None:
-        """Give ``store`` all vectors of the output whose keys it lacks. This waits for no lock."""
+    def copy_new_into(self, store: VectorStore, folder: Path, keys: Ints | None = None) -> None:
+        """Give ``store`` the output's vectors that it lacks, all or of ``keys``. This waits for no lock."""
         if not self.out.is_file() or (records := load_records(before := self._record(self.out))) is None:
             return
-        new = list(self._rows_of_output(records, store.find(records["key"]) < 0))
+        useful = store.find(records["key"]) < 0
+        if keys is not None:
+            useful &= np.isin(records["key"], keys)
+        new = list(self._rows_of_output(records, useful))
         if new and self._record(self.out) == before:  # no other command has replaced the output meanwhile
             for own, vectors in new:
                 store.add(folder, own, vectors)
@@ -90,11 +94,11 @@ class OutputCache:
                 self._remove(".*.tmp*", "new.*")
             yield
 
-    def missing(self, keys: Ints, known: Path) -> Ints:
-        """Collect earlier vectors, also in the folder ``known``; return the rows of ``keys`` without one."""
+    def missing(self, keys: Ints, run: RunFolder) -> Ints:
+        """Collect earlier vectors, also those of the ``run``; return the rows of ``keys`` without one."""
         self.store.collect(self.folder)
         self._stopped = self.store.records()
-        self.store.collect(known)
+        self.store.collect(run.known_vectors)
         if (old := self._records_of_output()) is not None:
             useful = np.isin(old["key"], keys)
             if useful.sum() < len(keys):  # the others may be found by their content
@@ -102,6 +106,10 @@ class OutputCache:
             useful &= self.store.find(old["key"]) < 0
             for records, vectors in self._rows_of_output(old, useful):
                 self.add(records, vectors)
+        for other in OutputCache.below(run.vectors):
+            if other.out != self.out and (self.store.find(keys) < 0).any():
+                with suppress(OSError):  # they only save time
+                    other.copy_new_into(self.store, self.folder, keys)
         self._earlier = self.store.copy()
         return np.flatnonzero(self.store.find(keys) < 0)
 

@@ -64,7 +64,7 @@ def run(
         on_first(fabric, lambda: stack.enter_context(cache.locked()))
         keys = on_first(fabric, partial(keys_of, images.part, how))
         with phase("Looking for saved vectors", kept=False):
-            missing = on_first(fabric, partial(cache.missing, keys, loaded.folder.known_vectors))
+            missing = on_first(fabric, partial(cache.missing, keys, loaded.folder))
             contents = on_first(fabric, cache.store.contents)
         own = missing[Shares(fabric.global_rank, fabric.world_size).of(len(missing))]
         reused = len(images.part) - len(missing)
