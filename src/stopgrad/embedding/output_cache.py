@@ -107,8 +107,8 @@ class OutputCache:
             for records, vectors in self._rows_of_output(old, useful):
                 self.add(records, vectors)
         for other in OutputCache.below(run.vectors):
-            if other.out != self.out and (self.store.find(keys) < 0).any():
-                with suppress(OSError):  # they only save time
+            with suppress(OSError):  # they only save time
+                if other.out != self.out and other._may_hold(keys[self.store.find(keys) < 0]):
                     other.copy_new_into(self.store, self.folder, keys)
         self._earlier = self.store.copy()
         return np.flatnonzero(self.store.find(keys) < 0)
@@ -177,6 +177,11 @@ class OutputCache:
             os.rename(kept, self.out)
             raise
         self.backup = kept
+
+    def _may_hold(self, keys: Ints) -> bool:
+        """Return whether the records name one of ``keys``. This does not read the output itself."""
+        listed = map(load_records, self.folder.glob("*.keys"))
+        return any(np.isin(records["key"], keys).any() for records in listed if records is not None)
 
     def _record(self, file: Path) -> Path:
         with file.open("rb") as content:
