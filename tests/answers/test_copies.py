@@ -6,7 +6,7 @@ import torch
 
 import stopgrad as sg
 from stopgrad.answers import trust
-from stopgrad.answers._copies import joined_groups
+from stopgrad.answers._copies import joined_groups, joined_like
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.regression import fit_assessed
 from stopgrad.answers.space import Space
@@ -94,8 +94,21 @@ ALIKE = TWICE + 3 * NEW[PATIENTS % 20]
 SHUFFLED = np.random.default_rng(1).permutation(200)
 
 
-def test_a_patient_who_is_filed_twice_is_no_new_patient():
-    classes = COINS[PATIENTS % 20]
+def test_a_patient_who_is_filed_again_in_another_batch_is_left_out_with_it():
+    vectors, groups = ALIKE[SHUFFLED], PATIENTS[SHUFFLED]
+    once = sg.Classifier().fit(vectors, COINS[groups % 20], groups=groups % 20, batches=groups // 5)
+    twice = sg.Classifier().fit(vectors, COINS[groups % 20], groups=groups, batches=groups // 5)
+    assert twice.figures_["batches"] == once.figures_["batches"]
+
+
+def test_groups_that_were_joined_among_some_images_are_joined_among_all():
+    groups = torch.tensor([3, 3, 7, 7, 9])
+    assert joined_like(groups, np.array([0, 2]), torch.tensor([3, 3])).tolist() == [3, 3, 3, 3, 9]
+
+
+@pytest.mark.parametrize("every", [1, 3])  # with 3, no image has a label in both places
+def test_a_patient_who_is_filed_twice_is_no_new_patient(every):
+    classes = np.where(np.arange(200) % every, -1, COINS[PATIENTS % 20])
     once = sg.Classifier().fit(ALIKE[SHUFFLED], classes[SHUFFLED], groups=PATIENTS[SHUFFLED] % 20)
     twice = sg.Classifier().fit(ALIKE[SHUFFLED], classes[SHUFFLED], groups=PATIENTS[SHUFFLED])
     assert twice.figures_["cross_validated"] == once.figures_["cross_validated"]
@@ -113,12 +126,14 @@ def test_a_patient_who_is_filed_twice_does_not_give_a_measurement_away(noise):
     ("images", "joined"),
     [
         ([[1, 2], [1, 2], [1, 2], [3, 4]], [0, 0, 0, 3]),
-        ([[1, 2, 3, 4, 5], [6], [1, 2, 7]], [0, 1, 0]),
+        ([[1, 2, 3], [6], [1, 2, 7]], [0, 1, 0]),
+        ([[1, 2], [3, 4], [1, 2, 3, 4], [5]], [0, 1, 2, 3]),  # a folder with the images of two patients
+        ([[1, 2, 3], [2, 3, 4], [3, 4, 5]], [0, 1, 2]),  # a chain that would leave a single group
         ([[0, 0, 0, 1], [0, 0, 0, 2], [0, 3]], [0, 1, 2]),  # a blank tile in each scene
-        ([[0, 1], [0, 2], [0]], [0, 1, 0]),  # and a scene with nothing else
+        ([[0, 1], [0, 2], [0]], [0, 1, 2]),  # and a scene with nothing else
     ],
 )
-def test_groups_are_joined_only_if_most_of_one_is_in_the_other(images, joined):
+def test_groups_are_joined_only_if_most_of_each_is_in_the_other(images, joined):
     groups = np.repeat(np.arange(len(images)), [len(group) for group in images])
     vectors = torch.from_numpy(ONCE[np.concatenate(images)])
     found = joined_groups(vectors, np.ones(len(groups), bool), torch.from_numpy(groups))

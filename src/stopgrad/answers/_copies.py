@@ -16,6 +16,8 @@ ROUNDING = 1e-3
 """Largest distance between the vectors of copies, as a share of the usual distance from the centre."""
 DIRECTIONS = 6
 """Width of the random projection in which copies are sought. A tree is fast only in few dimensions."""
+COMMON = 20
+"""An image that is in more groups than this, such as a blank tile, says nothing about them."""
 
 
 def one_of_each(vectors: Tensor, labelled: Mask, *preferred: Mask, truth: NDArray[Any]) -> Mask:
@@ -51,29 +53,53 @@ def merged(vectors: Tensor, targets: Tensor) -> tuple[Tensor, Tensor, Tensor]:
     return firsts, sums / counts[:, None], image
 
 
-def joined_groups(vectors: Tensor, labelled: Mask, groups: Tensor | None) -> Tensor | None:
+def joined_groups(
+    vectors: Tensor, labelled: Mask, groups: Tensor | None, usable: Mask | None = None
+) -> Tensor | None:
     """Return the ``groups`` (N,) with one number for a patient or scene that was filed twice.
 
-    A group joins the one that shares most of its ``labelled`` images, if these are more than half of them.
-    One shared image is not enough, since a blank tile would then join all scenes.
+    Two groups with labels are joined if they share more than half of the images of each, or of the
+    ``labelled`` (N,) ones. Only ``usable`` (N,) vectors are read, by default all.
     """
-    if groups is None or labelled.sum() < 2:
-        return groups
+    if groups is None:
+        return None
     numbers, group_of = np.unique(groups.numpy(), return_inverse=True)
-    image = _image_numbers(vectors[labelled])
-    pairs = np.unique([group_of[labelled], image], axis=1)
-    holds = coo_array((np.ones(pairs.shape[1]), tuple(pairs))).tocsr()
-    held_by = holds.T.tocsr()
-    repeated = holds @ (holds.sum(0) > 1)
-    partner = np.arange(len(numbers))
-    for group in np.flatnonzero(2 * repeated > holds.sum(1)):
-        shared = (holds[[group]] @ held_by).toarray()[0]
-        size, shared[group] = shared[group], 0
-        if 2 * shared.max() > size:
-            partner[group] = shared.argmax()
-    joined = _components(np.c_[np.arange(len(numbers)), partner], len(numbers))
+    with_labels = np.unique(group_of[labelled])
+    if len(with_labels) < 2:
+        return groups
+    compared = np.isin(group_of, with_labels)
+    if usable is not None:
+        compared &= usable | labelled
+    members = np.stack([group_of[compared], _image_numbers(vectors[compared])])
+    twins = np.concatenate([_twins(members), _twins(members[:, labelled[compared]])])
+    joined = _components(twins, len(numbers))
+    if len(np.unique(joined[with_labels])) == 1:  # then no group would be left out at all
+        return groups
     lowest = numbers[np.unique(joined, return_index=True)[1]]
     return torch.from_numpy(lowest[joined[group_of]])
+
+
+def joined_like(groups: Tensor | None, rows: Tensor | Ints, joined: Tensor | None) -> Tensor | None:
+    """Join the ``groups`` (N,) of all images as `joined_groups` has ``joined`` (R,) those of ``rows``."""
+    if groups is None or joined is None:
+        return None
+    numbers, group_of = groups.unique(return_inverse=True)
+    numbers[group_of[rows]] = joined
+    return torch.as_tensor(numbers[group_of])
+
+
+def _twins(members: Ints) -> Ints:
+    """Return the pairs (P, 2) of groups that share most images, from (2, M) numbers of group and image.
+
+    It must hold for both, or a selection from all patients would join them all.
+    """
+    group, image = np.unique(members, axis=1)
+    telling = np.bincount(image)[image] <= COMMON
+    shape = (group.max() + 1, image.max() + 1)
+    holds = coo_array((np.ones(telling.sum()), (group[telling], image[telling])), shape=shape).tocsr()
+    sizes, shared = holds.sum(1), (holds @ holds.T).tocoo()
+    pairs = np.column_stack([shared.row, shared.col])
+    return np.asarray(pairs[2 * shared.data > sizes[pairs].max(1)], np.int64)
 
 
 def _image_numbers(vectors: Tensor) -> Ints:

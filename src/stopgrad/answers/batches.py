@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from scipy.special import bdtrc, fdtrc
 from torch import Tensor
 
-from stopgrad.answers._copies import one_of_each
+from stopgrad.answers._copies import joined_groups, one_of_each
 from stopgrad.answers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.answers.labels import GIVEN, RANDOM, Ints, Labels, Mask
 from stopgrad.answers.regression import fit_values
@@ -96,6 +96,7 @@ def batch_figures(examples: Examples, batches: Sequence[str | None] | None) -> B
         return None
     labelled = np.isfinite(examples.truth) & (batch >= 0)
     used = batch if examples.usable is None else np.where(examples.usable, batch, -1)
+    examples = examples._replace(groups=joined_groups(examples.vectors, labelled, examples.groups, used >= 0))
     alike, if_mixed = _neighbours(examples.vectors, used)
     scores = _Scores.of(examples, used)
     coinciding = list(_coinciding(examples, batch, labelled))

@@ -17,6 +17,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
+from stopgrad.answers._copies import joined_like
 from stopgrad.answers._student import Student, predict
 from stopgrad.answers.choice import Lots
 from stopgrad.answers.classifier import Fit, fit_from
@@ -239,4 +240,5 @@ def _among_all(held: HeldOut, rows: Tensor, groups: Tensor | None) -> HeldOut:
     """Turn positions among the pairs into rows of all images."""
     witnesses = held.unstretched and _among_all(held.unstretched, rows, None)
     distinct = held.distinct and _among_all(held.distinct, rows, groups)
+    groups = joined_like(groups, rows, held.groups)
     return held._replace(rows=rows[held.rows], groups=groups, unstretched=witnesses, distinct=distinct)

@@ -10,6 +10,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from stopgrad.answers._copies import joined_like
 from stopgrad.answers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.answers.classifier import Fit, fit_classes
 from stopgrad.answers.held_out import solve_classes, space_for
@@ -121,10 +122,7 @@ def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
     left_out = _classes(fit.left_out, rows, known)
     if fit.by_groups is None:
         return Scored(left_out)
-    groups = None
-    if fit.by_groups.groups is not None and known.groups is not None:
-        groups = known.groups.clone()
-        groups[rows] = fit.by_groups.groups  # the fit may have joined some
+    groups = joined_like(known.groups, rows, fit.by_groups.groups)
     return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), groups))
 
 
