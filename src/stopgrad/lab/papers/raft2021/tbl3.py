@@ -62,6 +62,8 @@ TBL3 = Trained(
     paper_numbers=TABLE3,
     picture=TABLE,
     corrected=NARROWED,
+    compared="On both, all checks with a predictor pass. On CIFAR-10, the alignment without a predictor "
+    "varies too much between three seeds to decide at beta 1 (docs/papers/raft2021.md).",
     rule=All(
         *RESTRAINED,
         Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 0.1", PROBE),

@@ -37,4 +37,6 @@ TBL2 = Trained(
     },
     rule=HoldsIf("the target is an EMA", All(*map(_helps, FORMS)), All(*map(_helps, FOLLOWING))),
     corrected="the arms with decay had 3e-3, and the paper's is 4e-4",
+    compared="On both, weight decay helps in all four forms on average. On CIFAR-10, three seeds tell the "
+    "gain from noise in only two of them (docs/papers/tian2021.md).",
 )
