@@ -344,6 +344,7 @@ def test_bad_folders_are_one_line(fill, tmp_path: Path, mixed_folder):
         ),
         (settings(tmp_path / ("x" * 300 + "\n")), "no folder .*; the folders in"),
         (DataSettings(name="folder"), "--data-dir"),
+        (DataSettings(name=".", dir="datasets"), "remove --data-dir"),
         (DataSettings(name="digit"), "did you mean 'digits'"),
     ]
     for bad, says in cases:
