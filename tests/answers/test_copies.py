@@ -6,7 +6,8 @@ import torch
 
 import stopgrad as sg
 from stopgrad.answers import trust
-from stopgrad.answers._copies import joined_groups, joined_like
+from stopgrad.answers._joined_groups import joined_groups, joined_like
+from stopgrad.answers.cascade import Pairs, fit_cascade
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.regression import fit_assessed
 from stopgrad.answers.space import Space
@@ -123,21 +124,72 @@ def test_a_patient_who_is_filed_twice_does_not_give_a_measurement_away(noise):
 
 
 @pytest.mark.parametrize(
-    ("images", "joined"),
+    ("images", "expected"),
     [
-        ([[1, 2], [1, 2], [1, 2], [3, 4]], [0, 0, 0, 3]),
-        ([[1, 2, 3], [6], [1, 2, 7]], [0, 1, 0]),
-        ([[1, 2], [3, 4], [1, 2, 3, 4], [5]], [0, 1, 2, 3]),  # a folder with the images of two patients
-        ([[1, 2, 3], [2, 3, 4], [3, 4, 5]], [0, 1, 2]),  # a chain that would leave a single group
-        ([[0, 0, 0, 1], [0, 0, 0, 2], [0, 3]], [0, 1, 2]),  # a blank tile in each scene
-        ([[0, 1], [0, 2], [0]], [0, 1, 2]),  # and a scene with nothing else
+        ("ab ab ab cd", "00 00 00 33"),
+        ("abc f abg", "000 1 000"),
+        ("ab ab", "00 00"),  # a single patient
+        ("abcdefg efghijk lm", "0000000 0000000 22"),
+        ("ab cd abcd e", "00 00 0000 3"),  # a folder with the images of two patients
+        ("ace ab cd ef gh", "000 00 00 00 44"),  # one image of each of three
+        ("a b ab cd", "0 0 00 33"),
+        ("a a ab cd", "0 0 00 33"),
+        ("zab zab zcd", "000 000 222"),
+        ("zzza zzzb zc", "0000 1111 22"),  # a blank tile in each scene
+        ("za zb z", "00 11 0"),  # and a scene with nothing else
+        ("yzabc yzdef yzghi", "00000 11111 22222"),  # a black tile and a white one
     ],
 )
-def test_groups_are_joined_only_if_most_of_each_is_in_the_other(images, joined):
-    groups = np.repeat(np.arange(len(images)), [len(group) for group in images])
-    vectors = torch.from_numpy(ONCE[np.concatenate(images)])
-    found = joined_groups(vectors, np.ones(len(groups), bool), torch.from_numpy(groups))
-    assert found.tolist() == [joined[group] for group in groups]
+def test_copies_join_groups_and_blank_tiles_do_not(images, expected):
+    groups = torch.tensor([number for number, group in enumerate(images.split()) for _ in group])
+    vectors = torch.from_numpy(ONCE[[ord(letter) - ord("a") for letter in images.replace(" ", "")]])
+    found = joined_groups(vectors, np.ones(len(groups), bool), groups)
+    assert "".join(map(str, found.tolist())) == expected.replace(" ", "")
+
+
+FILINGS = {
+    "under a second number": lambda rows: 20 + PATIENTS[rows],
+    "without a group": lambda rows: 20 + rows,
+}
+
+
+@pytest.mark.parametrize("filing", FILINGS)
+@pytest.mark.parametrize("copied", [1, 2, 5])
+def test_images_that_are_filed_again_do_not_give_their_patient_away(filing, copied):
+    copies = np.flatnonzero(np.arange(100) % 5 < copied)
+    rows = np.r_[copies, :100]
+    patients, filed = PATIENTS[rows], np.r_[FILINGS[filing](copies), PATIENTS[:100]]
+    for model, truth, figure in (sg.Classifier, COINS, "cross_validated"), (sg.Regressor, VALUES, "error"):
+        right = model().fit(ALIKE[rows], truth[patients], groups=patients)
+        found = model().fit(ALIKE[rows], truth[patients], groups=filed)
+        assert found.figures_[figure] == right.figures_[figure]
+
+
+def test_a_blank_tile_joins_no_groups_even_if_it_is_their_only_label():
+    blank, groups = np.arange(100) % 5 == 0, torch.from_numpy(PATIENTS[:100])
+    assert torch.equal(joined_groups(torch.from_numpy(ONCE * ~blank[:, None]), blank, groups), groups)
+
+
+@pytest.mark.parametrize(("end", "every"), [(100, 1), (100, 5), (95, 5), (55, 5)])
+def test_labelled_examples_from_most_patients_leave_no_figure_for_new_ones(end, every):
+    rows = np.r_[:100, :end:every]
+    patients, filed = PATIENTS[rows], np.where(np.arange(len(rows)) < 100, PATIENTS[rows], 20)
+    classifier = sg.Classifier().fit(ALIKE[rows], COINS[patients], groups=filed)
+    regressor = sg.Regressor().fit(ALIKE[rows], VALUES[patients], groups=filed)
+    assert (classifier.figures_["cross_validated"], regressor.figures_["error"]) == (None, None)
+    assert all("Remove the copies" in model.figures_["verdict"] for model in (classifier, regressor))
+    assert classifier.predict_proba(ONCE[20:] + 3 * NEW[20:]).max() < 0.6
+    assert classifier.score(ALIKE[rows], COINS[patients]) == 1
+
+
+def test_a_few_stray_labels_are_no_test_of_a_patient_who_is_filed_twice():
+    groups = np.r_[[0] * 100, [1] * 97, 2, 3, 4]
+    assert sg.Regressor().fit(np.r_[TWICE[:197], NEW[:3]], VALUES, groups=groups).figures_["error"] is None
+
+
+def test_examples_without_labels_join_no_patients():
+    groups = torch.from_numpy(np.r_[PATIENTS[:100], 20 + np.arange(100) % 8])
+    assert torch.equal(joined_groups(torch.from_numpy(ALIKE), np.arange(200) < 100, groups), groups)
 
 
 def test_repeated_measurements_of_few_images_give_no_error():
@@ -151,3 +203,18 @@ def test_the_copy_of_a_learned_image_is_not_scored_whatever_its_measurement():
     _, figures = fit_assessed(Space(torch.from_numpy(TWICE)), values, unseen=unseen)
     assert figures["error"] is None
     assert "Measure 8 more" in figures["verdict"]
+
+
+def test_the_low_confidence_of_joined_groups_does_not_loosen_the_cascade():
+    random, rows = np.random.default_rng(0), np.r_[:600, :600:30]
+    classes = np.arange(600) % 4
+    full = torch.tensor(random.normal(size=(600, 64)) + 0.8 * NEW[classes]).float()[rows]
+    cheap = full + 2 * torch.tensor(random.normal(size=full.shape)).float()
+    pairs = Pairs(np.arange(620), full, cheap, torch.zeros(620))
+    labels = labels_of(classes[rows], given=np.flatnonzero(rows % 30 < 10))
+    apart, joined = (
+        fit_cascade(pairs, labels, np.ones(620, bool), torch.from_numpy(groups))
+        for groups in (rows // 30, np.arange(620) // 30)
+    )
+    assert (apart.fit.is_calibrated, joined.fit.is_calibrated) == (True, False)
+    assert (joined.gate.margins >= apart.gate.margins).all()

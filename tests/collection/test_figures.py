@@ -28,6 +28,23 @@ def test_the_table_without_a_file_and_counts_for_groups_and_subfolders(run):
         sg.classify(run, labels="l.csv", counts="l.csv")
 
 
+@pytest.mark.parametrize("label", [KINDS.__getitem__, lambda kind: str(kind + 0.5)])
+@pytest.mark.parametrize(
+    ("patients", "note"), [(6, "of which 6 have labels"), (1, "labels are in one group")]
+)
+def test_patients_who_are_filed_twice_are_counted_once(run, label, patients, note):
+    rows = []
+    for place in "ab":
+        paint(Path("twice", place), range(24))
+        rows += [(f"{place}/{i:03}.png", label(i % 3), f"{place}{i % patients}") for i in range(24)]
+    write_rows(Path("l.csv"), [("id", "label", "patient"), *rows])
+    result = sg.classify(run, data="twice", labels="l.csv")
+    notes = " ".join(result.notes)
+    assert ("Remove the copies" in notes + result.verdict) == (patients == 1)
+    assert note in notes
+    assert "copies of each other's images" in notes
+
+
 def test_a_refit_on_coin_flips_is_calibrated_by_folds(run, monkeypatch):
     monkeypatch.setattr("stopgrad.adaptation.labels.wins", lambda *_: False)  # or luck may discard the labels
     coins = np.random.default_rng(0).choice(["heads", "tails"], 80)

@@ -12,7 +12,8 @@ from numpy.typing import NDArray
 from scipy.special import bdtrc, fdtrc
 from torch import Tensor
 
-from stopgrad.answers._copies import joined_groups, one_of_each
+from stopgrad.answers._copies import one_of_each
+from stopgrad.answers._joined_groups import joined_groups
 from stopgrad.answers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.answers.labels import GIVEN, RANDOM, Ints, Labels, Mask
 from stopgrad.answers.regression import fit_values

@@ -17,7 +17,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from stopgrad.answers._copies import joined_like
+from stopgrad.answers._joined_groups import joined_like
 from stopgrad.answers._student import Student, predict
 from stopgrad.answers.choice import Lots
 from stopgrad.answers.classifier import Fit, fit_from
@@ -128,7 +128,7 @@ def fit_cascade(
     cheap = hold_out(space, *of_pairs, queries=student)
     seen.full[full.rows], seen.cheap[cheap.rows] = full.scores, cheap.scores
     usual = seen if first is None else seen.take(np.isin(pairs.rows, first.paired))
-    if (gate := _gate(model, pairs, student, usual)) is None:
+    if (gate := _gate(model, pairs, student, usual, strict=full.most_joined)) is None:
         return None
 
     # full vectors are the better witnesses against a label
@@ -182,9 +182,10 @@ def _taught(model: Model, pairs: Pairs, support: Tensor | None = None) -> tuple[
     return student, _Seen(full, cheap, signs, _excess(model, pairs.full, support))
 
 
-def _gate(model: Model, pairs: Pairs, student: Student, seen: _Seen) -> Gate | None:
+def _gate(model: Model, pairs: Pairs, student: Student, seen: _Seen, strict: bool = False) -> Gate | None:
+    """Set the limits. Be ``strict`` if the model may be far better than its confidence says."""
     weights = student.weights(model.scores(pairs.full[student.rows]))
-    confidence = float(model.confidence(lead(seen.full)).mean())
+    confidence = 1.0 if strict else float(model.confidence(lead(seen.full)).mean())
     allowed = float(np.interp(confidence, CONFIDENCE, DISAGREEMENT))
     margins, alarm = margins_for(seen.cheap, seen.full, allowed), _alarm(seen.signs, seen.excess)
     gate = Gate(student.mean, student.examples, weights, margins, alarm, model.calibration)

@@ -41,7 +41,10 @@ class Fit(NamedTuple):
     curve_within: Tensor
     """The calibration for images whose group has a label."""
     is_calibrated: bool
-    """False if the encoder has learned nearly all labels for good. The confidence is then kept low."""
+    """False if the encoder has learned nearly all labels for good, or if copies connect most groups. The
+    confidence is then kept low."""
+    groups: Tensor | None = None
+    """(N,), see `joined_groups`."""
 
     @property
     def doubtful(self) -> Mask:
@@ -74,6 +77,9 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
     if tested.by_groups is not None and tested.fair_by_groups is not None:
         fair = tested.fair_by_groups
         curve = _curve(labels, tested.rows, tested.by_groups, fair, tested.groups)
+    if held.most_joined:
+        fair = torch.zeros_like(fair)
+        curve = _curve(labels, tested.rows, tested.scores, fair)
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
     doubt, against = _doubts(labels, witnesses)
     return Fit(
@@ -85,6 +91,7 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
         by_groups=_by_groups(labels, held),
         curve_within=within,
         is_calibrated=_can_calibrate(fair),
+        groups=held.groups,
     )
 
 
@@ -130,6 +137,8 @@ def _doubts(labels: Labels, held: HeldOut) -> tuple[Tensor, Tensor]:
 
 
 def _by_groups(labels: Labels, held: HeldOut) -> ByGroups | None:
+    if held.most_joined:
+        return ByGroups(np.full_like(labels.index, -1), held.groups)
     if (distinct := held.distinct) is not None:
         predicted = _of_all(labels, distinct.rows, distinct.scores.argmax(1), -1)
         return _by_groups(labels, distinct) or ByGroups(predicted, None)

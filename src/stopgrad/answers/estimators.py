@@ -20,6 +20,7 @@ from torch import Tensor
 
 from stopgrad._caller import state_kept
 from stopgrad.answers import choice, trust
+from stopgrad.answers._joined_groups import MOST_JOINED, are_most_joined
 from stopgrad.answers.alignment import NO_LABELS, TWICE, aligned, obstacle
 from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.answers.calibration import probabilities
@@ -182,12 +183,15 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
             raise UsageError(
                 f"y: needs labels of more than one class; {self.no_label!r} means no label (see no_label)"
             )
-        fit = fit_classes(Space(vectors), labels, groups=_group_numbers(groups, count))
+        numbers = _group_numbers(groups, count)
+        fit = fit_classes(Space(vectors), labels, groups=numbers)
         predicted = np.where(known, labels.index, fit.model.scores(vectors).argmax(1).numpy())
         self.figures_ = trust.assess(
             labels, fit.left_out, np.ones(count, bool), fit.by_groups, predicted=predicted, lots=lots
         )
-        examples = Examples(vectors, labels, groups=_group_numbers(groups, count))
+        if are_most_joined(numbers, fit.groups, known):
+            self.figures_["verdict"] += f" {MOST_JOINED}"
+        examples = Examples(vectors, labels, groups=numbers)
         self.figures_["batches"] = _compared(examples, batches)
         self.classes_, self.transduction_ = classes, classes[predicted]
         self.doubt_, self.doubtful_ = fit.doubt, fit.doubtful

@@ -12,7 +12,8 @@ import torch
 from torch import Tensor
 from torch.nn.functional import one_hot
 
-from stopgrad.answers._copies import joined_groups, one_of_each
+from stopgrad.answers._copies import one_of_each
+from stopgrad.answers._joined_groups import are_most_joined, joined_groups
 from stopgrad.answers.earlier import LEAST_RIDGE, prior_of
 from stopgrad.answers.labels import RANDOM, Labels, Mask
 from stopgrad.answers.ridge import (
@@ -69,6 +70,8 @@ class HeldOut(NamedTuple):
     """The same for the vectors before labels changed them."""
     distinct: "HeldOut | None" = None
     """If copies of an image are labelled: the same with only one of them. It stands for new images."""
+    most_joined: bool = False
+    """Whether copies connect most groups with labels, so that no score stands for a new group."""
 
 
 def space_for(space: Space, labels: Labels) -> Space:
@@ -142,13 +145,14 @@ def hold_out(
         )
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
     space = space_for(space, labels)
-    groups = joined_groups(space.vectors, labels.known, groups)
-    held = _held_out(space, labels, unseen, groups, stretched, queries)
+    joined = joined_groups(space.vectors, labels.known, groups)
+    held = _held_out(space, labels, unseen, joined, stretched, queries)
+    held = held._replace(most_joined=are_most_joined(groups, joined, labels.known))
     kept = one_of_each(space.vectors, labels.known, ~unseen, labels.labelled_as(RANDOM), truth=labels.index)
     if kept.sum() == labels.known.sum():
         return held
     distinct = replace(labels, index=np.where(kept, labels.index, -1))
-    return held._replace(distinct=_held_out(space, distinct, unseen, groups, stretched, queries))
+    return held._replace(distinct=_held_out(space, distinct, unseen, joined, stretched, queries))
 
 
 def _held_out(

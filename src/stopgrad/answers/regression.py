@@ -9,7 +9,8 @@ from numpy.typing import NDArray
 from sklearn.metrics import r2_score
 from torch import Tensor
 
-from stopgrad.answers._copies import joined_groups, merged, one_of_each
+from stopgrad.answers._copies import merged, one_of_each
+from stopgrad.answers._joined_groups import MOST_JOINED, are_most_joined, joined_groups
 from stopgrad.answers.held_out import in_unseen_groups
 from stopgrad.answers.labels import Mask
 from stopgrad.answers.model import Model
@@ -57,7 +58,9 @@ def fit_assessed(
         return float((left_out - targets[:SUPPORT]).square().mean())
 
     solution = solve(space, all_rows, all_targets, ridge := min(RIDGES, key=loss))
-    groups = joined_groups(space.vectors, np.isfinite(values), groups)
+    given, groups = groups, joined_groups(space.vectors, np.isfinite(values), groups)
+    if are_most_joined(given, groups, np.isfinite(values)):
+        return Model.of(space, solution, (), (scale, mean, math.inf)), {"error": None, "verdict": MOST_JOINED}
     seen = torch.from_numpy(~in_unseen_groups(unseen, groups))[scored]
     fair = ~torch.isin(image, image[seen])
     fair_images = fair[firsts].numpy()

@@ -10,7 +10,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from stopgrad.answers._copies import joined_like
+from stopgrad.answers._joined_groups import joined_like
 from stopgrad.answers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.answers.classifier import Fit, fit_classes
 from stopgrad.answers.held_out import solve_classes, space_for

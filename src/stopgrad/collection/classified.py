@@ -33,7 +33,7 @@ class Classified(TableResult):
     batches: BatchFigures | None
     """How far ``neighbours`` follow the batch, the accuracy with one ``left_out``, and a ``warning``."""
     calibrated: bool | None
-    """False if the encoder has learned too many of the labels to calibrate the confidence."""
+    """False if the encoder has learned too many labels to calibrate, or if copies connect most groups."""
     error: dict[str, float] | None
     """Of a regression: the cross-validated ``mean_absolute`` error and ``r2``."""
     decided_by: dict[str, int] | None

@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from stopgrad.adaptation.labels import USUAL, Stretch
 from stopgrad.answers import trust
+from stopgrad.answers._joined_groups import MOST_JOINED, are_most_joined, joined_groups
 from stopgrad.answers.cascade import Gate
 from stopgrad.answers.classifier import Fit, fit_classes
 from stopgrad.answers.held_out import Stretched
@@ -40,6 +41,8 @@ class Answers(NamedTuple):
     figures: dict[str, Any]
     is_new: bool = True
     gate: Gate | None = None
+    groups: torch.Tensor | None = None
+    """Those that the figures hold out, see `joined_groups`."""
 
 
 class Routed(NamedTuple):
@@ -89,7 +92,8 @@ def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | No
     figures["counts"] = count_classes(collection, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
-    return Answers(fit.model, columns, figures, gate=None if routed is None else routed.gate)
+    gate = None if routed is None else routed.gate
+    return Answers(fit.model, columns, figures, gate=gate, groups=fit.groups)
 
 
 def stretched_of(collection: Collection, known: Known) -> Stretched | None:
@@ -108,13 +112,18 @@ def _values(collection: Collection, known: Known, values: NDArray[np.float64]) -
     model, figures = fit_assessed(collection.space, values, known.groups, ~known.learned)
     columns = _columns(model, collection)
     columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
-    return Answers(model, columns, figures)
+    groups = joined_groups(collection.vectors, np.isfinite(values), known.groups)
+    return Answers(model, columns, figures, groups=groups)
 
 
 def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
     """Say what groups, scenes and learned labels mean for the figures."""
     figures, groups, notes = answers.figures, known.groups, []
-    if figures.get("calibrated") is False:
+    labelled = np.array([label is not None for label in answers.columns["label"]])
+    if are_most_joined(groups, answers.groups, labelled):
+        if answers.model.classes:  # a regression says it in its verdict
+            notes.append(f"the confidence for new groups is kept near that of guessing. {MOST_JOINED}")
+    elif figures.get("calibrated") is False:
         where = "" if groups is None else " of other groups"
         notes.append(
             "the encoder has learned these labels, so the confidence is kept near that of guessing; "
@@ -122,7 +131,9 @@ def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
         )
     crossed = figures.get("cross_validated") or figures.get("error")
     if groups is not None:
-        labelled = [label is not None for label in answers.columns["label"]]
+        if answers.groups is not None and not torch.equal(answers.groups[labelled], groups[labelled]):
+            groups = answers.groups
+            notes.append("some groups hold copies of each other's images, and count as one")
         if (count := len(np.unique(groups.numpy()[labelled]))) == 1:
             notes.append("all labels are in one group, so the figures say nothing about other groups")
         elif crossed:

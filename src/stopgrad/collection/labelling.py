@@ -11,6 +11,7 @@ import numpy as np
 
 from stopgrad import jobs
 from stopgrad.answers import choice, trust
+from stopgrad.answers._joined_groups import MOST_JOINED, are_most_joined
 from stopgrad.answers.labels import CONFIRMED, RANDOM, RESERVED, Ints
 from stopgrad.answers.sample import RandomSample
 from stopgrad.collection import _earlier as earlier
@@ -188,6 +189,8 @@ class Labelling:
         figures = trust.assess(
             labels, left_out, ~known.learned, by_groups, predicted=predicted, lots=lots, later=known.later
         )
+        if by_groups is not None and are_most_joined(known.groups, by_groups.groups, labels.known):
+            notes.append(MOST_JOINED)
         if (lots < RESERVED).sum() < trust.FEWEST and not labels.known.all() and not figures["accuracy"]:
             notes.append("this folder is too small to draw the random images for an accuracy")
         order = self.record.in_order(labels.classes)
