@@ -50,5 +50,6 @@ TAN = Trained(
         ),
         *(Greater(f"{method}, linear, tangential", "untrained", PROBE) for method in METHODS),
     ),
+    compared="On both, each method ends where it does with the plain gradient, within the margins.",
     corrected=f"{CORRECTED_TWICE}, and is now compared with the plain gradient",
 )

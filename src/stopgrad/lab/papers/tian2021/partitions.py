@@ -36,6 +36,8 @@ PARTITIONS = Trained(
         ),
         Greater("partitions", "directpred", PROBE),
     ),
+    compared="On both, each reading is within a point of plain DirectPred on average, and the seeds differ "
+    "by more than the paper's gain (docs/papers/tian2021.md).",
     tried="Both readings of the method: that of the authors' code and that of the paper's text. Both are "
     "within one point of plain DirectPred, and the sign of the difference has varied between "
     "machines. The paper's gain is 0.3 points, which is too small for our five seeds to show reliably. Not "
