@@ -74,12 +74,12 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
     rows, tested = held.rows, held.distinct or held
     fair = tested.fair
     curve = within = _curve(labels, tested.rows, tested.scores, fair)
-    if tested.by_groups is not None and tested.fair_by_groups is not None:
-        fair = tested.fair_by_groups
-        curve = _curve(labels, tested.rows, tested.by_groups, fair, tested.groups)
     if held.most_joined:
         fair = torch.zeros_like(fair)
         curve = _curve(labels, tested.rows, tested.scores, fair)
+    elif tested.by_groups is not None and tested.fair_by_groups is not None:
+        fair = tested.fair_by_groups
+        curve = _curve(labels, tested.rows, tested.by_groups, fair, tested.groups)
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
     doubt, against = _doubts(labels, witnesses)
     return Fit(
