@@ -302,9 +302,10 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         settings = settings.model_copy(update={"name": kind, "dir": Path(place)})
     if settings.name not in DATASETS:
         is_folder = is_url(settings.name) or os.path.isdir(settings.name)
-        if is_folder and settings.dir is not None:
+        similar = get_close_matches(settings.name.lower(), DATASETS)
+        if is_folder and settings.dir is not None and not similar:
             raise UsageError(f"data {settings.name}: this is a folder already; remove --data-dir or data.dir")
-        if settings.dir is not None or (not is_folder and get_close_matches(settings.name.lower(), DATASETS)):
+        if settings.dir is not None or (not is_folder and similar):
             raise unknown(
                 "data", settings.name, [*(name for name in DATASETS if name != PYTHON), "or a folder's path"]
             )
