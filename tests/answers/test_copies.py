@@ -7,7 +7,7 @@ import torch
 import stopgrad as sg
 from stopgrad.answers import trust
 from stopgrad.answers._joined_groups import joined_groups, joined_like
-from stopgrad.answers.cascade import Pairs, fit_cascade
+from stopgrad.answers.cascade import Pairs, fit_cascade, fit_gate
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.regression import fit_assessed
 from stopgrad.answers.space import Space
@@ -182,6 +182,26 @@ def test_labelled_examples_from_most_patients_leave_no_figure_for_new_ones(end, 
     assert classifier.score(ALIKE[rows], COINS[patients]) == 1
 
 
+def test_many_copies_of_one_patient_without_a_group_are_not_most_groups():
+    rows = np.r_[:100, :20]
+    patients = rows // 20
+    right = sg.Classifier().fit(ONCE[rows], COINS[rows], groups=patients)
+    found = sg.Classifier().fit(ONCE[rows], COINS[rows], groups=[*patients[:100], *[None] * 20])
+    assert found.figures_["cross_validated"] == right.figures_["cross_validated"] is not None
+
+
+def test_no_batch_is_left_out_if_copies_connect_most_patients():
+    rows = np.r_[:100, :75:5]
+    patients, filed = PATIENTS[rows], np.where(np.arange(len(rows)) < 100, PATIENTS[rows], 20)
+    apart, joined = (
+        sg.Classifier().fit(ALIKE[rows], COINS[patients], groups=groups, batches=patients % 3).figures_
+        for groups in (patients, filed)
+    )
+    assert apart["batches"]["left_out"]["images"] == 100
+    assert (joined["batches"]["left_out"], joined["batches"]["mixed"]) == (None, None)
+    assert "copies of images" in joined["batches"]["says"][1]
+
+
 def test_a_few_stray_labels_are_no_test_of_a_patient_who_is_filed_twice():
     groups = np.r_[[0] * 100, [1] * 97, 2, 3, 4]
     assert sg.Regressor().fit(np.r_[TWICE[:197], NEW[:3]], VALUES, groups=groups).figures_["error"] is None
@@ -218,3 +238,5 @@ def test_the_low_confidence_of_joined_groups_does_not_loosen_the_cascade():
     )
     assert (apart.fit.is_calibrated, joined.fit.is_calibrated) == (True, False)
     assert (joined.gate.margins >= apart.gate.margins).all()
+    of_apart, of_joined = (fit_gate(one.model, pairs, np.ones(620, bool)) for one in (apart, joined))
+    assert (of_joined.margins >= of_apart.margins).all()

@@ -6,10 +6,12 @@ import numpy as np
 import pytest
 
 import stopgrad as sg
+from stopgrad.answers.labels import Entry
 from stopgrad.cli.classified import lines_of
+from stopgrad.collection.labelling import Labelling
 from stopgrad.errors import UsageError
 
-from .conftest import KINDS, paint, rows_of, write_rows
+from .conftest import KINDS, kind, paint, rows_of, write_rows
 
 
 def test_the_table_without_a_file_and_counts_for_groups_and_subfolders(run):
@@ -28,7 +30,7 @@ def test_the_table_without_a_file_and_counts_for_groups_and_subfolders(run):
         sg.classify(run, labels="l.csv", counts="l.csv")
 
 
-@pytest.mark.parametrize("label", [KINDS.__getitem__, lambda kind: str(kind + 0.5)])
+@pytest.mark.parametrize("label", [lambda i: KINDS[i % 3], lambda i: str(i % 3 + i / 1000)])
 @pytest.mark.parametrize(
     ("patients", "note"), [(6, "of which 6 have labels"), (1, "labels are in one group")]
 )
@@ -36,13 +38,33 @@ def test_patients_who_are_filed_twice_are_counted_once(run, label, patients, not
     rows = []
     for place in "ab":
         paint(Path("twice", place), range(24))
-        rows += [(f"{place}/{i:03}.png", label(i % 3), f"{place}{i % patients}") for i in range(24)]
+        rows += [(f"{place}/{i:03}.png", label(i), f"{place}{i % patients}") for i in range(24)]
     write_rows(Path("l.csv"), [("id", "label", "patient"), *rows])
     result = sg.classify(run, data="twice", labels="l.csv")
     notes = " ".join(result.notes)
     assert ("Remove the copies" in notes + result.verdict) == (patients == 1)
     assert note in notes
     assert "copies of each other's images" in notes
+    has_classes = label(0) in KINDS
+    assert (result.classes is not None) == has_classes
+    again = sg.classify(run, data="twice", classifier=result["classifier"])
+    assert ("no label could test" in " ".join(again.notes)) == (has_classes and patients == 1)
+
+
+def test_the_page_says_that_copies_connect_most_groups(run):
+    rows = []
+    for place in "ab":
+        paint(Path("twice", place), range(90))
+        rows += [(f"{place}/{i:03}.png", KINDS[i % 3] if i < 6 else "", place) for i in range(90)]
+    write_rows(Path("l.csv"), [("id", "label", "patient"), *rows])
+    sg.classify(run, data="twice", labels="l.csv")
+    work = Labelling.open(run, "twice", "l.csv", "cpu")
+    for _ in range(6):
+        for row, asked, _ in work.offers(True):
+            work.record.save({row: Entry(kind(work.record.ids[row]), asked)}, {})
+    shown = work.assess()
+    assert (shown["accuracy"]["value"], shown["new_groups"]) == (1, None)
+    assert "Remove the copies" in " ".join(shown["notes"])
 
 
 def test_a_refit_on_coin_flips_is_calibrated_by_folds(run, monkeypatch):

@@ -49,13 +49,15 @@ def joined_groups(
 
 
 def are_most_joined(groups: Tensor | None, joined: Tensor | None, labelled: Mask) -> bool:
-    """Return whether `joined_groups` has made one out of most groups with labels, or of most labels."""
+    """Return whether `joined_groups` has made one out of most groups and labels, or nearly all labels."""
     if groups is None or joined is None:
         return False
     _, firsts = np.unique(groups.numpy()[labelled], return_index=True)
     _, joined_of, labels = np.unique(joined.numpy()[labelled], return_inverse=True, return_counts=True)
     parts = np.bincount(joined_of[firsts], minlength=len(labels))
-    is_most = (2 * parts > parts.sum()) | (labels > MOST_LABELS * labels.sum())
+    share = labels / labels.sum()
+    # copies without a group are many groups, even if all are of one patient
+    is_most = ((2 * parts > parts.sum()) & (share > 0.5)) | (share > MOST_LABELS)
     return bool((is_most & (parts > 1)).any())
 
 

@@ -13,7 +13,7 @@ from scipy.special import bdtrc, fdtrc
 from torch import Tensor
 
 from stopgrad.answers._copies import one_of_each
-from stopgrad.answers._joined_groups import joined_groups
+from stopgrad.answers._joined_groups import are_most_joined, joined_groups
 from stopgrad.answers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.answers.labels import GIVEN, RANDOM, Ints, Labels, Mask
 from stopgrad.answers.regression import fit_values
@@ -97,9 +97,11 @@ def batch_figures(examples: Examples, batches: Sequence[str | None] | None) -> B
         return None
     labelled = np.isfinite(examples.truth) & (batch >= 0)
     used = batch if examples.usable is None else np.where(examples.usable, batch, -1)
-    examples = examples._replace(groups=joined_groups(examples.vectors, labelled, examples.groups, used >= 0))
+    joined = joined_groups(examples.vectors, labelled, examples.groups, used >= 0)
+    most_joined = are_most_joined(examples.groups, joined, labelled)
+    examples = examples._replace(groups=joined)
     alike, if_mixed = _neighbours(examples.vectors, used)
-    scores = _Scores.of(examples, used)
+    scores = _Scores.none(examples) if most_joined else _Scores.of(examples, used)
     coinciding = list(_coinciding(examples, batch, labelled))
 
     def described(name: str, inside: Mask) -> Batch:
@@ -123,7 +125,7 @@ def batch_figures(examples: Examples, batches: Sequence[str | None] | None) -> B
         says=[],
         warning=_warning(coinciding, examples),
     )
-    figures["says"] = list(_sentences(figures, examples, batch))
+    figures["says"] = list(_sentences(figures, examples, batch, most_joined))
     return figures
 
 
@@ -150,6 +152,11 @@ class _Scores(NamedTuple):
     left_out: Floats
     mixed: Floats
     scored: Mask
+
+    @classmethod
+    def none(cls, examples: Examples) -> "_Scores":
+        unknown = np.full(len(examples.vectors), np.nan)
+        return cls(examples, unknown, unknown, np.zeros(len(unknown), bool))
 
     @classmethod
     def of(cls, examples: Examples, batch: Ints) -> "_Scores":
@@ -268,7 +275,7 @@ def _warning(coinciding: list[str], examples: Examples) -> str | None:
     )
 
 
-def _sentences(figures: BatchFigures, examples: Examples, batch: Ints) -> Iterator[str]:
+def _sentences(figures: BatchFigures, examples: Examples, batch: Ints, most_joined: bool) -> Iterator[str]:
     yield (
         f"{100 * figures['neighbours']:.0f} % of an image's nearest neighbours are of its own batch; evenly "
         f"mixed, {100 * figures['neighbours_if_mixed']:.0f} % would be."
@@ -284,6 +291,8 @@ def _sentences(figures: BatchFigures, examples: Examples, batch: Ints) -> Iterat
             f"With their batch left out, measured images are off by {error['left_out']:.3g} on average; with "
             f"mixed folds, by {error['mixed']:.3g}."
         )
+    elif most_joined:
+        yield "No batch can be left out, since copies of images connect most groups with labels."
     elif examples.learned is not None and examples.learned.any():
         yield "No batch can be left out, since the encoder has learned their labels."
     else:

@@ -52,6 +52,17 @@ def fit_curve(leads: Tensor, right: Tensor, prior: tuple[float, float]) -> Tenso
     return torch.from_numpy(found.x).float()
 
 
+def guessing_prior(classes: int) -> tuple[float, float]:
+    """Return the prior for a classifier that has too few labels to be tested on."""
+    return 1 / classes, 1 / classes
+
+
+def is_untested(curve: Tensor, classes: int) -> bool:
+    """Return whether a curve is that of the `guessing_prior` alone, which says nothing about the accuracy."""
+    no_labels = torch.empty(0)
+    return torch.allclose(curve, fit_curve(no_labels, no_labels, guessing_prior(classes)), atol=1e-4)
+
+
 def shrunk(curve: Tensor, hits: float, count: float, guessing: float) -> Tensor:
     """Move a curve towards that of ``guessing``, as far as ``hits`` of ``count`` could be luck.
 

@@ -19,6 +19,7 @@ from torch.nn.functional import normalize
 
 from stopgrad.answers._joined_groups import joined_like
 from stopgrad.answers._student import Student, predict
+from stopgrad.answers.calibration import is_untested
 from stopgrad.answers.choice import Lots
 from stopgrad.answers.classifier import Fit, fit_from
 from stopgrad.answers.held_out import HeldOut, Stretched, hold_out
@@ -128,7 +129,7 @@ def fit_cascade(
     cheap = hold_out(space, *of_pairs, queries=student)
     seen.full[full.rows], seen.cheap[cheap.rows] = full.scores, cheap.scores
     usual = seen if first is None else seen.take(np.isin(pairs.rows, first.paired))
-    if (gate := _gate(model, pairs, student, usual, strict=full.most_joined)) is None:
+    if (gate := _gate(model, pairs, student, usual)) is None:
         return None
 
     # full vectors are the better witnesses against a label
@@ -182,10 +183,11 @@ def _taught(model: Model, pairs: Pairs, support: Tensor | None = None) -> tuple[
     return student, _Seen(full, cheap, signs, _excess(model, pairs.full, support))
 
 
-def _gate(model: Model, pairs: Pairs, student: Student, seen: _Seen, strict: bool = False) -> Gate | None:
-    """Set the limits. Be ``strict`` if the model may be far better than its confidence says."""
+def _gate(model: Model, pairs: Pairs, student: Student, seen: _Seen) -> Gate | None:
     weights = student.weights(model.scores(pairs.full[student.rows]))
-    confidence = 1.0 if strict else float(model.confidence(lead(seen.full)).mean())
+    confidence = float(model.confidence(lead(seen.full)).mean())
+    if is_untested(model.calibration, len(model.classes)):
+        confidence = 1.0  # the model may be far better than it says
     allowed = float(np.interp(confidence, CONFIDENCE, DISAGREEMENT))
     margins, alarm = margins_for(seen.cheap, seen.full, allowed), _alarm(seen.signs, seen.excess)
     gate = Gate(student.mean, student.examples, weights, margins, alarm, model.calibration)

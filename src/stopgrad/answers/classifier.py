@@ -10,7 +10,14 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from stopgrad.answers.calibration import TYPICAL_LEAD, fit_curve, shrunk, unnamed_share, usual_prior
+from stopgrad.answers.calibration import (
+    TYPICAL_LEAD,
+    fit_curve,
+    guessing_prior,
+    shrunk,
+    unnamed_share,
+    usual_prior,
+)
 from stopgrad.answers.held_out import HeldOut, Stretched, hold_out
 from stopgrad.answers.labels import CHOSEN, GIVEN, Ints, Labels, Mask
 from stopgrad.answers.model import Model, chance_of, lead
@@ -110,7 +117,7 @@ def _curve(
     truth, classes = torch.from_numpy(labels.index)[rows], len(labels.classes)
     leads, right, sizes = lead(scores), scores.argmax(1) == truth, truth.bincount()
     if not _can_calibrate(fair):
-        return fit_curve(leads[fair], right[fair], (1 / classes, 1 / classes))
+        return fit_curve(leads[fair], right[fair], guessing_prior(classes))
     chosen = torch.from_numpy(labels.labelled_as(CHOSEN))[rows].float()
     leads, unnamed = leads + TYPICAL_LEAD * chosen, unnamed_share(sizes, float(chosen.mean()))
     if labels.labelled_as(GIVEN).sum() == len(rows) == classes:  # one example of each class, on purpose

@@ -8,6 +8,7 @@ from typing import Any
 
 from torch import nn
 
+from stopgrad.answers.calibration import is_untested
 from stopgrad.collection import _earlier as earlier
 from stopgrad.collection._batches import check_batches, compare_batches
 from stopgrad.collection._geo_files import check_layers, write_layers
@@ -272,6 +273,8 @@ def _from_saved(
         source = Source.unlabelled(run, {**data, "bands": bands}, device)
     if not saved.model.classes and purpose.question:
         notes.append(f"the column 'value' predicts '{purpose.question}'")
+    if saved.model.classes and is_untested(saved.model.calibration, len(saved.model.classes)):
+        notes.append("no label could test this classifier, so its confidence is kept near that of guessing")
     _check_maps(source, outputs)
     wants_gate = not saved.exact and bool(saved.model.classes) and is_large(source)
     images = NewImages(source, in_cascade=not exact and (saved.gate is not None or wants_gate))
