@@ -370,3 +370,10 @@ def test_within_a_command_a_folder_is_listed_once(fill, tmp_path: Path, monkeypa
         fill(tmp_path, 12)
         assert folder_index.index_folder(tmp_path) is first
     assert len(folder_index.index_folder(tmp_path).store) == 12
+
+
+def test_a_folder_with_nearly_the_name_of_a_data_set_gets_both_hints(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("cifar-10").mkdir()
+    with pytest.raises(UsageError, match=r"remove --data-dir .* the data set 'cifar10'"):
+        load_dataset(DataSettings(name="cifar-10", dir="datasets"))

@@ -303,8 +303,11 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
     if settings.name not in DATASETS:
         is_folder = is_url(settings.name) or os.path.isdir(settings.name)
         similar = get_close_matches(settings.name.lower(), DATASETS)
-        if is_folder and settings.dir is not None and not similar:
-            raise UsageError(f"data {settings.name}: this is a folder already; remove --data-dir or data.dir")
+        if is_folder and settings.dir is not None:
+            other = f", or name the data set '{similar[0]}'" if similar else ""
+            raise UsageError(
+                f"data {settings.name}: this is a folder already; remove --data-dir or data.dir{other}"
+            )
         if settings.dir is not None or (not is_folder and similar):
             raise unknown(
                 "data", settings.name, [*(name for name in DATASETS if name != PYTHON), "or a folder's path"]
