@@ -7,6 +7,7 @@ import torch
 import stopgrad as sg
 from stopgrad.answers import trust
 from stopgrad.answers._joined_groups import joined_groups, joined_like
+from stopgrad.answers.calibration import is_untested
 from stopgrad.answers.cascade import Pairs, fit_cascade, fit_gate
 from stopgrad.answers.classifier import fit_classes
 from stopgrad.answers.regression import fit_assessed
@@ -240,3 +241,12 @@ def test_the_low_confidence_of_joined_groups_does_not_loosen_the_cascade():
     assert (joined.gate.margins >= apart.gate.margins).all()
     of_apart, of_joined = (fit_gate(one.model, pairs, np.ones(620, bool)) for one in (apart, joined))
     assert (of_joined.margins >= of_apart.margins).all()
+
+
+def test_an_untested_classifier_stays_so_when_it_is_aligned():
+    classes, rows = np.arange(600) % 2, np.r_[:600, :600:30]
+    old, new = np.random.default_rng(0).normal(size=(2, 600, 64)) + NEW[classes]
+    for groups, untested in (rows // 30, False), (np.arange(620) // 30, True):
+        classifier = sg.Classifier().fit(old[rows], classes[rows], groups=groups).align(new + 2 * NEW[2])
+        assert classifier._is_aligned
+        assert is_untested(classifier._model.calibration, 2) == untested

@@ -19,6 +19,7 @@ from scipy.optimize import brentq
 from torch import Tensor
 from torch.nn.functional import normalize, one_hot
 
+from stopgrad.answers.calibration import is_untested
 from stopgrad.answers.model import Model, lead
 from stopgrad.answers.neighbours import nearest
 from stopgrad.answers.ridge import SUPPORT, solve
@@ -191,6 +192,8 @@ def _curve(model: Model, leads: Tensor, shift: Shift) -> Tensor:
 
     No label can calibrate it, so this is a rule of thumb.
     """
+    if is_untested(model.calibration, len(model.classes)):
+        return model.calibration
     usual = float(model.confidence(lead(_own_scores(model, model.anchors))).mean())
     lost = min(shift.distance, 0.9)
     wanted = (1 - lost) * usual + lost / len(model.classes)

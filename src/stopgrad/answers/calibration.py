@@ -60,7 +60,8 @@ def guessing_prior(classes: int) -> tuple[float, float]:
 def is_untested(curve: Tensor, classes: int) -> bool:
     """Return whether a curve is that of the `guessing_prior` alone, which says nothing about the accuracy."""
     no_labels = torch.empty(0)
-    return torch.allclose(curve, fit_curve(no_labels, no_labels, guessing_prior(classes)), atol=1e-4)
+    untested = fit_curve(no_labels, no_labels, guessing_prior(classes))
+    return torch.allclose(curve.float(), untested, atol=1e-4)
 
 
 def shrunk(curve: Tensor, hits: float, count: float, guessing: float) -> Tensor:
