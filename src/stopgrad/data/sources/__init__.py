@@ -304,7 +304,7 @@ def _find(settings: DataSettings) -> tuple[DataSettings, Loaded | Found]:
         is_folder = is_url(settings.name) or os.path.isdir(settings.name)
         similar = get_close_matches(settings.name.lower(), DATASETS)
         if is_folder and settings.dir is not None:
-            other = f", or name the data set '{similar[0]}'" if similar else ""
+            other = f", or name the data set '{similar[0]}'" if similar and similar[0] != PYTHON else ""
             raise UsageError(
                 f"data {settings.name}: this is a folder already; remove --data-dir or data.dir{other}"
             )
