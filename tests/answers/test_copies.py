@@ -247,6 +247,9 @@ def test_an_untested_classifier_stays_so_when_it_is_aligned():
     classes, rows = np.arange(600) % 2, np.r_[:600, :600:30]
     old, new = np.random.default_rng(0).normal(size=(2, 600, 64)) + NEW[classes]
     for groups, untested in (rows // 30, False), (np.arange(620) // 30, True):
-        classifier = sg.Classifier().fit(old[rows], classes[rows], groups=groups).align(new + 2 * NEW[2])
+        first = sg.Classifier().fit(old[rows], classes[rows], groups=groups)
+        classifier = first.align(new + 2 * NEW[2])
+        before, after = first.predict_proba(old), classifier.predict_proba(new + 2 * NEW[2])
+        assert after.max(1).mean() < before.max(1).mean() + 0.005
         assert classifier._is_aligned
         assert is_untested(classifier._model.calibration, 2) == untested

@@ -137,7 +137,14 @@ def aligned(model: Model, space: Space, shift: Shift) -> Model:
     both = _scores(known, classes, new), _scores(known_modes, classes, new_modes)
     scores = both[0] / both[0].std() + both[1] / both[1].std()
     result = Model.of(space, solve(space, rows, scores, SMOOTHING), model.classes, (1, 0))
-    result.calibration = _curve(model, lead(result.scores(space.vectors[rows])), shift)
+    leads = lead(result.scores(space.vectors[rows]))
+    if is_untested(model.calibration, len(model.classes)):
+        # the curve marks the model as untested, so it stays and the scores are scaled to fit it
+        scale = lead(_own_scores(model, model.anchors)).mean() / leads.mean().clamp(min=1e-6)
+        result.weights, result.spread = scale * result.weights, scale * result.spread
+        result.calibration = model.calibration
+    else:
+        result.calibration = _curve(model, leads, shift)
     return result
 
 
@@ -192,8 +199,6 @@ def _curve(model: Model, leads: Tensor, shift: Shift) -> Tensor:
 
     No label can calibrate it, so this is a rule of thumb.
     """
-    if is_untested(model.calibration, len(model.classes)):
-        return model.calibration
     usual = float(model.confidence(lead(_own_scores(model, model.anchors))).mean())
     lost = min(shift.distance, 0.9)
     wanted = (1 - lost) * usual + lost / len(model.classes)
