@@ -19,7 +19,7 @@ from statistics import median
 from typing import Any
 
 import stopgrad
-from stopgrad.files import write_text
+from stopgrad._utils.files import write_text
 
 ROOT = Path(__file__).parents[1]
 RESULTS = ROOT / "benchmarks/results"

@@ -36,7 +36,7 @@ SUMMARY = {
 @pytest.fixture
 def unreported(monkeypatch: pytest.MonkeyPatch) -> None:
     """Leave out report.html, which takes longer than such a run."""
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda folder: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
 
 
 @pytest.fixture(scope="module")
@@ -250,7 +250,7 @@ def test_short_names_in_python(monkeypatch, tmp_path, run):
     summary = json.loads((run / "summary.json").read_text())
     seen = []
     monkeypatch.setattr("stopgrad.training.pretrain.run", lambda own, *_, **__: seen.append(own) or summary)
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda folder: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
     result = sg.pretrain(
         "digits", "isoloss", tmp_path / "a", model="resnet18", lr=0.125, batch_size=32, epochs=5, quiet=True,
         optimizer={"momentum": 0.5}, predictor={"eps": 0.25}, data_dir=tmp_path,
@@ -431,7 +431,7 @@ def settled(stopgrad, monkeypatch, run) -> Callable[..., dict[str, Any]]:
         return summary
 
     monkeypatch.setattr("stopgrad.training.pretrain.run", note)
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda folder: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
 
     def call(*arguments: object) -> dict[str, Any]:
         result = stopgrad("pretrain", *arguments)

@@ -12,8 +12,8 @@ import yaml
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.catalog import CATALOG
 from stopgrad.cli import app
+from stopgrad.methods.catalog import CATALOG
 
 DOCS = Path(__file__).parents[1] / "docs"
 BLOCK = re.compile(r"^```python\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -49,7 +49,7 @@ def test_there_are_examples():
 def test_the_examples_of_a_page_run_in_order(page, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     if "report" not in page.read_text():  # which takes longer than such runs
-        monkeypatch.setattr("stopgrad.jobs._write_report", lambda *_: None)
+        monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     if "linear_probe" not in page.read_text():  # nor is it asked how good they are
         monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 5)
     run_the_examples(page)
@@ -74,7 +74,7 @@ def photographs(tmp_path):
 
 def test_the_vectors_can_be_used_as_the_page_says(photographs, monkeypatch):
     monkeypatch.chdir(photographs)
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda *_: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     sg.pretrain(
         "photos", "simclr", "runs/mine", encoder={"name": "resnet-s"}, view_size=32, views="simclr-32",
         epochs=2, batch_size=16, schedule={"warmup_epochs": 0}, quiet=True,

@@ -14,11 +14,11 @@ from torch import Tensor, nn
 import stopgrad as sg
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
-from stopgrad.method import Method, SiameseLearner
+from stopgrad.methods.gradient import StraightThrough
+from stopgrad.methods.method import Method, SiameseLearner
+from stopgrad.methods.predictors import Spectral
+from stopgrad.methods.target import Ema
 from stopgrad.networks.heads import ProjectorSettings
-from stopgrad.parts.gradient import StraightThrough
-from stopgrad.parts.predictors import Spectral
-from stopgrad.parts.target import Ema
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate
 

@@ -48,7 +48,7 @@ def test_the_examples_that_need_files_run_in_order(documented, draw, tmp_path, m
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda *_: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     monkeypatch.setattr("webbrowser.open", lambda *_: True)
     names = [f"{('cats', 'dogs')[i % 2]}/{i}.jpg" for i in range(40)]
     for i, name in enumerate(names):

@@ -23,7 +23,7 @@ from typing import Any
 
 import stopgrad as sg
 from benchmarks.harness import ROOT, load, options, save
-from stopgrad.files import write_text
+from stopgrad._utils.files import write_text
 
 PAGE = ROOT / "docs/measurements/defaults.md"
 START = "<!-- benchmarks/accuracy/photographs.py --write writes from here -->"

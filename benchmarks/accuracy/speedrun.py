@@ -65,7 +65,7 @@ from benchmarks.harness import DATA_SETS, INSTALL_STABLE, ROOT, load, machine, m
 from stopgrad.config.machine import resolve_precision
 from stopgrad.data.sources import load_folder_part
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 PICTURE = ROOT / "docs/img/speedrun.svg"
 STABLE = "stable-pretraining"

@@ -37,9 +37,9 @@ from benchmarks.harness import DATA_SETS, load, machine, markdown, options, save
 from stopgrad.data.sources import load_folder_part
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.networks.encoders import Encoder
-from stopgrad.run import Run
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.stored.run import Run
 
 NETWORK = "timm/tf_efficientnet_lite0"
 OWN, STUDENT = "its own teacher", "a small student"

@@ -25,8 +25,8 @@ from benchmarks.harness import ROOT
 from stopgrad.data.sources import load_dataset
 from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.figures import write_figure
-from stopgrad.run import RunFolder
 from stopgrad.runs.loading import load_run
+from stopgrad.stored.run import RunFolder
 from stopgrad.theory.continuing import strength_with_held_target
 from stopgrad.theory.figures import style
 

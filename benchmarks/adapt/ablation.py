@@ -29,20 +29,20 @@ from torch.nn.functional import normalize
 
 from benchmarks.adapt.tables import SETS, UNSEEN
 from benchmarks.harness import ROOT, load, machine, markdown, options, save
+from stopgrad._utils.files import write_text
 from stopgrad.adaptation import head, joining
 from stopgrad.adaptation._solving import choose_features, fit_head
 from stopgrad.adaptation.features import pool_of
 from stopgrad.adaptation.head import Layout, Pairing, Sample
 from stopgrad.adaptation.rule import Traits, layers_of
-from stopgrad.answers import choice, space
-from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.labels import CHOSEN, RESERVED, Entry, Labels
+from stopgrad.classifiers import choice, space
+from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.labels import CHOSEN, RESERVED, Entry, Labels
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import load_dataset
 from stopgrad.evaluation.cross_validation import NEIGHBOURS, few_label_hits, folds
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.passes import drawn
-from stopgrad.files import write_text
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.checkpoint import load_tensors
 from stopgrad.stored.formats import CACHE
@@ -190,7 +190,7 @@ def predicted(known: space.Space, rows: np.ndarray, truth: np.ndarray, vectors: 
 @contextmanager
 def changed_kernel(changes: Mapping[str, Any]) -> Iterator[None]:
     """Change the kernel, both for fitting and for predicting."""
-    with patch.multiple(space, **changes), patch("stopgrad.answers.model.closeness", space.closeness):
+    with patch.multiple(space, **changes), patch("stopgrad.classifiers.model.closeness", space.closeness):
         yield
 
 

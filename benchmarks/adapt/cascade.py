@@ -21,14 +21,14 @@ import torch
 from benchmarks import harness
 from benchmarks.adapt.whole_folder import class_of, dino, embedded
 from stopgrad.adaptation.cheap_head import head_for
-from stopgrad.answers.cascade import Cascade, Pairs, fit_cascade
-from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.labels import Labels
-from stopgrad.answers.model import lead
-from stopgrad.answers.space import Space
-from stopgrad.collection.images import Source
+from stopgrad.classifiers.cascade import Cascade, Pairs, fit_cascade
+from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.labels import Labels
+from stopgrad.classifiers.model import lead
+from stopgrad.classifiers.space import Space
 from stopgrad.embedding.cheap import CheapHead, CheapNetwork, EarlyLayers, sources_of, with_cheap_encoder
 from stopgrad.embedding.on_demand import FullVectors, VectorCache
+from stopgrad.jobs.images import Source
 
 ROUNDS = 3
 RARE = 0.01

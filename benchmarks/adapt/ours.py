@@ -11,7 +11,7 @@ import numpy as np
 import torch
 
 from benchmarks.adapt.sets import Vectors, files_of, scores
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 
 def command(*words: object) -> dict[str, float]:

@@ -9,8 +9,8 @@ import numpy as np
 
 from benchmarks.adapt.tasks import SHARES
 from benchmarks.harness import ROOT, markdown
+from stopgrad._utils.files import write_text
 from stopgrad.adaptation.share import Evidence
-from stopgrad.files import write_text
 
 PAGE = ROOT / "docs/measurements/adapt.md"
 SETS = {

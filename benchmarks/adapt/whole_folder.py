@@ -38,8 +38,8 @@ from sklearn.preprocessing import scale
 
 from benchmarks import harness
 from benchmarks.adapt.rivals import DINO, RESNET
+from stopgrad._utils.files import write_text
 from stopgrad.data.sources.decoding.decode import SUFFIXES
-from stopgrad.files import write_text
 
 Encode = Callable[[list[Image.Image]], torch.Tensor]
 Row = dict[str, Any]

@@ -57,7 +57,7 @@ from stopgrad.diagnostics import examine
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.linear import linear_probe
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training import pretrain
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate

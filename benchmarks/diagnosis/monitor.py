@@ -18,7 +18,7 @@ import torch
 from benchmarks.harness import machine, options, save
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.monitor import Monitor
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.runs.build import DataFacts, build_learner
 
 

@@ -38,6 +38,7 @@ from torch.nn.functional import normalize
 
 from benchmarks.harness import DATA_SETS, RESULTS, load, options, save
 from stopgrad import diagnostics
+from stopgrad._utils.files import write_text
 from stopgrad.config.resolve import resolve
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import Dataset, load_dataset
@@ -48,7 +49,6 @@ from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.linear import linear_probe
 from stopgrad.evaluation.measures import materialise
-from stopgrad.files import write_text
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.runs.processes import make_fabric
 from stopgrad.training.pretrain import complete

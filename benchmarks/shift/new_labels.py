@@ -11,12 +11,12 @@ import torch
 from sklearn.metrics import balanced_accuracy_score
 
 from benchmarks import harness
-from stopgrad.answers import choice
-from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.earlier import added_to, examples_in
-from stopgrad.answers.labels import CHOSEN, Entry, Labels
-from stopgrad.answers.model import Model
-from stopgrad.answers.space import Space
+from stopgrad.classifiers import choice
+from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.earlier import added_to, examples_in
+from stopgrad.classifiers.labels import CHOSEN, Entry, Labels
+from stopgrad.classifiers.model import Model
+from stopgrad.classifiers.space import Space
 
 OLD, NEW = 60, 12
 

@@ -28,8 +28,8 @@ from torch import Tensor
 
 from benchmarks.harness import command, machine, options, save
 from stopgrad.config.resolve import resolve
-from stopgrad.method import Learner
-from stopgrad.parts.precision import threads_of_an_operation
+from stopgrad.methods.method import Learner
+from stopgrad.methods.precision import threads_of_an_operation
 from stopgrad.runs.build import DataFacts, build_learner, uses_channels_last
 from stopgrad.runs.processes import make_fabric
 from stopgrad.training.compiled import Compiled

@@ -30,8 +30,8 @@ from torch import Tensor
 from benchmarks.harness import machine, markdown, options, save, typed
 from stopgrad.config.machine import resolve_precision
 from stopgrad.config.resolve import resolve
-from stopgrad.parts.precision import one_thread
-from stopgrad.parts.predictors import DirectPred, Spectral
+from stopgrad.methods.precision import one_thread
+from stopgrad.methods.predictors import DirectPred, Spectral
 from stopgrad.runs.build import DataFacts, build_learner, uses_channels_last
 from stopgrad.runs.processes import make_fabric
 from stopgrad.training.optimizer import build_optimizer

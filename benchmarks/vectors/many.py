@@ -10,10 +10,10 @@ import numpy as np
 import torch
 
 from benchmarks.harness import machine, markdown, options, save
-from stopgrad.answers import choice
-from stopgrad.answers.classifier import fit_classes
-from stopgrad.answers.labels import Entry, Labels
-from stopgrad.answers.space import Space
+from stopgrad.classifiers import choice
+from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.labels import Entry, Labels
+from stopgrad.classifiers.space import Space
 
 WIDTH, CLASSES, LABELS = 640, 10, 200
 

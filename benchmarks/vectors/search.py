@@ -10,10 +10,10 @@ from pathlib import Path
 import numpy as np
 
 from benchmarks.harness import machine, markdown, options, save
-from stopgrad.answers._shortlist import search_candidates
-from stopgrad.answers.neighbours import Index
-from stopgrad.collection.images import Source
+from stopgrad.classifiers._shortlist import search_candidates
+from stopgrad.classifiers.neighbours import Index
 from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.jobs.images import Source
 
 QUERIES, COUNT = 100, 10
 

@@ -10,10 +10,7 @@ from stopgrad._compat import imports as _old_names
 from stopgrad.version import VERSION
 
 if TYPE_CHECKING:
-    from stopgrad.answers.estimators import Classifier, Regressor
-    from stopgrad.collection.classify import classify
-    from stopgrad.collection.similar import duplicates, search
-    from stopgrad.collection.suggest import suggest
+    from stopgrad.classifiers.estimators import Classifier, Regressor
     from stopgrad.data.sources.objects import Images
     from stopgrad.diagnostics.monitor import Monitor
     from stopgrad.diagnostics.preflight import preflight
@@ -21,12 +18,15 @@ if TYPE_CHECKING:
     from stopgrad.explorer.serve import label
     from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe, refit
     from stopgrad.jobs._adapter import Adapter
-    from stopgrad.losses import byol_loss, byol_prime_loss, decomposed_loss, isoloss, raft_loss
-    from stopgrad.method import Method
-    from stopgrad.parts.distances import cosine, euclidean, squared_l2
-    from stopgrad.parts.predictors import DirectPred
-    from stopgrad.parts.predictors.fixed_point import PairMoments, solve
-    from stopgrad.parts.target_modules import EmaTarget
+    from stopgrad.jobs.classifying.classify import classify
+    from stopgrad.jobs.labelling.suggest import suggest
+    from stopgrad.jobs.similar import duplicates, search
+    from stopgrad.methods.distances import cosine, euclidean, squared_l2
+    from stopgrad.methods.losses import byol_loss, byol_prime_loss, decomposed_loss, isoloss, raft_loss
+    from stopgrad.methods.method import Method
+    from stopgrad.methods.predictors import DirectPred
+    from stopgrad.methods.predictors.fixed_point import PairMoments, solve
+    from stopgrad.methods.target_modules import EmaTarget
     from stopgrad.postmortem.compare import compare
     from stopgrad.postmortem.diagnose import diagnose
 
@@ -80,35 +80,37 @@ _HOME = {
     "export": "stopgrad.jobs",
     "load_encoder": "stopgrad.jobs",
     "label": "stopgrad.explorer.serve",
-    "suggest": "stopgrad.collection.suggest",
-    "classify": "stopgrad.collection.classify",
-    "Classifier": "stopgrad.answers.estimators",
-    "Regressor": "stopgrad.answers.estimators",
-    "search": "stopgrad.collection.similar",
-    "duplicates": "stopgrad.collection.similar",
+    "suggest": "stopgrad.jobs.labelling.suggest",
+    "classify": "stopgrad.jobs.classifying.classify",
+    "Classifier": "stopgrad.classifiers.estimators",
+    "Regressor": "stopgrad.classifiers.estimators",
+    "search": "stopgrad.jobs.similar",
+    "duplicates": "stopgrad.jobs.similar",
     "diagnose": "stopgrad.postmortem.diagnose",
     "compare": "stopgrad.postmortem.compare",
     "Images": "stopgrad.data.sources.objects",
-    "Method": "stopgrad.method",
+    "Method": "stopgrad.methods.method",
     "Monitor": "stopgrad.diagnostics.monitor",
     "preflight": "stopgrad.diagnostics.preflight",
     "quality": "stopgrad.diagnostics.unlabelled",
-    "DirectPred": "stopgrad.parts.predictors",
-    "solve": "stopgrad.parts.predictors.fixed_point",
-    "PairMoments": "stopgrad.parts.predictors.fixed_point",
-    "EmaTarget": "stopgrad.parts.target_modules",
-    "byol_loss": "stopgrad.losses",
-    "byol_prime_loss": "stopgrad.losses",
-    "decomposed_loss": "stopgrad.losses",
-    "isoloss": "stopgrad.losses",
-    "raft_loss": "stopgrad.losses",
-    "cosine": "stopgrad.parts.distances",
-    "squared_l2": "stopgrad.parts.distances",
-    "euclidean": "stopgrad.parts.distances",
+    "DirectPred": "stopgrad.methods.predictors",
+    "solve": "stopgrad.methods.predictors.fixed_point",
+    "PairMoments": "stopgrad.methods.predictors.fixed_point",
+    "EmaTarget": "stopgrad.methods.target_modules",
+    "byol_loss": "stopgrad.methods.losses",
+    "byol_prime_loss": "stopgrad.methods.losses",
+    "decomposed_loss": "stopgrad.methods.losses",
+    "isoloss": "stopgrad.methods.losses",
+    "raft_loss": "stopgrad.methods.losses",
+    "cosine": "stopgrad.methods.distances",
+    "squared_l2": "stopgrad.methods.distances",
+    "euclidean": "stopgrad.methods.distances",
 }
 
 
 def __getattr__(name: str) -> Any:
+    if _old_names.moved_to(name):
+        return import_module(f"stopgrad.{name}")
     if name not in _HOME:
         raise AttributeError(f"module 'stopgrad' has no attribute '{name}'")
     return getattr(import_module(_HOME[name]), name)

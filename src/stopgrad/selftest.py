@@ -15,6 +15,7 @@ import numpy as np
 import torch
 
 from stopgrad import jobs
+from stopgrad._utils.progress import display, note
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation import plan
 from stopgrad.config.adapt import validate_adapt
@@ -22,10 +23,9 @@ from stopgrad.config.machine import describe_device, resolve_device
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.errors import first_line, require
-from stopgrad.progress import display, note
-from stopgrad.run import RunFolder
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer

@@ -8,12 +8,13 @@ import torch
 from safetensors.torch import load_file, save
 from torch import Tensor, nn
 
+from stopgrad._utils.files import whole_file
+from stopgrad._utils.shell import quote
 from stopgrad.config.runs import of_run
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import IMAGENET_MEAN, IMAGENET_STD
 from stopgrad.errors import UsageError
-from stopgrad.files import whole_file
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.networks.descriptions import input_of, states_normalisation
 from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.networks.heads import build_projector
@@ -22,7 +23,6 @@ from stopgrad.networks.timm_names import arguments_of
 from stopgrad.networks.transformers_weights import as_timm
 from stopgrad.networks.weight_files import file_in, stored_weights
 from stopgrad.networks.weights import PRETRAINED, REGISTERS, fill_checked, timm_weights
-from stopgrad.shell import quote
 
 
 @dataclass(frozen=True)

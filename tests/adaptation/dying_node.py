@@ -38,7 +38,7 @@ if __name__ == "__main__":
     compute.batch_size = lambda _: 9
     patches.DRAWN, sources.LOOKED_AT = 4000, 24  # as in conftest.py
     choice.wins = lambda *_: False
-    jobs._write_report = lambda _: None
+    jobs.new_runs.write_report = lambda _: None
     stream.Stream._compute = dying(stream.Stream._compute, "adapt", node)
     compute.Rounds._embed = dying(compute.Rounds._embed, "embed", node)
     jobs.adapt(out="run", config=config, quiet=True)

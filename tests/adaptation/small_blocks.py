@@ -8,5 +8,5 @@ if __name__ == "__main__":
     plan.SAMPLE, features.BLOCK = 52, 24
     patches.DRAWN, sources.LOOKED_AT = 4000, 24  # as in conftest.py
     choice.wins = lambda *_: False
-    jobs._write_report = lambda _: None
+    jobs.new_runs.write_report = lambda _: None
     cli.main()

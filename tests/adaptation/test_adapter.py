@@ -16,7 +16,7 @@ from sklearn.pipeline import make_pipeline
 
 import stopgrad as sg
 from stopgrad.errors import UsageError
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
 SMALL = {"sources": [{"weights": "patches", "size": 16}], "views": 1, "width": 8, "ignore": "none"}

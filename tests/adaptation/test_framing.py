@@ -7,6 +7,7 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad._utils.resize import Resize
 from stopgrad.adaptation.framing import Framing, find_trim
 from stopgrad.adaptation.request import settings_for
 from stopgrad.config.adapt import AdaptSettings
@@ -14,8 +15,7 @@ from stopgrad.data.borders import empty_border, loses_content, outskirts
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
 from stopgrad.evaluation.neighbours import nearest_neighbours
 from stopgrad.networks.adapted import Source, SourceName, parse_name
-from stopgrad.resize import Resize
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 from .conftest import opened
 
@@ -68,7 +68,7 @@ def test_one_held_out_image_with_content_keeps_the_border(tmp_path):
 
 
 def test_a_trim_is_planned_carried_and_warned_of(tmp_path, embedding, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     folder, run = written(tmp_path / "images", 30, (100, 100), np.s_[30:60, 40:80]), tmp_path / "run"
     assert "trimmed: 28 % at the top" in "".join(sg.adapt(folder, weights="patches", plan=True)["says"])
     sg.adapt(folder, run, weights="patches", views=1, fit="pad", quiet=True)
@@ -117,7 +117,7 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
 @pytest.mark.ci
 @pytest.mark.parametrize("settings", [{"focus": (10, 20, 30, 0), "ignore": "flip"}, {"fast": True}])
 def test_windows_and_early_layers_are_embedded_and_exported(settings, tiny, stripes, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     name = sg.adapt(stripes, tmp_path, **tiny, choose_by="rule", quiet=True, **settings)["adapted"]["encoder"]
     sources = parse_name(name)[1]
     if "fast" in settings:

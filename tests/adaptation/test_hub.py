@@ -18,7 +18,7 @@ from stopgrad.evaluation.passes import Passes
 from stopgrad.evaluation.published import Published
 from stopgrad.networks.hub import Unreachable, about
 from stopgrad.report.answer import answer
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 from .conftest import opened
 

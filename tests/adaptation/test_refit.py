@@ -16,7 +16,7 @@ from stopgrad.adaptation import refit
 from stopgrad.adaptation.labels import fit_labels
 from stopgrad.cli import app
 from stopgrad.errors import UsageError
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
 
@@ -50,7 +50,7 @@ def adapt(images, out, **more):
 @pytest.fixture(scope="module", autouse=True)
 def no_reports():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(jobs, "_write_report", lambda _: None)
+        patch.setattr(jobs.new_runs, "write_report", lambda _: None)
         yield
 
 

@@ -20,7 +20,7 @@ from stopgrad.adaptation import results
 from stopgrad.data.sources import load_dataset
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.explorer.app import create_app
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 from .conftest import settings_of
 
@@ -76,7 +76,7 @@ def test_the_frozen_networks_score_is_that_of_timm(run, stripes, sources):
 
 def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp_path, monkeypatch):
     """Turned stripes could be from the same folder, but they belong to another class."""
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     data = {"name": str(stripes), "rules": 2}  # on so few images, the guess depends on which are held out
     monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 256)
     monkeypatch.setattr(results, "_about", Mock(wraps=results._about))
@@ -134,7 +134,7 @@ def test_exports_give_the_vectors_of_embed_without_the_package(format, run, stri
 def test_the_refusal_of_timm_gives_a_command_that_teaches_a_student(
     run, stripes, stopgrad, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     teacher = shutil.copytree(run, tmp_path / run.name)
     refused = stopgrad("export", teacher, "--format", "timm")
     assert refused.status == 2

@@ -23,7 +23,7 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import FilePart
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.errors import ReadFailure, UsageError
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 from .conftest import opened, settings_of
 
@@ -34,7 +34,7 @@ def _small_blocks(quick_probes):
         patch.setattr(plan, "SAMPLE", 52)
         patch.setattr(features, "BLOCK", 24)
         patch.setattr("stopgrad.adaptation.choice.wins", lambda *_: False)  # the counts assume all views
-        patch.setattr("stopgrad.jobs._write_report", lambda _: None)
+        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
         yield
 
 

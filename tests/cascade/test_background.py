@@ -18,28 +18,28 @@ import pytest
 import torch
 
 import stopgrad as sg
-from stopgrad.answers import choice
-from stopgrad.answers.cascade import fit_cascade
-from stopgrad.answers.labels import Entry, Labels, lots_of
-from stopgrad.answers.space import Space
-from stopgrad.collection._new_run import NewRun, new_run_for
-from stopgrad.collection._preview import CascadeRounds
-from stopgrad.collection.labelling import Labelling
-from stopgrad.collection.model_files import Saved
+from stopgrad.classifiers import choice
+from stopgrad.classifiers.cascade import fit_cascade
+from stopgrad.classifiers.labels import Entry, Labels, lots_of
+from stopgrad.classifiers.space import Space
 from stopgrad.errors import UsageError
 from stopgrad.explorer._background import Background
 from stopgrad.explorer._process import Job
 from stopgrad.explorer.labelling import LabelPage
-from stopgrad.run import Run
+from stopgrad.jobs.classifying.model_files import Saved
+from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
+from stopgrad.jobs.labelling._preview import CascadeRounds
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.stored.run import Run
 
 
 @pytest.fixture(autouse=True)
 def large_folder(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.collection.cascade.LARGE", 100)
-    monkeypatch.setattr("stopgrad.collection.labelling.FIRST", 20)
-    monkeypatch.setattr("stopgrad.collection.cascade.PAIRS", 30)
-    monkeypatch.setattr("stopgrad.collection.cascade.FRESH", 10)
+    monkeypatch.setattr("stopgrad.jobs.classifying.cascade.LARGE", 100)
+    monkeypatch.setattr("stopgrad.jobs.labelling.labelling.FIRST", 20)
+    monkeypatch.setattr("stopgrad.jobs.classifying.cascade.PAIRS", 30)
+    monkeypatch.setattr("stopgrad.jobs.classifying.cascade.FRESH", 10)
 
 
 def kind(name):
@@ -105,7 +105,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypa
         return of_page[-1]
 
     of_page = []
-    monkeypatch.setattr("stopgrad.collection._preview.fit_cascade", fit_and_keep)
+    monkeypatch.setattr("stopgrad.jobs.labelling._preview.fit_cascade", fit_and_keep)
     work = Labelling.open(cheap_run, None, None, "cpu")
     for only_random in [False] * 5 + [True] * 6:
         for row, asked, _ in work.offers(only_random):
@@ -204,8 +204,8 @@ def test_a_failure_is_reported_and_the_work_can_be_repeated(cheap_run, waves):
 
 
 def test_suggest_does_not_wait_for_all_images(cheap_run, monkeypatch):
-    monkeypatch.setattr("stopgrad.collection.suggest.FIRST", 20)
-    monkeypatch.setattr("stopgrad.collection.suggest.SECONDS", 0)
+    monkeypatch.setattr("stopgrad.jobs.labelling.suggest.FIRST", 20)
+    monkeypatch.setattr("stopgrad.jobs.labelling.suggest.SECONDS", 0)
     result = sg.suggest(cheap_run, 6, "todo.csv", random=20, quiet=True)
     assert result["reused"] == result["ready"] < result["images"] == 150
     assert set(map(kind, result["chosen"])) == set("abc")

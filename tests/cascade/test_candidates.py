@@ -7,15 +7,15 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.answers._shortlist import search_candidates
-from stopgrad.answers.neighbours import Index
-from stopgrad.collection.images import Source
+from stopgrad.classifiers._shortlist import search_candidates
+from stopgrad.classifiers.neighbours import Index
 from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.jobs.images import Source
 
 
 @pytest.fixture(autouse=True)
 def _large(monkeypatch):
-    monkeypatch.setattr("stopgrad.collection.cascade.LARGE", 10)
+    monkeypatch.setattr("stopgrad.jobs.classifying.cascade.LARGE", 10)
 
 
 def full_vectors(run, folder):

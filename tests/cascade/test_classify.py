@@ -8,14 +8,14 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.collection import cascade
-from stopgrad.collection.images import Source
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError
-from stopgrad.run import RunFolder
+from stopgrad.jobs.classifying import cascade
+from stopgrad.jobs.images import Source
+from stopgrad.stored.run import RunFolder
 
 LABELS = {f"{i:03}.png": "abc"[i % 3] for i in range(24)}
 
@@ -24,7 +24,7 @@ LABELS = {f"{i:03}.png": "abc"[i % 3] for i in range(24)}
 def _small_folders_are_large(monkeypatch):
     for name, value in {"LARGE": 100, "PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
         monkeypatch.setattr(cascade, name, value)
-    monkeypatch.setattr("stopgrad.collection._shift.COMPARED", 10)
+    monkeypatch.setattr("stopgrad.jobs.classifying._shift.COMPARED", 10)
 
 
 def vectors_of(run):

@@ -5,7 +5,7 @@ import pytest
 import stopgrad as sg
 from stopgrad.adaptation import results
 from stopgrad.adaptation.plan import held_out
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 
 def test_a_brief_run_measures_fewer_images_only_where_no_accuracy_needs_them():

@@ -6,13 +6,13 @@ import torch
 from sklearn.kernel_ridge import KernelRidge
 from torch.nn.functional import normalize
 
-from stopgrad.answers import _student, ridge
-from stopgrad.answers._student import Student
-from stopgrad.answers.cascade import Pairs, fit_cascade, margins_for
-from stopgrad.answers.held_out import Stretched, hold_out
-from stopgrad.answers.labels import Labels
-from stopgrad.answers.model import lead
-from stopgrad.answers.space import Space
+from stopgrad.classifiers import _student, ridge
+from stopgrad.classifiers._student import Student
+from stopgrad.classifiers.cascade import Pairs, fit_cascade, margins_for
+from stopgrad.classifiers.held_out import Stretched, hold_out
+from stopgrad.classifiers.labels import Labels
+from stopgrad.classifiers.model import lead
+from stopgrad.classifiers.space import Space
 
 TRUTH = torch.arange(1500) % 3
 
@@ -80,7 +80,7 @@ def test_a_classifier_that_is_always_right_loses_less_than_a_point():
 
 
 def test_the_cascade_recovers_what_cheap_vectors_lose_with_a_part_of_the_full_ones(monkeypatch):
-    monkeypatch.setattr("stopgrad.answers.cascade.DISAGREEMENT", (0.02, 0.02))
+    monkeypatch.setattr("stopgrad.classifiers.cascade.DISAGREEMENT", (0.02, 0.02))
     cascade = cascade_for(cheap := FULL + 0.4 * noise(1))
     scores, by_cheap = routed(cascade, cheap[:1000])
     assert (scores.argmax(1) == TRUTH[:1000]).float().mean() < 0.94
@@ -129,7 +129,7 @@ def test_the_gate_learns_which_novelty_means_unfamiliar():
 
 
 def test_labels_that_mean_nothing_score_no_better_than_chance(monkeypatch):
-    monkeypatch.setattr("stopgrad.answers.cascade.DISAGREEMENT", (1, 1))
+    monkeypatch.setattr("stopgrad.classifiers.cascade.DISAGREEMENT", (1, 1))
     twice = noise(3)[:150].repeat(2, 1)  # the copy of a labelled image could give its label to the student
     pairs, labels = Pairs(np.arange(300), twice, twice, torch.zeros(300)), labels_of(range(150), 300)
     fit = fit_cascade(pairs, labels, np.ones(300, bool)).fit
@@ -149,8 +149,8 @@ def test_a_disagreement_counts_by_its_share_of_the_class_and_by_the_full_vectors
 
 
 def test_the_second_round_takes_the_first_lots_of_those_passed_on(monkeypatch):
-    monkeypatch.setattr("stopgrad.answers.cascade.UNCERTAIN", 30)
-    monkeypatch.setattr("stopgrad.answers.cascade.BATCH", 16)
+    monkeypatch.setattr("stopgrad.classifiers.cascade.UNCERTAIN", 30)
+    monkeypatch.setattr("stopgrad.classifiers.cascade.BATCH", 16)
     first = cascade_for(cheap := FULL + 0.4 * noise(1))
     passed_on = np.flatnonzero(~routed(first, cheap[:1000])[1])
     found = first.uncertain(cheap, torch.zeros(1500), np.linspace(1, 0, 1500))

@@ -11,10 +11,10 @@ from sklearn.model_selection import LeaveOneOut, cross_val_predict
 
 import stopgrad as sg
 from stopgrad.adaptation.cheap_head import ridge_regression
-from stopgrad.collection.images import Source
 from stopgrad.embedding import compute
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.embedding.output_cache import OutputCache
+from stopgrad.jobs.images import Source
 
 ALL = np.arange(150)
 

@@ -194,7 +194,7 @@ def settings(hint=None, path="", above=()):
 
 # Tables of named values: their address today, then those in earlier releases
 TABLES = {
-    "method": "stopgrad.catalog:CATALOG",
+    "method": "stopgrad.methods.catalog:CATALOG stopgrad.catalog:CATALOG",
     "recipe": "stopgrad.config.recipes:RECIPES stopgrad.training.recipes:RECIPES",
     "data": "stopgrad.data.sources:DATASETS",
     "scale": "stopgrad.lab.ledger.scale:SCALES stopgrad.experiments.scale:SCALES",

@@ -9,13 +9,13 @@ from importlib import import_module
 
 import numpy as np
 import torch
+from stopgrad.parts import distances, predictors
 from torch import nn
 
 import stopgrad as sg
 from stopgrad import diagnostics as d
 from stopgrad.data import augment, batches, sources, views
 from stopgrad.evaluation import linear
-from stopgrad.parts import distances, predictors
 from stopgrad.report import figures
 from stopgrad.theory import (
     decomposition,

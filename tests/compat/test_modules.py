@@ -25,3 +25,26 @@ def test_a_moved_module_is_still_an_attribute_of_its_package(monkeypatch):
     with pytest.warns(DeprecationWarning, match="Reading"):
         assert sources.reading.Reading is Reading
     assert not hasattr(sources, "writing")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "name"),
+    [
+        ("answers.estimators", "classifiers.estimators", "Classifier"),
+        ("parts.predictors.fixed_point", "methods.predictors.fixed_point", "solve"),
+        ("collection.classify", "jobs.classifying.classify", "classify"),
+        ("collection.suggest", "jobs.labelling.suggest", "suggest"),
+        ("collection.labelling", "jobs.labelling.labelling", "Labelling"),
+        ("losses", "methods.losses", "isoloss"),
+        ("run", "stored.run", "Run"),
+    ],
+)
+def test_one_row_forwards_all_modules_of_a_moved_package(old, new, name):
+    with pytest.warns(DeprecationWarning, match=f"use stopgrad.{new}.{name}"):
+        found = getattr(import_module(f"stopgrad.{old}"), name)
+    assert found is getattr(import_module(f"stopgrad.{new}"), name)
+
+
+def test_a_moved_package_invents_no_modules():
+    with pytest.raises(ModuleNotFoundError):
+        import_module("stopgrad.answers.nothing")

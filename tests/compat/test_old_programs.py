@@ -21,8 +21,8 @@ from stopgrad import diagnostics, exports
 from stopgrad.config.resolve import resolve
 from stopgrad.explorer.app import create_app
 from stopgrad.report import write_report
-from stopgrad.run import Run
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import Run
 
 HERE = Path(__file__).parent
 OLD = runpy.run_path(HERE / "old_calls.py")
@@ -110,7 +110,7 @@ def test_a_script_sees_the_warning_and_an_old_module_runs_as_a_program():
 
 
 def test_an_old_pickle_finds_its_class():
-    with pytest.deprecated_call(match="use stopgrad.parts.predictors.learned.Mlp"):
+    with pytest.deprecated_call(match="use stopgrad.methods.predictors.learned.Mlp"):
         assert pickle.loads(b"cstopgrad.parts.predictors.mlp\nMlp\n.") is OLD["predictors"].Mlp
 
 

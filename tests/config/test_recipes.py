@@ -11,10 +11,10 @@ import stopgrad as sg
 from stopgrad.config.optimizer import OptimizerSettings
 from stopgrad.config.resolve import resolve
 from stopgrad.data.augment import RandomResizedCrop
-from stopgrad.method import Method
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Spectral
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.heads import ProjectorSettings
-from stopgrad.parts.predictors import Spectral
 from stopgrad.training.optimizer import build_optimizer
 
 

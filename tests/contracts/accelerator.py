@@ -39,7 +39,7 @@ from stopgrad.lab.ledger.rules import Unreachable
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.losses import byol_loss
+from stopgrad.methods.losses import byol_loss
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.postmortem.diagnose import diagnose

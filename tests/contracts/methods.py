@@ -2,8 +2,8 @@
 
 import pytest
 
-from stopgrad.catalog import CATALOG
-from stopgrad.method import Supervised
+from stopgrad.methods.catalog import CATALOG
+from stopgrad.methods.method import Supervised
 
 
 def parts(method):

@@ -15,13 +15,13 @@ import torch.distributed as dist
 from lightning_fabric import Fabric
 from torch import Tensor
 
-from stopgrad.catalog import CATALOG
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import ArrayPart
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import Embedder, measure_learner
 from stopgrad.evaluation.shares import Shares
+from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.processes import launch
 from stopgrad.training.batch_norm import join_batch_norm

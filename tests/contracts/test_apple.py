@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from stopgrad.catalog import CATALOG
-from stopgrad.run import Run
+from stopgrad.methods.catalog import CATALOG
+from stopgrad.stored.run import Run
 
 SCRIPT = Path(__file__).with_name("apple.py")
 README = (Path(__file__).parents[2] / "README.md").read_text(encoding="utf-8")

@@ -8,19 +8,19 @@ import torch
 from torch import Tensor
 from typer.testing import CliRunner
 
-from stopgrad.catalog import CATALOG
-from stopgrad.citations import BIBTEX
 from stopgrad.cli import app
 from stopgrad.config.messages import models_in
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.diagnostics.remedies import CLOSED_FORM
-from stopgrad.method import Learner, Method, Supervised
-from stopgrad.parts.gradient import Decomposed
-from stopgrad.parts.predictors import PredictorSettings
-from stopgrad.parts.target import Ema, Expectation, Teacher
-from stopgrad.run import Run, RunFolder
+from stopgrad.methods.catalog import CATALOG
+from stopgrad.methods.citations import BIBTEX
+from stopgrad.methods.gradient import Decomposed
+from stopgrad.methods.method import Learner, Method, Supervised
+from stopgrad.methods.predictors import PredictorSettings
+from stopgrad.methods.target import Ema, Expectation, Teacher
 from stopgrad.runs.build import DataFacts, build_learner
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.pretrain import run
 
@@ -136,7 +136,7 @@ def slow_term(method: Method, query: Tensor, key: Tensor, basic: Tensor) -> floa
         return -(query / query.norm(dim=1, keepdim=True) * target).sum().item() / len(query)
     if distance.kind in ("cosine", "squared-l2", "euclidean"):
         return slow_distance(query, key, distance.kind)
-    return distance(query, key).item()  # tests/parts/distances has loops for these
+    return distance(query, key).item()  # tests/methods/distances has loops for these
 
 
 def slow_loss(method: Method | Supervised, learner: Learner, views, labels: Tensor) -> float:

@@ -18,13 +18,13 @@ from lightning_fabric import Fabric
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 
-from stopgrad.catalog import CATALOG
 from stopgrad.config.resolve import resolve
 from stopgrad.data import batches
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import preset
 from stopgrad.lab.papers import EXPERIMENTS
+from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.state import OnlineProbe, TrainState
@@ -43,7 +43,7 @@ SIZE, IMAGES, BATCH = 8, 48, 24
 
 @pytest.fixture(autouse=True)
 def _meta_stands_for_cuda(monkeypatch):
-    monkeypatch.setattr("stopgrad.devices.ASYNCHRONOUS", ("meta",))
+    monkeypatch.setattr("stopgrad._utils.devices.ASYNCHRONOUS", ("meta",))
 
 
 class NeverWaits(TorchDispatchMode):

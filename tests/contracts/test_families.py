@@ -28,7 +28,7 @@ def trained(request, tmp_path_factory):
         coarse = Image.fromarray(random.integers(0, 256, (3, 3, 3), dtype=np.uint8))
         coarse.resize((32 + i, 55 - i)).save(folder / "photos" / f"{i:02}.png")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("stopgrad.jobs._write_report", lambda *_: None)
+        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
         sg.pretrain(
             folder / "photos", "simclr", folder / RUN, model=FAMILIES[request.param], view_size=32, epochs=1,
             batch_size=8, projector={"hidden": (16,), "out": 8}, evaluation={"control": False},

@@ -18,27 +18,28 @@ PACKAGE = Path(stopgrad.__file__).parent
 # From the bottom up. A unit may import itself and what stands below its row; units of one row may not import
 # each other. A new top-level module or folder needs a place here.
 LAYERS = (
-    ("_compat", "version", "errors", "frozen", "files", "citations", "progress", "ranks", "devices", "shell"),
-    ("diagnostics", "resize", "yaml_files", "stored", "results"),
-    ("parts", "networks", "data", "run", "_caller"),
-    ("method",),
-    ("catalog", "exports", "losses", "lightning"),
+    ("_compat", "version", "errors"),
+    ("_utils",),
+    ("diagnostics",),
+    ("stored",),
+    ("networks", "data"),
+    ("methods", "exports", "lightning"),
     ("config",),
     ("starting_weights",),
     ("evaluation",),
     ("runs",),
-    ("embedding", "report", "theory", "answers"),
-    ("record",),
+    ("embedding", "report", "theory", "classifiers"),
+    ("labels",),
     ("training", "adaptation", "postmortem"),
     ("jobs",),
-    ("selftest", "collection"),
+    ("selftest",),
     ("lab",),
     ("explorer",),
     ("cli",),
     ("__init__", "__main__"),
 )
 # Stricter than the rows
-ONLY: dict[str, set[str]] = {"diagnostics": {"files", "ranks", "shell"}, "__main__": {"cli"}}
+ONLY: dict[str, set[str]] = {"diagnostics": {"_utils"}, "__main__": {"cli"}}
 NEVER = {
     ("training", "theory"),
     ("training", "report"),
@@ -87,7 +88,7 @@ def edges() -> list[tuple[str, str, str]]:
         ("import stopgrad", (), {"__init__"}),
         ("def f():\n    from stopgrad.cli import app", (), {"cli"}),
         ("from . import views", ("stopgrad", "data"), {"data"}),
-        ("from ..method import Method", ("stopgrad", "data"), {"method"}),
+        ("from ..methods.method import Method", ("stopgrad", "data"), {"methods"}),
         ("from ...errors import require", ("stopgrad", "data", "sources"), {"errors"}),
         ("import torch\nfrom stopgraded import jobs", (), set()),
     ],
@@ -157,7 +158,7 @@ def python(script: str) -> str:
         "with contextlib.suppress(SystemExit), contextlib.redirect_stdout(io.StringIO()) as out:\n"
         "    stopgrad.cli.main()\n"
         "assert 'pretrain' in out.getvalue()",
-        "import stopgrad.citations, stopgrad.files",
+        "import stopgrad.methods.citations, stopgrad._utils.files",
     ],
 )
 def test_what_is_light_imports_nothing_heavy(action):
@@ -215,8 +216,8 @@ def test_diagnostics_need_torch_alone():
     )
     names = ast.literal_eval(loaded)
     assert "stopgrad.diagnostics" in names
-    light = ("stopgrad.diagnostics", "stopgrad._compat", "stopgrad.shell", "stopgrad.version")
-    assert [n for n in names if n != "stopgrad" and not n.startswith(light)] == []
+    light = ("stopgrad.diagnostics", "stopgrad._compat", "stopgrad._utils.shell", "stopgrad.version")
+    assert [n for n in names if n not in ("stopgrad", "stopgrad._utils") and not n.startswith(light)] == []
 
 
 def test_the_explorers_page_is_there_before_the_theory():
@@ -252,7 +253,7 @@ def test_a_run_is_read_and_judged_without_torch(tmp_path):
         "from pathlib import Path\n"
         "for name in ('torch', 'scipy', 'sklearn', 'pydantic'):\n"
         "    sys.modules[name] = None\n"
-        "from stopgrad.run import Run\n"
+        "from stopgrad.stored.run import Run\n"
         "from stopgrad.postmortem.diagnose import diagnose\n"
         f"run = Run(Path({str(tmp_path)!r}))\n"
         "print(run.settings['method'], run.diagnosis.verdict, len(run.series), diagnose(run.path)['verdict'])"

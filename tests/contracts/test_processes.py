@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 import torch
 
-from stopgrad.catalog import CATALOG
 from stopgrad.evaluation.shares import ALONE
+from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.processes import launch
 
 from .families import FAMILIES, RELATIVES

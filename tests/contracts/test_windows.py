@@ -15,15 +15,16 @@ import pytest
 from PIL import Image
 from starlette.testclient import TestClient
 
-from stopgrad import cli, files, jobs, shell
+from stopgrad import cli, jobs
+from stopgrad._utils import files, shell
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding import folder_files, huggingface, webdataset
 from stopgrad.data.sources.storage import check_writable
 from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
-from stopgrad.run import RunFolder
 from stopgrad.runs.folder import run_logger
+from stopgrad.stored.run import RunFolder
 
 QUOTED = [  # a word; for cmd; for pwsh
     (r"C:\runs\细胞", r"C:\runs\细胞", r"C:\runs\细胞"),
@@ -118,8 +119,8 @@ def test_a_data_set_of_the_hub_keeps_its_slash_and_gives_a_valid_folder(monkeypa
     monkeypatch.setattr(huggingface, "_open", refuse)
     with pytest.raises(UsageError, match="ylecun/mnist"):
         huggingface.find_huggingface(DataSettings.model_construct(dir=PureWindowsPath("ylecun/mnist")))
-    monkeypatch.setattr(jobs, "WINDOWS", True)
-    assert jobs._new_folder("hf:*.parquet", "byol", 0).name == "hf--.parquet-byol-0"
+    monkeypatch.setattr(jobs.new_runs, "WINDOWS", True)
+    assert jobs.new_runs.new_folder("hf:*.parquet", "byol", 0).name == "hf--.parquet-byol-0"
 
 
 def test_a_pattern_of_shards_keeps_its_folders(tmp_path, monkeypatch):

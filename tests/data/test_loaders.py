@@ -17,12 +17,12 @@ from hypothesis import strategies as st
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad._utils.devices import send
 from stopgrad.data import loaders
 from stopgrad.data.batches import regrouped
 from stopgrad.data.loaders import Loader, read_once, workers_for
 from stopgrad.data.sources import FilePart, parts, processes
 from stopgrad.data.sources.stores import Held
-from stopgrad.devices import send
 from stopgrad.errors import UsageError
 
 PART = FilePart(Held("nowhere", map(str, range(300)), [b""] * 300), None, 3)

@@ -15,6 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from PIL import Image, ImageOps
 
+from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.caches.file_checks import Checks
@@ -24,7 +25,6 @@ from stopgrad.data.sources.decoding.formats import raster
 from stopgrad.data.sources.decoding.formats import tiff as tiff_format
 from stopgrad.data.sources.decoding.reading import TYPES, Reading
 from stopgrad.data.sources.stores import Held
-from stopgrad.resize import Resize, resize_square
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*stored as RGB")
 same = np.testing.assert_array_equal

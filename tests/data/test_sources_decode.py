@@ -11,6 +11,7 @@ import torch
 from PIL import Image
 from torch.nn.functional import avg_pool2d, interpolate
 
+from stopgrad._utils.resize import resize_square
 from stopgrad.data.batches import Batches, evaluation_batches
 from stopgrad.data.sources import load_folder_part, parts
 from stopgrad.data.sources.decoding import decode
@@ -24,7 +25,6 @@ from stopgrad.data.sources.decoding.decode import (
 from stopgrad.data.sources.parts import FilePart
 from stopgrad.data.sources.stores import Files
 from stopgrad.data.views import preset
-from stopgrad.resize import resize_square
 
 NAMES = [
     "png", "png-grey", "png-grey-16", "png-rgb-16", "png-rgba", "png-grey-alpha", "png-palette",

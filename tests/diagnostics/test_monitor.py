@@ -17,7 +17,7 @@ from torch.utils.data import DataLoader, TensorDataset
 from stopgrad import diagnostics
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.lightning import MonitorCallback
-from stopgrad.parts.target_modules import EmaTarget
+from stopgrad.methods.target_modules import EmaTarget
 
 COSINE = NegativeCosineSimilarity()
 

@@ -5,8 +5,8 @@ import torch
 from torch import nn
 
 from stopgrad.diagnostics.preflight import preflight
-from stopgrad.parts.distances import cosine
-from stopgrad.parts.target_modules import EmaTarget
+from stopgrad.methods.distances import cosine
+from stopgrad.methods.target_modules import EmaTarget
 
 
 class Byol(nn.Module):

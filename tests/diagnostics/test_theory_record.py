@@ -3,12 +3,12 @@
 import pytest
 from scipy.stats import binomtest
 
-from stopgrad.catalog import CATALOG
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.theory_record import Tally, TheoryRecord, family_of, shipped
+from stopgrad.methods.catalog import CATALOG
 from stopgrad.postmortem.counterpart import Counterpart, counterpart
 from stopgrad.report.forecast import forecast
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 HIT, ALARM, MISS, QUIET = (True, True), (True, False), (False, True), (False, False)
 

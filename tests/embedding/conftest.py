@@ -24,7 +24,7 @@ def run(tmp_path_factory, quick_probes):
     folder = tmp_path_factory.mktemp("embedding") / "run"
     data = {"name": "digits", "limit": 64}
     small = {"epochs": 1, "batch_size": 16, "evaluation": {"images": 16, "control": False}}
-    with mock.patch("stopgrad.jobs._write_report"):
+    with mock.patch("stopgrad.jobs.new_runs.write_report"):
         sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", quiet=True, **small)
     return folder
 

@@ -24,8 +24,8 @@ from stopgrad.data.sources.finding.webdataset import Shards
 from stopgrad.embedding import compute, pipeline
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.errors import UsageError
-from stopgrad.run import RunFolder
 from stopgrad.runs.loading import load_run
+from stopgrad.stored.run import RunFolder
 
 from .conftest import pack, posix
 

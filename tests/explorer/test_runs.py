@@ -19,7 +19,7 @@ from stopgrad.explorer.app import create_app
 from stopgrad.explorer.runs import Given, named
 from stopgrad.report.figures.curves import COMPARED, comparison
 from stopgrad.report.html import render
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 from .conftest import HOME, write_run
 

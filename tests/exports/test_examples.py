@@ -149,7 +149,7 @@ def test_an_example_for_photographs_refuses_16_bits(tmp_path):
 @pytest.mark.usefixtures("quick_probes")
 @pytest.mark.parametrize("kind", list(KINDS)[:6])
 def test_the_example_gives_the_vectors_of_embed(kind, tmp_path, monkeypatch, embedding):
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     run, data = tmp_path / "run", tmp_path / "data"
     sg.adapt(written(kind, data), run, sources=[{"weights": "patches", "size": 16}], views=2, quiet=True)
     sg.embed(run, tmp_path / "v.npz", data, quiet=True)
@@ -169,7 +169,7 @@ def test_the_example_gives_the_vectors_of_embed(kind, tmp_path, monkeypatch, emb
 def test_a_training_writes_the_example_for_its_files_and_is_exported_without_them(
     tmp_path, monkeypatch, stopgrad
 ):
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     run, data = tmp_path / "run", tmp_path / "data"
     small = {"view_size": 16, "epochs": 1, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
     sg.pretrain(written("dicom", data), "simclr", run, encoder={"name": "resnet-s"}, quiet=True, **small)
@@ -183,7 +183,7 @@ def test_a_training_writes_the_example_for_its_files_and_is_exported_without_the
 
 @pytest.mark.usefixtures("quick_probes")
 def test_the_folder_of_a_run_may_have_any_spelling_or_be_forbidden(tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     run, data, stat = tmp_path / "run", tmp_path / "data", os.stat
     small = {"view_size": 16, "epochs": 1, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
     named = written("dicom", data) | {"name": "folder", "dir": str(data)}

@@ -14,12 +14,12 @@ from safetensors.torch import save
 from torch.nn.functional import cosine_similarity
 
 import stopgrad as sg
+from stopgrad._utils.resize import Resize
 from stopgrad.errors import UsageError
 from stopgrad.exports import FILES, Transform, checks, export_encoder, read_encoder
 from stopgrad.exports.examples import LOADERS
 from stopgrad.exports.models import WRITERS
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
-from stopgrad.resize import Resize
 
 INFO = {"mean": [0.4], "std": [0.2], "method": "byol"}
 PHOTOS = {"small.jpg": (24, 40), "large.jpg": (301, 200), "turned.jpg": (70, 51)}
@@ -97,7 +97,7 @@ def test_photographs_have_the_vectors_of_embed_wherever_they_are_made(
         Image.fromarray((draw(*size, i) // 255 * 195 + noise).astype(np.uint8)).save(
             photos / name, exif=on_its_side
         )
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda *_: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     sg.pretrain(
         photos, "simclr", tmp_path / "run", encoder={"name": "resnet-s", "resize": resize}, view_size=32,
         views="simclr-32", epochs=1, batch_size=4, schedule={"warmup_epochs": 0}, precision="bf16",

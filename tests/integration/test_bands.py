@@ -23,7 +23,7 @@ from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.published import Published
 from stopgrad.exports.raw_input import RawInput
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 slow = pytest.mark.slow
 QUIET = {"device": "cpu", "quiet": True}

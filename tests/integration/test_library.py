@@ -26,9 +26,9 @@ from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
 from stopgrad.exports import Transform
 from stopgrad.jobs import all_images
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import _lesson, _Search
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.trainer import Interrupted
 
 pytestmark = pytest.mark.usefixtures("quick_probes")

@@ -18,7 +18,7 @@ from stopgrad import jobs
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.errors import UsageError
 from stopgrad.lab import demo
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 
 @pytest.fixture
@@ -40,7 +40,7 @@ def start(tmp_path, monkeypatch):
     monkeypatch.setattr(demo, "_processes", lambda _: nullcontext(pool))
     monkeypatch.setattr(jobs, "pretrain", short)
     monkeypatch.setattr(jobs, "adapt", small)
-    monkeypatch.setattr(jobs, "_write_report", lambda _: None)
+    monkeypatch.setattr(jobs.new_runs, "write_report", lambda _: None)
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_CACHE", str(tmp_path / "hub"))
     monkeypatch.setenv("OMP_NUM_THREADS", "1")

@@ -19,9 +19,9 @@ from stopgrad.lab.ledger.scale import SCALES, listing
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.run import RunFolder
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.plan import Pace
 
 from . import layouts

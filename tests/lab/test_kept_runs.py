@@ -20,7 +20,7 @@ from stopgrad.lab.ledger.schema import DIGITS, Arm, Result, Trained, Trial
 from stopgrad.lab.ledger.store import SPEC, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.method import SiameseLearner
+from stopgrad.methods.method import SiameseLearner
 
 TINY = {
     "epochs": 3, "batch_size": 8, "view_size": 16, "data": {"limit": 16}, "device": "cpu",

@@ -23,10 +23,10 @@ from stopgrad.lab.papers.tian2021.phase_linear import (
     train_stacked,
 )
 from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, modes_of
-from stopgrad.method import Method
-from stopgrad.parts.distances import Euclidean
-from stopgrad.parts.predictors import Linear
-from stopgrad.parts.target import Ema
+from stopgrad.methods.distances import Euclidean
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Linear
+from stopgrad.methods.target import Ema
 from stopgrad.theory import sgd
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.flow import Flow

@@ -11,7 +11,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from stopgrad import diagnostics
-from stopgrad.catalog import CATALOG
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import validate
@@ -21,9 +20,10 @@ from stopgrad.lab.ledger.prediction import trial_for, trials
 from stopgrad.lab.ledger.schema import DIGITS, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Identity, Linear, Mlp
-from stopgrad.parts.target import Ema
+from stopgrad.methods.catalog import CATALOG
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Identity, Linear, Mlp
+from stopgrad.methods.target import Ema
 from stopgrad.postmortem.counterpart import Counterpart, NoCounterpart, counterpart
 from stopgrad.runs import build
 from stopgrad.theory.predict import DataStatistics, predict

@@ -8,6 +8,7 @@ import time
 import pytest
 from threadpoolctl import threadpool_limits
 
+from stopgrad._utils.progress import Phase
 from stopgrad.errors import UsageError
 from stopgrad.evaluation import probes
 from stopgrad.lab.ledger import executors, runner
@@ -19,7 +20,6 @@ from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import tables
 from stopgrad.lab.papers.tian2021.decoupled import decoupled
 from stopgrad.lab.papers.tian2021.integral import integral
-from stopgrad.progress import Phase
 
 
 def contents(store):

@@ -12,9 +12,9 @@ from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import DIGITS, Trial
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers import EXPERIMENTS
-from stopgrad.method import SiameseLearner
-from stopgrad.run import RunFolder
+from stopgrad.methods.method import SiameseLearner
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import RunFolder
 
 pytestmark = pytest.mark.ci
 

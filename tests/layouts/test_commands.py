@@ -20,7 +20,7 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.copies import NEAR, likeness
 from stopgrad.report.answer import answer
 from stopgrad.report.data import what_was_read
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 from .trees import clips, fill, picture, write
 
@@ -34,7 +34,7 @@ TINY = {
 @pytest.fixture(scope="module", autouse=True)
 def no_reports():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(jobs, "_write_report", lambda _: None)
+        patch.setattr(jobs.new_runs, "write_report", lambda _: None)
         yield
 
 

@@ -10,13 +10,13 @@ import transformers
 from safetensors.torch import save_file
 from torch import nn
 
+from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.errors import UsageError
 from stopgrad.networks.descriptions import input_of
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.hub import locate
 from stopgrad.networks.weight_files import file_in, read_weights
 from stopgrad.networks.weights import fill, timm_weights
-from stopgrad.resize import Resize, resize_square
 
 SIDE = 32
 

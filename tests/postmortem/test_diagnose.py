@@ -7,10 +7,10 @@ import pytest
 import torch
 
 from stopgrad import diagnostics, jobs
+from stopgrad._utils.files import to_json
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import facts_of
 from stopgrad.errors import UsageError
-from stopgrad.files import to_json
 from stopgrad.postmortem.diagnose import diagnose
 
 KEYS = {
@@ -179,7 +179,7 @@ def test_the_parts_of_the_method_name_the_cause(tmp_path):
 
 def test_a_real_run_is_read_as_its_summary_has_it(tmp_path):
     out = tmp_path / "run"
-    summary = jobs.training.run(
+    summary = jobs.pretraining.training.run(
         resolve({
             "method": "simsiam", "recipe": "digits-smoke", "epochs": 1,
             "data": {"name": "digits", "limit": 128}, "evaluation": {"images": 64, "control": False},

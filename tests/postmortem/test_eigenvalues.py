@@ -6,13 +6,13 @@ import numpy as np
 import pytest
 import torch
 
+from stopgrad._utils.files import to_json
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.evaluation.modes import measure_modes
-from stopgrad.files import to_json
 from stopgrad.postmortem.eigenvalues import ALIGNED
 from stopgrad.postmortem.eigenvalues import eigenvalues as reported
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.sgd import learner_of, optimizer_of

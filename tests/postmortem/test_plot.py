@@ -10,7 +10,7 @@ from stopgrad.diagnostics.diagnosis import Reading
 from stopgrad.errors import UsageError
 from stopgrad.postmortem import measured
 from stopgrad.postmortem.diagnose import diagnose
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 
 def node(std, rank=20.0):

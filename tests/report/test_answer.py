@@ -10,7 +10,7 @@ from stopgrad.cli import app
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.report.answer import MEANING, NO_FAULT, accuracies, answer, next_steps
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 WELL, COLLAPSED = ({"std": std, "effective_rank": 20.0} for std in (0.9, 0.001))
 SETTINGS = {"method": "simsiam-np", "data": {"name": "my photos"}, "recipe": "digits"}
@@ -64,7 +64,7 @@ def test_a_run_from_weights_is_set_beside_its_start(tmp_path):
 
 
 def test_a_run_that_made_its_starting_weights_worse_says_that_these_were_exported(tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.run.SETTLED_AFTER", 0)  # this one has few steps
+    monkeypatch.setattr("stopgrad.stored.run.SETTLED_AFTER", 0)  # this one has few steps
     lost = {"knn": 0.3, "start": {"knn": 0.4}, "untrained": None, "learned": learned(False, -0.1)}
     run = run_of(tmp_path, **lost, exported="start")
     with run.folder.metrics.open("a") as log:

@@ -20,7 +20,7 @@ from stopgrad.report import write_report
 from stopgrad.report.figures.eigenvalues import Eigenvalues, Path
 from stopgrad.report.html import render
 from stopgrad.report.sections import png_data_uri
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 SECTIONS = ["header", "key-figures", "evidence", "charts", "forecast", "neighbours", "map", "settings"]
 VOID = {"meta", "img", "br", "link", "input", "hr"}

@@ -22,7 +22,7 @@ from stopgrad.config.schema import facts_of, validate
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
 from stopgrad.report import write_report
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 from stopgrad.training.state import TrainState
 
 FIRST, BETWEEN, SECOND, ADAPT = "405c27a0", "6d9ab097", "4063960f", "abf9c3e0"
@@ -52,7 +52,7 @@ alone, which Adam enlarges to steps that differ between processors. The other tw
 @pytest.fixture
 def quick(monkeypatch):
     """Leaves out the report and most of the linear probes' work."""
-    monkeypatch.setattr("stopgrad.jobs._write_report", lambda folder: None)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
     monkeypatch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
     monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 2)
 

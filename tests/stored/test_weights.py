@@ -9,12 +9,12 @@ import torch
 from safetensors.torch import load_file, save_file
 
 import stopgrad as sg
+from stopgrad._utils.files import link_if_equal
 from stopgrad.errors import UsageError
-from stopgrad.files import link_if_equal
 from stopgrad.networks.weight_files import _read_shard
-from stopgrad.run import RunFolder
 from stopgrad.stored._weights import COPIES, load_weights, without_copies
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint, weights_file
+from stopgrad.stored.run import RunFolder
 
 
 @pytest.mark.parametrize("checksums_collide", [False, True])

@@ -6,9 +6,9 @@ import pytest
 import torch
 from torch.nn.functional import normalize
 
-from stopgrad.method import Method
-from stopgrad.parts.pairing import CROSS_VIEW, INVERSE, MIRROR, SYMMETRIC
-from stopgrad.parts.predictors import Identity, Linear, Mlp
+from stopgrad.methods.method import Method
+from stopgrad.methods.pairing import CROSS_VIEW, INVERSE, MIRROR, SYMMETRIC
+from stopgrad.methods.predictors import Identity, Linear, Mlp
 
 
 def d(p, z):

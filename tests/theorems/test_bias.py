@@ -9,8 +9,8 @@ import pytest
 import torch
 
 from stopgrad.diagnostics import unit
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Bias
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Bias
 from stopgrad.theory.decomposition import bias_only
 
 simsiam = Method(predictor=Bias())

@@ -7,12 +7,12 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stopgrad.method import Method
-from stopgrad.parts.distances import Cosine
-from stopgrad.parts.gradient import Decomposed
-from stopgrad.parts.pairing import INVERSE, MIRROR, SYMMETRIC
-from stopgrad.parts.predictors import Identity, Linear, Mlp
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.distances import Cosine
+from stopgrad.methods.gradient import Decomposed
+from stopgrad.methods.method import Method
+from stopgrad.methods.pairing import INVERSE, MIRROR, SYMMETRIC
+from stopgrad.methods.predictors import Identity, Linear, Mlp
+from stopgrad.methods.target import Ema, Same
 
 simsiam = Method(predictor=Mlp(hidden=8))
 KEPT = list(itertools.product([True, False], repeat=2))

@@ -5,9 +5,9 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Spectral
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Spectral
+from stopgrad.methods.target import Ema, Same
 
 seeds = st.integers(0, 2**31)
 distances = pytest.mark.parametrize("distance", ["euclidean", "cosine"])

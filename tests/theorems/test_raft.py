@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stopgrad.errors import UsageError
-from stopgrad.method import Method
-from stopgrad.parts.pairing import raft_pairs
-from stopgrad.parts.predictors import Identity, Linear, Mlp
-from stopgrad.parts.target import Ema
+from stopgrad.methods.method import Method
+from stopgrad.methods.pairing import raft_pairs
+from stopgrad.methods.predictors import Identity, Linear, Mlp
+from stopgrad.methods.target import Ema
 from stopgrad.theory.raft import losses, negated
 
 A, B = 0.8, 0.3

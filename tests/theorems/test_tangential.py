@@ -6,11 +6,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stopgrad.diagnostics import unit
-from stopgrad.method import Method
-from stopgrad.parts.gradient import tangential
-from stopgrad.parts.pairing import raft_pairs
-from stopgrad.parts.predictors import Linear, Mlp
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.gradient import tangential
+from stopgrad.methods.method import Method
+from stopgrad.methods.pairing import raft_pairs
+from stopgrad.methods.predictors import Linear, Mlp
+from stopgrad.methods.target import Ema, Same
 
 seeds = st.integers(0, 2**31)
 distances = pytest.mark.parametrize("distance", ["cosine", "squared-l2"])

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from torch import nn
 
 from stopgrad.errors import UsageError
-from stopgrad.parts.predictors import Identity, Linear, Mlp, Spectral
+from stopgrad.methods.predictors import Identity, Linear, Mlp, Spectral
 from stopgrad.theory.nonisotropic import additive_scrambling, fixed_point
 from stopgrad.theory.raft import bound_constant, fixed_encoders, losses, negated
 

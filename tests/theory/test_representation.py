@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from scipy.special import gamma, hyp2f1
 
 from stopgrad.errors import UsageError
-from stopgrad.parts.distances import DISTANCES
-from stopgrad.parts.gradient import straight_through
-from stopgrad.parts.predictors import DirectPred
+from stopgrad.methods.distances import DISTANCES
+from stopgrad.methods.gradient import straight_through
+from stopgrad.methods.predictors import DirectPred
 from stopgrad.theory.representation import (
     Siamese,
     euclidean_rates,

@@ -8,9 +8,9 @@ import torch
 
 from stopgrad.config.optimizer import OptimizerSettings, PredictorOptimizerSettings
 from stopgrad.errors import UsageError
-from stopgrad.parts.distances import Euclidean
-from stopgrad.parts.predictors import Identity, Linear
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.distances import Euclidean
+from stopgrad.methods.predictors import Identity, Linear
+from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.sgd import learner_of, method_of, optimizer_of, train
 from stopgrad.theory.statistics import ViewMoments, gaussian_views

@@ -56,7 +56,7 @@ def qualities(monkeypatch):
             return measure(*given)._replace(quality=torch.full((64,), next(found)))
 
         monkeypatch.setattr(validation, "measure_learner", measured)
-        monkeypatch.setattr("stopgrad.run.SETTLED_AFTER", 0)  # these runs have few steps
+        monkeypatch.setattr("stopgrad.stored.run.SETTLED_AFTER", 0)  # these runs have few steps
 
     return become
 

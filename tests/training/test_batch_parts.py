@@ -3,12 +3,12 @@
 import torch
 from lightning_fabric.plugins import MixedPrecision
 
-from stopgrad.method import SiameseLearner
+from stopgrad.methods.method import SiameseLearner
 from stopgrad.networks.encoders import Encoder
-from stopgrad.run import RunFolder
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import RunFolder
 from stopgrad.training import batch_parts
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.session import Session

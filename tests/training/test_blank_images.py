@@ -9,14 +9,14 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad._utils.resize import PLAIN
 from stopgrad.data.sample import Sample
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import preset
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.report.answer import answer, next_steps
-from stopgrad.resize import PLAIN
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 from stopgrad.training.trainer import Diverged
 
 

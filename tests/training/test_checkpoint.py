@@ -3,8 +3,8 @@ import pickle
 import pytest
 import torch
 
+from stopgrad._utils.files import whole_file
 from stopgrad.errors import UsageError
-from stopgrad.files import whole_file
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
 
 LEAST = {"settings": {}, "data": [], "learner": {}, "step": 0}

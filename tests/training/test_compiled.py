@@ -11,10 +11,10 @@ from torch._functorch.aot_autograd import make_boxed_func
 
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
-from stopgrad.run import RunFolder
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.compiled import Compiled, check_compile
 from stopgrad.training.pretrain import complete, run
 from stopgrad.training.progress import Progress

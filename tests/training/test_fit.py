@@ -6,9 +6,9 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.data.sources import DataSettings, assemble, load_dataset
-from stopgrad.resize import Resize, resize_square
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from stopgrad.config.optimizer import ScheduleSettings
-from stopgrad.run import Run, RunFolder
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.length import Length
 from stopgrad.training.plan import Plan, TimeLimit
 from stopgrad.training.plateau import PATIENCE, Plateau

@@ -15,9 +15,9 @@ from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.errors import UsageError
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.patches import PatchEncoder
-from stopgrad.run import RunFolder
 from stopgrad.runs.time_limit import TARGET, seconds_of
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import RunFolder
 from stopgrad.training import pretrain
 from stopgrad.training.plan import PAIR, Pace, Plan
 

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from stopgrad.catalog import CATALOG
 from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.config.parse import assignment, merge
 from stopgrad.config.reference import groups, page
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
+from stopgrad.methods.catalog import CATALOG
 
 ALL = [(group, setting) for group in groups() for setting in group.settings]
 

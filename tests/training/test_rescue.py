@@ -10,18 +10,18 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from stopgrad.catalog import CATALOG
 from stopgrad.config.parse import assignment, merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import apply_changes, facts_of
 from stopgrad.diagnostics.diagnosis import VERDICTS, Diagnosis
 from stopgrad.diagnostics.remedies import CHANGES, FIXES, fixes_for
 from stopgrad.diagnostics.rules import RULES
-from stopgrad.method import SiameseLearner
-from stopgrad.parts.target_modules import EmaTarget
-from stopgrad.run import Run, RunFolder
+from stopgrad.methods.catalog import CATALOG
+from stopgrad.methods.method import SiameseLearner
+from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training import recovery, validation
 from stopgrad.training.pretrain import run
 from stopgrad.training.rescue import first_fix, read_rescues, transplant

@@ -13,10 +13,10 @@ from stopgrad.config.parse import read_yaml
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, view_quality
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training import trainer
 from stopgrad.training.metrics_log import MetricsLog
 from stopgrad.training.pretrain import complete, run

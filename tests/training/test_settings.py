@@ -6,12 +6,12 @@ import pytest
 import torch
 import yaml
 
-from stopgrad.catalog import CATALOG
 from stopgrad.config.parse import assignment, merge, read_yaml
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import validate
 from stopgrad.errors import UsageError
+from stopgrad.methods.catalog import CATALOG
 
 
 @pytest.mark.parametrize("method", CATALOG)

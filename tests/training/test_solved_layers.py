@@ -12,14 +12,14 @@ from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
+from stopgrad.methods.predictors.fixed_point import solve
+from stopgrad.methods.target import ExtraTeacher
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.patches import PatchEncoder, pattern_first_layer
-from stopgrad.parts.predictors.fixed_point import solve
-from stopgrad.parts.target import ExtraTeacher
-from stopgrad.run import RunFolder
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.processes import make_fabric
 from stopgrad.starting_weights import Start
+from stopgrad.stored.run import RunFolder
 from stopgrad.training import solved_layers
 from stopgrad.training.pretrain import run
 from stopgrad.training.session import Session

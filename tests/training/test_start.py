@@ -10,14 +10,14 @@ import torch
 import torchvision
 from PIL import Image
 
+from stopgrad._utils.progress import Phase
 from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import load_dataset, load_folder_part
 from stopgrad.errors import UsageError
 from stopgrad.jobs import export, load_encoder
-from stopgrad.progress import Phase
 from stopgrad.report.answer import answer, next_steps
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import load_run
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.pretrain import run
 from stopgrad.training.trainer import Trainer
 

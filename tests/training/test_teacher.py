@@ -11,11 +11,11 @@ from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import probe_teacher
 from stopgrad.report.answer import accuracies
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.processes import make_fabric
 from stopgrad.starting_weights import read_start
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.first_batch import check_first_batch
 from stopgrad.training.pretrain import run
 from stopgrad.training.session import Session

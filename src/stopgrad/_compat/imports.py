@@ -4,13 +4,15 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
+from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
 
 from stopgrad._compat import calls
-from stopgrad._compat.table import CALLS, MEMBERS, NAMES, RESTORED, RESULTS
+from stopgrad._compat.table import CALLS, MEMBERS, MOVED, NAMES, RESTORED, RESULTS
 from stopgrad._compat.warning import deprecated
 
+ROOT = Path(__file__).parents[1]
 CHANGED = {address.partition(":")[0] for address in (*NAMES, *MEMBERS, *CALLS, *RESULTS)}
 PACKAGES = {module.rpartition(".")[0] for module in NAMES} - {""}
 """The packages of old modules. A program that imported only the package could use these as its attributes."""
@@ -32,15 +34,38 @@ def listed(module: str) -> dict[str, str]:
     }
 
 
+def moved_to(module: str) -> str | None:
+    """Return today's name of a module that `MOVED` covers, or None. Nothing is imported."""
+    top, dot, below = module.partition(".")
+    for home in MOVED.get(top, "").split():
+        name = home + dot + below
+        if _is_package(name) or _path(name).with_suffix(".py").is_file():
+            return name
+    return None
+
+
+def _path(module: str) -> Path:
+    return ROOT.joinpath(*module.split("."))
+
+
+def _is_package(module: str) -> bool:
+    return (_path(module) / "__init__.py").is_file()
+
+
 class _Finder:
     @classmethod
     def find_spec(
         cls, name: str, path: Sequence[str] | None, target: ModuleType | None = None, /
     ) -> ModuleSpec | None:
         package, _, module = name.partition(".")
-        if package != "stopgrad" or not (module in CHANGED or module in PACKAGES):
+        if package != "stopgrad":
             return None
         loader: Any
+        if home := moved_to(module):
+            loader = _Gone(module)
+            return ModuleSpec(name, loader, is_package=_is_package(home))
+        if not (module in CHANGED or module in PACKAGES):
+            return None
         for finder in sys.meta_path[sys.meta_path.index(cls) + 1 :]:
             spec = finder.find_spec(name, path, target) if hasattr(finder, "find_spec") else None
             # a folder that an upgrade left behind, with only __pycache__ in it, has no loader
@@ -91,7 +116,9 @@ class _Gone:
 
     def __init__(self, name: str):
         self._name = name
-        self._homes = [home for home, names in NAMES[name].items() if "*" in names.split()]
+        self._homes = [home for home, names in NAMES.get(name, {}).items() if "*" in names.split()]
+        if home := moved_to(name):
+            self._homes.append(home)
 
     def create_module(self, spec: ModuleSpec) -> None:
         return None
@@ -101,11 +128,12 @@ class _Gone:
 
         def lookup(name: str) -> Any:
             if name == "__all__":
-                rest = (each for home in self._homes for each in vars(calls.find(home)))
-                return [*names, *(each for each in rest if not each.startswith("_"))]
+                return [*names, *(each for home in self._homes for each in _exported(calls.find(home)))]
             if name in names:
                 return _forward(self._name, name, names[name])
-            if not name.startswith("__") and f"{self._name}.{name}" not in NAMES:
+            if f"{self._name}.{name}" in NAMES or moved_to(f"{self._name}.{name}"):
+                return import_module(f"{module.__name__}.{name}")
+            if not name.startswith("__"):
                 for home in self._homes:
                     if hasattr(calls.find(home), name):
                         return _forward(self._name, name, f"{home}:{name}")
@@ -149,6 +177,11 @@ class _KeepsFunctions(_PickledByName):
     def __setattr__(self, name: str, value: Any) -> None:
         if not (name in self.__all__ and isinstance(getattr(value, "__loader__", None), _Gone)):
             super().__setattr__(name, value)
+
+
+def _exported(module: ModuleType) -> list[str]:
+    """Return what ``from module import *`` gives."""
+    return vars(module).get("__all__") or [name for name in vars(module) if not name.startswith("_")]
 
 
 def _forward(module: str, name: str, address: str) -> Any:

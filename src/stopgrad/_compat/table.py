@@ -9,11 +9,27 @@ from typing import Any, NamedTuple
 
 RESTORED = "_compat.restored."
 
+# Old module or package at the top of the tree -> where it is now, with all modules below it. A package whose
+# modules went to several places lists these, and the first that has the module is taken.
+MOVED = {
+    "answers": "classifiers",
+    "collection": "jobs.classifying jobs.labelling jobs",
+    "parts": "methods",
+    "record": "labels",
+    "run": "stored.run",
+    "_caller": "_utils.caller",
+    **{name: f"methods.{name}" for name in ("catalog", "citations", "losses", "method")},
+    **{name: f"_utils.{name}" for name in ("devices", "files", "frozen", "progress", "ranks")},
+    **{name: f"_utils.{name}" for name in ("resize", "results", "shell", "yaml_files")},
+}
+
 # Old module -> {new module: names}. "Old=New" renames. "*" is everything else of a module that is gone.
 # "()=new" is for a function whose name now belongs to this module.
 NAMES: dict[str, dict[str, str]] = {
+    # Changed in 0.5.0
+    "jobs": {"jobs.new_runs": "log"},
     # Changed in 0.4.0
-    "collection.labelling": {"collection.suggest": "suggest"},
+    "collection.labelling": {"jobs.labelling.suggest": "suggest"},
     "training.build": {"runs.build": "*", "runs.loading": "LoadedRun load_run"},
     "training.fabric": {"runs.fabric": "*"},
     "training.folder": {"training.metrics_log": "*", "runs.folder": "run_logger"},
@@ -144,20 +160,20 @@ NAMES: dict[str, dict[str, str]] = {
     "experiments.store": {"lab.ledger.store": "* Store=TrialStore"},
     "exports": {RESTORED + "runs": "load_exported", "exports.checks": "TOLERANCE ADAPTED_TOLERANCE"},
     "data.raw_input": {"exports.raw_input": "*"},
-    "parts.distances.sharpened": {"parts.distances.pairwise": "*"},
-    "parts.distances.whitening": {"parts.distances.redundancy": "*"},
+    "parts.distances.sharpened": {"methods.distances.pairwise": "*"},
+    "parts.distances.whitening": {"methods.distances.redundancy": "*"},
     "parts.predictors": {
-        "parts.predictors.learned": "BiasPredictor IdentityPredictor LinearPredictor MlpPredictor",
-        "parts.predictors.optimal": "OptimalPredictor",
+        "methods.predictors.learned": "BiasPredictor IdentityPredictor LinearPredictor MlpPredictor",
+        "methods.predictors.optimal": "OptimalPredictor",
     },
-    "parts.predictors.bias": {"parts.predictors.learned": "*"},
+    "parts.predictors.bias": {"methods.predictors.learned": "*"},
     "parts.predictors.fc": {
-        "parts.predictors.learned": "*",
+        "methods.predictors.learned": "*",
         RESTORED + "parts": "InPlaceTanhPredictor TanhWeightPredictor",
     },
-    "parts.predictors.identity": {"parts.predictors.learned": "*"},
-    "parts.predictors.linear": {"parts.predictors.learned": "*"},
-    "parts.predictors.mlp": {"parts.predictors.learned": "*"},
+    "parts.predictors.identity": {"methods.predictors.learned": "*"},
+    "parts.predictors.linear": {"methods.predictors.learned": "*"},
+    "parts.predictors.mlp": {"methods.predictors.learned": "*"},
     "parts.predictors.partitioned": {RESTORED + "parts": "PartitionMeanPredictor PartitionSumPredictor"},
     "report.figures": {
         "report.figures.bars": "threshold_bars",
@@ -204,7 +220,7 @@ MEMBERS = {
     "diagnostics.statistics:VectorStatistics.merge()": "statistics:merge_vectors",
     "diagnostics.statistics:VectorStatistics.reduce()": "statistics:reduce_vectors",
     "lab.ledger.store:TrialStore.latest()": "get",
-    "parts.distances.distance:Distance.pull()": "gradient_parts",
+    "methods.distances.distance:Distance.pull()": "gradient_parts",
     "theory.figures.sketch:Sketch.add_contour()": "report:add_contour",
     "theory.figures.sketch:Sketch.add_heatmap()": "report:add_heatmap",
     "theory.figures.sketch:Sketch.add_scatter()": "report:add_scatter",
@@ -264,20 +280,20 @@ CALLS = {
         "four fields, with top5",
         lambda args, kwargs: len(args) + len(kwargs) == 4 and "top5" not in kwargs,
     ),
-    "jobs:pretrain": Call(
+    "jobs.pretraining:pretrain": Call(
         "runs:pretrain", "init_from show_progress", "weights for init_from, and quiet for show_progress"
     ),
     "lab.ledger.rows:read_row": Call("ledger:read_row", "any_source"),
-    "parts.predictors.learned:BiasPredictor.__init__": Call(
+    "methods.predictors.learned:BiasPredictor.__init__": Call(
         "parts:bias", "normalise", "Bias(...).build(dim)", _without_settings
     ),
-    "parts.predictors.learned:LinearPredictor.__init__": Call(
+    "methods.predictors.learned:LinearPredictor.__init__": Call(
         "parts:linear", "bias symmetric init", "Linear(...).build(dim)", _without_settings
     ),
-    "parts.predictors.learned:MlpPredictor.__init__": Call(
+    "methods.predictors.learned:MlpPredictor.__init__": Call(
         "parts:mlp", "hidden bn affine bias symmetric", "Mlp(...).build(dim)", _without_settings
     ),
-    "parts.predictors.learned:TwoFcPredictor.__init__": Call(
+    "methods.predictors.learned:TwoFcPredictor.__init__": Call(
         "parts:two_fc", "hidden normalise", "TwoFc(...).build(dim)", _without_settings
     ),
     "report.html:write_report": Call(
@@ -322,7 +338,7 @@ class Flag(NamedTuple):
     instead: str
 
 
-FLAGS = {"pretrain --init-from": Flag("jobs:pretrain", "init_from", "--weights")}
+FLAGS = {"pretrain --init-from": Flag("jobs.pretraining:pretrain", "init_from", "--weights")}
 
 # Path of a setting -> {old value: new value}
 SETTINGS = {"recipe": {"folder": "photographs"}}

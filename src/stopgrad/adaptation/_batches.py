@@ -5,14 +5,14 @@ from collections.abc import Sequence
 import numpy as np
 import torch
 
+from stopgrad._utils.progress import phase
 from stopgrad.adaptation.fit import Embedded
-from stopgrad.answers.batches import BatchFigures, Examples, batch_figures
-from stopgrad.answers.labels import GIVEN, Labels
+from stopgrad.classifiers.batches import BatchFigures, Examples, batch_figures
+from stopgrad.classifiers.labels import GIVEN, Labels
 from stopgrad.data.sources.splits.partition import Partition
-from stopgrad.progress import phase
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import inherited, inherited_images
+from stopgrad.stored.run import Run, RunFolder
 
 
 def compare_batches(

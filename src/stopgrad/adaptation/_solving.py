@@ -19,7 +19,7 @@ from stopgrad.adaptation.labels import LabelMap, fit_labels
 from stopgrad.adaptation.rule import Mixture
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.errors import UsageError
-from stopgrad.parts.predictors.fixed_point import PairMoments, Solution
+from stopgrad.methods.predictors.fixed_point import PairMoments, Solution
 
 
 class Labelled(NamedTuple):

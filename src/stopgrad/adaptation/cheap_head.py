@@ -8,10 +8,10 @@ from collections.abc import Sequence
 import torch
 from torch import Tensor
 
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources import Part
 from stopgrad.embedding.cheap import LAYERS, SHALLOW, SIZE, CheapHead, EarlyLayers, novelty, sources_of
 from stopgrad.networks.encoders import Encoder
-from stopgrad.progress import phase
 
 FEWEST, MOST = 16, 2000
 """Numbers of images that the head is fitted to."""

@@ -10,6 +10,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad._utils.files import whole_file
+from stopgrad._utils.progress import phase
 from stopgrad.adaptation.features import Features, Unfinished
 from stopgrad.adaptation.fit import Embedded
 from stopgrad.data.sample import in_colour
@@ -18,10 +20,8 @@ from stopgrad.evaluation import published as measuring
 from stopgrad.evaluation.neighbours import nearest_neighbours, spread_queries
 from stopgrad.evaluation.passes import drawn, whole
 from stopgrad.evaluation.published import Prepared, Published, compare_with_published
-from stopgrad.files import whole_file
-from stopgrad.progress import phase
-from stopgrad.run import RunFolder
 from stopgrad.stored.formats import stamp_npz
+from stopgrad.stored.run import RunFolder
 
 QUERIES, NEIGHBOURS, PICTURE = 12, 8, 64
 """Numbers of queries and of their neighbours in the report, and the side of their pictures in pixels."""

@@ -14,7 +14,8 @@ from typing import Any, Literal
 import torch
 from torch import Tensor
 
-from stopgrad import progress
+from stopgrad._utils import progress
+from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.framing import Framing
 from stopgrad.config.adapt import AdaptSettings
@@ -26,7 +27,6 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, Version, Way, viewed, whole
 from stopgrad.evaluation.shares import Shares
 from stopgrad.networks.adapted import Joined, Source
-from stopgrad.resize import NO_BORDER
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import on_first, to_first
 from stopgrad.stored.checkpoint import load_tensors, save_tensors

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad._utils.progress import phase
 from stopgrad.adaptation import features as cached
 from stopgrad.adaptation import plan, rule
 from stopgrad.adaptation._solving import Choice, Labelled, SolvedHead, choose_features, fit_head
@@ -18,7 +19,6 @@ from stopgrad.adaptation.stream import streamed
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources import Part
 from stopgrad.evaluation.passes import drawn
-from stopgrad.progress import phase
 
 
 class Embedded(NamedTuple):

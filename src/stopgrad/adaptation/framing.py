@@ -11,14 +11,14 @@ from typing import NamedTuple
 import torch
 from torch import Tensor
 
-from stopgrad import progress
+from stopgrad._utils import progress
+from stopgrad._utils.resize import NO_BORDER, Border, Resize, resize_square, trimmed
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.borders import BLANK, empty_border, is_worthwhile, outskirts
 from stopgrad.data.sources import Dataset, Part
 from stopgrad.evaluation.passes import Version, drawn, read, whole
 from stopgrad.networks.adapted import NO_MARGINS, Margins, at_size, inside
-from stopgrad.resize import NO_BORDER, Border, Resize, resize_square, trimmed
 
 LOOKED_AT, SIDE = 256, 256
 """Number of images from which a folder is judged, and their side in pixels when content is searched."""

@@ -16,8 +16,8 @@ from stopgrad.adaptation.features import Strength, is_mild
 from stopgrad.adaptation.rule import Mixture, weight_of
 from stopgrad.adaptation.share import DETAILED, Evidence, confusion, familiarity, recognition
 from stopgrad.evaluation._nearest import nearest
+from stopgrad.methods.predictors.fixed_point import PairMoments, Solution, leading_axes
 from stopgrad.networks.adapted import Adapted, Family, Source
-from stopgrad.parts.predictors.fixed_point import PairMoments, Solution, leading_axes
 
 RANK = 768
 """R: the number of principal components that the solver gets."""

@@ -7,6 +7,8 @@ from functools import partial
 
 from torch import Tensor
 
+from stopgrad._utils.progress import phase
+from stopgrad._utils.resize import NO_BORDER
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.features import Cache, Features, make_views, pool_of
 from stopgrad.adaptation.framing import Framing, find_focus, find_trim
@@ -31,8 +33,6 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
 from stopgrad.networks.adapted import NO_MARGINS, OUTPUT, Joined, Source
 from stopgrad.networks.hub import locate
-from stopgrad.progress import phase
-from stopgrad.resize import NO_BORDER
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import found_once, on_first
 

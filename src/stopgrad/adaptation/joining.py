@@ -25,7 +25,7 @@ from torch import Tensor
 from torch.nn.functional import normalize
 
 from stopgrad.adaptation.head import Head, neighbours_in
-from stopgrad.parts.predictors.fixed_point import PairMoments
+from stopgrad.methods.predictors.fixed_point import PairMoments
 
 RIDGE, POWER = 0.3, 3.0
 """The solver's weighting for the frozen vectors. It changes them only mildly."""

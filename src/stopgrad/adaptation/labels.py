@@ -14,13 +14,13 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad._utils.files import whole_file
 from stopgrad.evaluation.cross_validation import NEIGHBOURS, folds
 from stopgrad.evaluation.intervals import standard_error
 from stopgrad.evaluation.knn import knn_hits
-from stopgrad.files import whole_file
-from stopgrad.parts.predictors.fixed_point import PairMoments
-from stopgrad.run import RunFolder
+from stopgrad.methods.predictors.fixed_point import PairMoments
 from stopgrad.stored.formats import stamp_npz
+from stopgrad.stored.run import RunFolder
 
 
 class Stretch(NamedTuple):

@@ -7,7 +7,7 @@ import torch
 import torch.distributed as dist
 from torch import Tensor
 
-from stopgrad.parts.predictors.fixed_point import PairMoments
+from stopgrad.methods.predictors.fixed_point import PairMoments
 from stopgrad.runs.fabric import Fabric
 
 

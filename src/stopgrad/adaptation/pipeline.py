@@ -7,6 +7,9 @@ from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
+from stopgrad._utils.files import write_text
+from stopgrad._utils.progress import display
+from stopgrad._utils.shell import quote
 from stopgrad.adaptation.features import Cache
 from stopgrad.adaptation.fit import fit
 from stopgrad.adaptation.inputs import Inputs
@@ -15,15 +18,12 @@ from stopgrad.adaptation.results import finish
 from stopgrad.adaptation.stream import views_left_out
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources.describe import describe
-from stopgrad.files import write_text
-from stopgrad.progress import display
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import as_it_began, check_ended, log_read, store_splits, what_was_read
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch, on_first, peers
 from stopgrad.runs.seen_labels import keep_inherited
-from stopgrad.shell import quote
+from stopgrad.stored.run import Run, RunFolder
 
 log = logging.getLogger(__name__)
 

@@ -9,6 +9,8 @@ from dataclasses import dataclass, replace
 from itertools import product
 from typing import Any
 
+from stopgrad._utils.progress import clock
+from stopgrad._utils.resize import NO_BORDER, Border
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.framing import LOOKED_AT, describe_framing
 from stopgrad.adaptation.rule import Traits
@@ -16,8 +18,6 @@ from stopgrad.adaptation.sources import Found, judge_of
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.embedding import cheap
 from stopgrad.errors import UsageError
-from stopgrad.progress import clock
-from stopgrad.resize import NO_BORDER, Border
 from stopgrad.runs.time_limit import TARGET, comparison_time
 
 HALF = 0.5

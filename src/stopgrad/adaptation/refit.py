@@ -17,9 +17,11 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from stopgrad._utils.files import scratch_folder, to_json, write_text
+from stopgrad._utils.progress import phase
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
-from stopgrad.answers.labels import RANDOM
+from stopgrad.classifiers.labels import RANDOM
 from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.usual_names import counted
@@ -34,13 +36,10 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, measure
 from stopgrad.evaluation.probes import ACCURACIES, NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
-from stopgrad.files import scratch_folder, to_json, write_text
+from stopgrad.labels.in_memory import LabelsLike
+from stopgrad.labels.places import Places
+from stopgrad.labels.record import Record
 from stopgrad.networks.adapted import Adapted
-from stopgrad.progress import phase
-from stopgrad.record.in_memory import LabelsLike
-from stopgrad.record.places import Places
-from stopgrad.record.record import Record
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, store_splits
 from stopgrad.runs.loading import LoadedRun
@@ -48,6 +47,7 @@ from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_
 from stopgrad.runs.seen_labels import inherited, keep_inherited, recognised
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
 from stopgrad.stored.formats import METRICS
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.summary import Figures, Outcome, learned
 
 log = logging.getLogger(__name__)

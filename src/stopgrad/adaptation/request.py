@@ -18,11 +18,11 @@ from stopgrad.errors import UsageError
 from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.weights import PRETRAINED
-from stopgrad.run import ADAPT, RunFolder
 from stopgrad.runs.folder import check_resumed, holds_run
 from stopgrad.runs.images import resumed_data
 from stopgrad.starting_weights import lacks_normalisation
 from stopgrad.stored.exports import export_files
+from stopgrad.stored.run import ADAPT, RunFolder
 
 Names = str | Path | Sequence[str | Path] | None
 _COMMA = re.compile(r",(?!(?:[^()]|\([^()]*\))*\))")

@@ -11,6 +11,8 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad._utils.files import to_json, write_text
+from stopgrad._utils.progress import phase
 from stopgrad.adaptation._batches import compare_batches
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.adaptation.cheap_head import fit_cheap_head
@@ -29,11 +31,8 @@ from stopgrad.evaluation.measures import measure
 from stopgrad.evaluation.passes import drawn
 from stopgrad.evaluation.probes import NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared, Published
-from stopgrad.files import to_json, write_text
 from stopgrad.networks.adapted import Source
 from stopgrad.networks.encoders import Encoder, EncoderSettings
-from stopgrad.progress import phase
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.images import size_facts
 from stopgrad.runs.loading import load_run
@@ -43,6 +42,7 @@ from stopgrad.runs.seen_labels import inherited, inherited_images, with_their_gr
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.checkpoint import save_checkpoint, weights_file
 from stopgrad.stored.formats import METRICS
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.summary import Figures, Learned, Measures, Outcome, learned
 
 LAYERS = ("h", "z", "z_train")

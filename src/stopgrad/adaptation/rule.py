@@ -14,8 +14,8 @@ from torch.nn.functional import normalize
 from stopgrad.adaptation._versions import rule_options
 from stopgrad.config.adapt import AdaptSettings, Layers
 from stopgrad.data.arrangement import ALIGNED, cosines
+from stopgrad.methods.predictors.fixed_point import POWER, RIDGE
 from stopgrad.networks.adapted import OUTPUT, Family
-from stopgrad.parts.predictors.fixed_point import POWER, RIDGE
 
 Mixture = Layers | Literal["mixed"]
 MIXTURES: dict[Layers, dict[Family, dict[str, float]]] = {

@@ -7,6 +7,7 @@ from pathlib import Path
 import torch
 from torch import Tensor, nn
 
+from stopgrad._utils.progress import warn
 from stopgrad.adaptation import rule
 from stopgrad.adaptation.framing import LOOKED_AT, MIDDLE, Framing
 from stopgrad.config.adapt import SourceSettings
@@ -23,7 +24,6 @@ from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder, 
 from stopgrad.networks.hub import HUB, Download, Unreachable, about
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.weights import PRETRAINED
-from stopgrad.progress import warn
 from stopgrad.starting_weights import guessed_normalisation, lacks_normalisation, read_into
 
 DEFAULTS = {"hf:facebook/dinov2-small": "apache-2.0", "hf:timm/resnet18.a1_in1k": "apache-2.0"}

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad._utils.progress import advance, phase
 from stopgrad.adaptation import features as cached
 from stopgrad.adaptation.features import Features, Strength
 from stopgrad.adaptation.head import Head, Pairing, Reduced
@@ -18,8 +19,7 @@ from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.adaptation.plan import most_kept
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import drawn
-from stopgrad.parts.predictors.fixed_point import PairMoments
-from stopgrad.progress import advance, phase
+from stopgrad.methods.predictors.fixed_point import PairMoments
 from stopgrad.runs.processes import of_all, on_first, to_first
 from stopgrad.runs.signals import interruptible, noted_signals, obey
 

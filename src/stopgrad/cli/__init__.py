@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from stopgrad._compat.command_line import old_flags
+from stopgrad._utils.shell import escape_unprintable, expanded
 from stopgrad.cli import (
     adapt,
     answers,
@@ -22,7 +23,6 @@ from stopgrad.cli import (
 )
 from stopgrad.cli.urls import check_urls
 from stopgrad.errors import PeerLost, UsageError
-from stopgrad.shell import escape_unprintable, expanded
 from stopgrad.version import VERSION
 
 app = typer.Typer(
@@ -81,7 +81,7 @@ def main() -> None:
     except (typer.Abort, KeyboardInterrupt):
         sys.exit(128 + signal.SIGINT)
     except (RuntimeError, MemoryError) as error:
-        from stopgrad.devices import is_out_of_memory
+        from stopgrad._utils.devices import is_out_of_memory
 
         if is_out_of_memory(error):
             _fail("out of memory; close other programs, or choose a smaller network or smaller images", 1)

@@ -67,7 +67,7 @@ def label(
     if suggest is None or out is None:
         raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
     with at_work(quiet):
-        from stopgrad.collection.suggest import suggest as job
+        from stopgrad.jobs.labelling.suggest import suggest as job
 
         result = job(run, suggest, out, images, random=random, **shared)
     lines = [
@@ -115,7 +115,7 @@ def classify(
 ) -> None:
     """Give every image a class, from a few labels or with the saved classifier."""
     with at_work(quiet):
-        from stopgrad.collection.classify import classify as job
+        from stopgrad.jobs.classifying.classify import classify as job
 
         images = with_sets(data, sets, tile)
         result = job(
@@ -140,7 +140,7 @@ def search(
 ) -> None:
     """List the images that are most similar to a picture."""
     with at_work(quiet):
-        from stopgrad.collection import similar
+        from stopgrad.jobs import similar
 
         result = similar.search(
             run, image, with_sets(data, sets, tile), count=count, device=device, exact=exact
@@ -162,7 +162,7 @@ def duplicates(
 ) -> None:
     """List groups of copies, those across splits first. No image is changed."""
     with at_work(quiet):
-        from stopgrad.collection import similar
+        from stopgrad.jobs import similar
 
         result = similar.duplicates(run, with_sets(data, sets, tile), out=out, device=device)
     groups = result["groups"]

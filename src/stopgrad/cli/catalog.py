@@ -22,8 +22,8 @@ def methods(
 
     The explanation has the method's equation, and what theory predicts for it.
     """
-    from stopgrad.catalog import CATALOG, lookup
     from stopgrad.diagnostics.theory_record import record_of
+    from stopgrad.methods.catalog import CATALOG, lookup
 
     chosen = CATALOG.values() if name is None else [lookup(name)]
     rows: list[dict[str, Any]] = [
@@ -63,12 +63,12 @@ def cite(
     as_json: Json = False,
 ) -> None:
     """Print the BibTeX entry for citing a method's paper."""
-    from stopgrad.citations import BIBTEX
+    from stopgrad.methods.citations import BIBTEX
 
     if name == "stopgrad":
         key = name
     else:
-        from stopgrad.catalog import lookup
+        from stopgrad.methods.catalog import lookup
 
         key = lookup(name).cite
     show({"name": name, "bibtex": BIBTEX[key]}, as_json, [BIBTEX[key]])

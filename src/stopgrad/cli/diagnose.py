@@ -50,8 +50,8 @@ def diagnose(
     quiet: Quiet = False,
 ) -> None:
     """Find out what is wrong with vectors, a run or a checkpoint. Also says how to fix it."""
+    from stopgrad._utils.progress import display
     from stopgrad.postmortem.diagnose import diagnose as examine
-    from stopgrad.progress import display
 
     with display(not quiet):
         found = examine(

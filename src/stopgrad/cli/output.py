@@ -20,7 +20,7 @@ Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 def show(result: dict[str, Any], as_json: bool, lines: list[str], indent: int | None = 2) -> None:
     """Print a result: as JSON, or as lines of text. Long arrays are better without ``indent``."""
     if as_json:
-        from stopgrad.files import to_json
+        from stopgrad._utils.files import to_json
 
         print(to_json(result, indent=indent))
     else:
@@ -42,7 +42,7 @@ def in_words(verdict: str | None) -> str:
 @contextmanager
 def at_work(quiet: bool = False) -> Iterator[Any]:
     """Import `stopgrad.jobs`, which takes seconds, and show its progress on stderr."""
-    from stopgrad.progress import display, phase
+    from stopgrad._utils.progress import display, phase
 
     with display(not quiet):
         with phase("Starting", kept=False):

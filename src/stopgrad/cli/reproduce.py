@@ -132,10 +132,10 @@ def reproduce(
         )
     chosen = [EXPERIMENTS[name] for name in dict.fromkeys(names)]
 
+    from stopgrad._utils.progress import display
     from stopgrad.lab.ledger import runner
     from stopgrad.lab.ledger.rows import read_row
     from stopgrad.lab.ledger.store import DEFAULT, TrialStore
-    from stopgrad.progress import display
 
     results = TrialStore(store or DEFAULT)
     with display(not quiet):
@@ -175,7 +175,7 @@ def _continued(
     experiment: "Experiment", scale: "Scale", store: "TrialStore", seeds: int | None
 ) -> "Experiment":
     """Return an experiment at a scale, or at an earlier version of it if the store has more trials there."""
-    from stopgrad.progress import warn
+    from stopgrad._utils.progress import warn
 
     earlier = {"the earlier recipe, which differs from the authors' code": scale.unchecked()}
     if not scale.changes and not scale.linear_changes:
@@ -251,8 +251,8 @@ def _counts(done: "Finished") -> dict[str, int]:
 
 
 def _plan(done: "Finished", seconds: dict[str, float], at_once: int, as_json: bool) -> None:
+    from stopgrad._utils.progress import clock
     from stopgrad.lab.ledger.timing import in_parallel
-    from stopgrad.progress import clock
 
     waiting = done.missing
     total = in_parallel(seconds.values(), at_once)

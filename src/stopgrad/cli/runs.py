@@ -319,10 +319,10 @@ def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: lis
 
 def summary_lines(summary: dict[str, Any]) -> list[str]:
     """Return the first screen of the report as text: how good the encoder is, and what to do next."""
-    from stopgrad import run
     from stopgrad.data.sources.skipped import Skipped, summarise
     from stopgrad.report.answer import accuracies, answer, next_steps
     from stopgrad.report.published import comparison
+    from stopgrad.stored import run
 
     ended = run.Run(Path(summary["run"]))
     said = answer(ended)

@@ -167,7 +167,7 @@ def sweep(
     """
     from math import prod
 
-    from stopgrad.progress import display, phase
+    from stopgrad._utils.progress import display, phase
     from stopgrad.theory import sweep as theory
 
     axes = theory.axes(grid)
@@ -215,8 +215,8 @@ def predict(
     effective rank instead. A table says how often the theory was right for such methods, from one linear
     layer to deep networks.
     """
-    from stopgrad.catalog import lookup
     from stopgrad.diagnostics.theory_record import record_of
+    from stopgrad.methods.catalog import lookup
     from stopgrad.theory.predict import DataStatistics, run
 
     statistics = DataStatistics(_numbers("--l-d", l_d), _numbers("--l-s", l_s))

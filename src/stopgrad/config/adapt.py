@@ -5,15 +5,15 @@ from typing import Any, ClassVar, Literal
 
 from pydantic import Field, PositiveFloat, ValidationError, field_validator
 
+from stopgrad._utils.frozen import Frozen
+from stopgrad._utils.resize import NO_BORDER, Border, Fit, Resize, leaving_something
 from stopgrad.config.flags import Device
 from stopgrad.config.messages import describe
 from stopgrad.config.schema import EvaluationSettings, RunSettings, StoredSettings, validate
 from stopgrad.data.sources import DataSettings
 from stopgrad.errors import UsageError
-from stopgrad.frozen import Frozen
 from stopgrad.networks.encoders import EncoderSettings
-from stopgrad.resize import NO_BORDER, Border, Fit, Resize, leaving_something
-from stopgrad.run import ADAPT
+from stopgrad.stored.run import ADAPT
 
 Layers = Literal["objects", "shapes", "textures"]
 

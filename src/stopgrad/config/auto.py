@@ -4,16 +4,16 @@ import math
 from collections.abc import Mapping
 from typing import Any, Literal, cast
 
-from stopgrad.catalog import lookup
 from stopgrad.config.facts import Facts, Machine, Weights
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import OF_DATA, RECIPES
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError, unknown
+from stopgrad.methods.catalog import lookup
+from stopgrad.methods.target import Teacher
 from stopgrad.networks.encoders import CONVNET_S, ON_PATCHES, SMALL, SMALL_IMAGE, EncoderSettings, with_stem
 from stopgrad.networks.patches import PATCHES
-from stopgrad.parts.target import Teacher
 
 Precision = Literal["fp32", "bf16", "fp16"]
 USUAL_METHOD = "directpred"

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from stopgrad._compat.settings import renamed
-from stopgrad.catalog import CATALOG, lookup
+from stopgrad._utils.frozen import named
 from stopgrad.config import auto
 from stopgrad.config.facts import Facts
 from stopgrad.config.messages import shortened
@@ -14,11 +14,11 @@ from stopgrad.config.recipes import AS_PUBLISHED, RECIPES, STL, recipe_on
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.invariances import ignoring, read_ignored
 from stopgrad.errors import UsageError
-from stopgrad.frozen import named
-from stopgrad.method import Supervised
+from stopgrad.methods.catalog import CATALOG, lookup
+from stopgrad.methods.method import Supervised
+from stopgrad.methods.target import Teacher
 from stopgrad.networks.encoders import CIFAR_STEMS
 from stopgrad.networks.patches import PATCHES
-from stopgrad.parts.target import Teacher
 
 KINDS = ("target", "predictor")
 """Settings for which a recipe has the defaults of each kind."""

@@ -5,7 +5,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from stopgrad.frozen import Frozen
+from stopgrad._utils.frozen import Frozen
 
 
 class PredictorOptimizerSettings(Frozen):

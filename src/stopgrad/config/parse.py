@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.frozen import named
+from stopgrad._utils.yaml_files import MOST_DEPTH, parse_yaml, read_mapping
 from stopgrad.errors import UsageError, local_input
-from stopgrad.frozen import named
 from stopgrad.stored.settings import migrate_settings
-from stopgrad.yaml_files import MOST_DEPTH, parse_yaml, read_mapping
 
 NAMED = {"target", "predictor", "gradient", "distance"}
 """Axes that also accept a plain name, which selects that kind with its default settings."""

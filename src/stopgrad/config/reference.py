@@ -13,7 +13,7 @@ import yaml
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from stopgrad.catalog import CATALOG
+from stopgrad._utils.files import write_text
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.auto import photographs
 from stopgrad.config.layers import KINDS
@@ -22,7 +22,7 @@ from stopgrad.config.recipes import RECIPES
 from stopgrad.config.schema import OPTIONS, RunSettings
 from stopgrad.data.sources import Survey
 from stopgrad.errors import unknown
-from stopgrad.files import write_text
+from stopgrad.methods.catalog import CATALOG
 
 BOUNDS = {"ge": "at least", "gt": "above", "le": "at most", "lt": "below"}
 NAMES = {str: "text", int: "whole number", float: "number", bool: "true or false", Path: "path"}

@@ -7,8 +7,8 @@ from safetensors.torch import load_file
 from torch import Tensor
 
 from stopgrad.networks.weight_files import read_torch
-from stopgrad.run import Run, RunFolder
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
+from stopgrad.stored.run import Run, RunFolder
 
 
 def checkpoint_of(folder: RunFolder, file: Path | None = None) -> Checkpoint:

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal, Self
 import yaml
 from pydantic import Field, ValidationError, model_validator
 
-from stopgrad.catalog import lookup
+from stopgrad._utils.frozen import Frozen
 from stopgrad.config.auto import USUAL_METHOD
 from stopgrad.config.flags import Compile, Device, OnCollapse, Precision
 from stopgrad.config.messages import describe
@@ -15,15 +15,15 @@ from stopgrad.config.parse import merge
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.views import Views, preset
 from stopgrad.errors import UsageError
-from stopgrad.frozen import Frozen
-from stopgrad.method import Method, Supervised
+from stopgrad.methods.catalog import lookup
+from stopgrad.methods.distances import DistanceSettings
+from stopgrad.methods.gradient import GradientSettings
+from stopgrad.methods.method import Method, Supervised
+from stopgrad.methods.pairing import Pair
+from stopgrad.methods.predictors import PredictorSettings
+from stopgrad.methods.target import Ema, ExtraTeacher, Target, Teacher
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
-from stopgrad.parts.distances import DistanceSettings
-from stopgrad.parts.gradient import GradientSettings
-from stopgrad.parts.pairing import Pair
-from stopgrad.parts.predictors import PredictorSettings
-from stopgrad.parts.target import Ema, ExtraTeacher, Target, Teacher
 from stopgrad.stored.formats import KEY, SETTINGS
 from stopgrad.stored.settings import migrate_settings
 

@@ -15,12 +15,12 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.utils.data import default_collate
 
+from stopgrad._utils.devices import send
+from stopgrad._utils.resize import PLAIN, Resize, resize_square
 from stopgrad.data.loaders import Loader, read_once, workers_for
 from stopgrad.data.sources import Part
 from stopgrad.data.views import Views, evaluation_view, scaled
-from stopgrad.devices import send
 from stopgrad.errors import UsageError
-from stopgrad.resize import PLAIN, Resize, resize_square
 
 #: images in memory are copied to the training device if they have at most this many bytes (uint8)
 ON_DEVICE = 2 * 2**30

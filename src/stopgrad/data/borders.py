@@ -8,7 +8,7 @@ Shapes: N images, C channels, H W pixels, S side.
 import torch
 from torch import Tensor
 
-from stopgrad.resize import NO_BORDER, Border
+from stopgrad._utils.resize import NO_BORDER, Border
 
 NOISE, NOISE_SHARE = 8, 1 / 16
 """Differences from the background that are not content: at most so many levels of 255, and at most this share

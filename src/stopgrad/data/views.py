@@ -11,6 +11,8 @@ import torch
 from pydantic import Field, model_validator
 from torch import Tensor
 
+from stopgrad._utils.frozen import Frozen
+from stopgrad._utils.resize import PLAIN, Resize, resize_square
 from stopgrad.data.augment import (
     Affine,
     AnyOp,
@@ -30,8 +32,6 @@ from stopgrad.data.augment import (
     Solarize,
 )
 from stopgrad.errors import UsageError, unknown
-from stopgrad.frozen import Frozen
-from stopgrad.resize import PLAIN, Resize, resize_square
 
 _Interpolation = Literal["bilinear", "bicubic"]
 

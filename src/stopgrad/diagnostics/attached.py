@@ -14,10 +14,10 @@ from torch import Tensor, nn
 from torch.nn import functional
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
+from stopgrad._utils.ranks import of_ranks
 from stopgrad.diagnostics.spread import unit
 from stopgrad.diagnostics.submodules import inside, mode, submodule
 from stopgrad.diagnostics.targets import Targets
-from stopgrad.ranks import of_ranks
 
 # Number of images to run in evaluation mode
 EVALUATED = 64

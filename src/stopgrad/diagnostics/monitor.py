@@ -15,6 +15,8 @@ import torch
 import torch.distributed as dist
 from torch import Tensor, nn
 
+from stopgrad._utils.files import to_json
+from stopgrad._utils.ranks import of_ranks, world_size
 from stopgrad.diagnostics.attached import Attached
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
@@ -23,8 +25,6 @@ from stopgrad.diagnostics.rules import IDENTICAL, lost_directions
 from stopgrad.diagnostics.spread import alignment, pixel_correlation, view_correlation, view_noise
 from stopgrad.diagnostics.statistics import VectorStatistics
 from stopgrad.diagnostics.targets import Matrices, following, of_parts
-from stopgrad.files import to_json
-from stopgrad.ranks import of_ranks, world_size
 
 # Largest number of rows of a node that are measured in a reading
 ROWS = 256

@@ -14,11 +14,11 @@ import torch
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
+from stopgrad._utils.ranks import world_size
 from stopgrad.diagnostics.attached import AROUND, ViewTensors, loss_of
 from stopgrad.diagnostics.published import adds_decay, rates
 from stopgrad.diagnostics.spread import view_noise
 from stopgrad.diagnostics.theory_record import on_photographs
-from stopgrad.ranks import world_size
 
 # Largest number whose square is finite in half precision
 HALF = 255.0

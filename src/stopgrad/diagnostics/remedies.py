@@ -5,9 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from stopgrad._utils.shell import quote
 from stopgrad.diagnostics.diagnosis import Fix, Reading, Verdict
 from stopgrad.diagnostics.published import adds_decay, is_sgd, largest_decay, rates
-from stopgrad.shell import quote
 
 Settings = Mapping[str, Any]
 """The settings of a run as plain values, as in `config.yaml`."""

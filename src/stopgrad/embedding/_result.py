@@ -7,10 +7,10 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.results import Result
 from stopgrad.data.sources.storage import Place, stamp_of
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.vector_files import Floats, read_blocks, read_ids
-from stopgrad.results import Result
 
 
 class Embedding(Result):

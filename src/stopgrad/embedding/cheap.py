@@ -14,7 +14,8 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from stopgrad import progress
+from stopgrad._utils import progress
+from stopgrad._utils.resize import Resize
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.views import scaled
@@ -23,11 +24,10 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.forward import Forward
 from stopgrad.networks.adapted import Adapted, Source
 from stopgrad.networks.encoders import Encoder
-from stopgrad.resize import Resize
-from stopgrad.run import RunFolder
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.checkpoint import load_tensors, save_tensors
 from stopgrad.stored.formats import CHEAP_HEAD
+from stopgrad.stored.run import RunFolder
 
 SIZE = 128
 """Side in pixels of the network's images. Smaller ones save less than the full passes that they cause."""

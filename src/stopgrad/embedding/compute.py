@@ -11,10 +11,10 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad import progress
+from stopgrad._utils import progress
+from stopgrad._utils.devices import send
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.views import scaled
-from stopgrad.devices import send
 from stopgrad.embedding.squares import Seen, Squares
 from stopgrad.embedding.vector_store import RECORD, Records
 from stopgrad.errors import ReadFailure

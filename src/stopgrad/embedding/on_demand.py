@@ -15,6 +15,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import UnreadableImage
@@ -26,7 +27,6 @@ from stopgrad.embedding.squares import Squares
 from stopgrad.embedding.vector_store import Records, VectorStore
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.vector_files import rows_at_once
-from stopgrad.progress import phase
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.memory import freed_memory_kept
 

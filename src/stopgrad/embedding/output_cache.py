@@ -16,14 +16,14 @@ import numpy as np
 from filelock import FileLock
 from numpy.typing import NDArray
 
+from stopgrad._utils.files import replace_file
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.keys import NO_CONTENT
 from stopgrad.embedding.vector_store import RECORD, Records, VectorStore, load_records, save_array
 from stopgrad.errors import UsageError, first_line
 from stopgrad.evaluation.vector_files import Floats, read_blocks, read_ids
-from stopgrad.files import replace_file
-from stopgrad.progress import phase
-from stopgrad.run import RunFolder
+from stopgrad.stored.run import RunFolder
 
 log = logging.getLogger(__name__)
 

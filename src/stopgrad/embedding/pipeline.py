@@ -11,6 +11,7 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.progress import note, phase
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.describe import crop_notes
@@ -25,7 +26,6 @@ from stopgrad.embedding.vector_store import Records
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.shares import Shares
 from stopgrad.evaluation.vector_files import write_blocks
-from stopgrad.progress import note, phase
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.runs.memory import freed_memory_kept

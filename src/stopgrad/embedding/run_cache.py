@@ -18,8 +18,8 @@ from stopgrad.embedding.keys import NO_CONTENT, content_key, fingerprint, keys_o
 from stopgrad.embedding.squares import loss_of
 from stopgrad.embedding.vector_store import RECORD, Records, VectorStore
 from stopgrad.errors import ReadFailure, first_line
-from stopgrad.run import RunFolder
 from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.stored.run import RunFolder
 
 log = logging.getLogger(__name__)
 

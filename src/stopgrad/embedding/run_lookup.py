@@ -11,6 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources import FilePart, Part, Skipped
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
@@ -18,7 +19,6 @@ from stopgrad.embedding.keys import content_key, fingerprint
 from stopgrad.embedding.output_cache import OutputCache
 from stopgrad.embedding.vector_store import VectorStore
 from stopgrad.evaluation.vector_files import rows_at_once
-from stopgrad.progress import phase
 from stopgrad.runs.loading import LoadedRun
 
 

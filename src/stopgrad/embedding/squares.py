@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.data.borders import loses_content
 from stopgrad.data.loaders import read_once
 from stopgrad.data.sources import Part
@@ -19,7 +20,6 @@ from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import Pixels, UnreadableImage, shrink_to
 from stopgrad.embedding.keys import NO_CONTENT, content_key, stamps
 from stopgrad.errors import ReadFailure
-from stopgrad.resize import Resize, resize_square
 
 IN_MEMORY = 64
 """Number of images in memory that are resized at once."""

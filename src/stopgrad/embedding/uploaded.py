@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources.buckets.clients import Object
 from stopgrad.data.sources.storage import Place, Url, back_up, check_writable
 from stopgrad.embedding.output_cache import AGAIN, OutputCache
 from stopgrad.embedding.vector_store import Records
 from stopgrad.errors import FileGone, ReadFailure
-from stopgrad.progress import phase
 
 
 class Uploaded(OutputCache):

@@ -11,10 +11,10 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad._utils.files import whole_file
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.keys import NO_CONTENT
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
-from stopgrad.files import whole_file
 
 RECORD: list[Any] = [("key", "<i8"), ("content", "<i8"), ("cut", "?"), ("loss", "<f4", (2,))]
 """What is known about a vector: its two keys, whether its image has content in the trimmed border, and the

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 import torch
 from torch import Tensor
 
-from stopgrad.devices import SmallerBatches
-from stopgrad.parts.precision import without_tf32
+from stopgrad._utils.devices import SmallerBatches
+from stopgrad.methods.precision import without_tf32
 
 
 @dataclass(frozen=True)

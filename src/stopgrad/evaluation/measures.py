@@ -15,20 +15,21 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
-from stopgrad import diagnostics, progress
+from stopgrad import diagnostics
+from stopgrad._utils import progress
+from stopgrad._utils.devices import SmallerBatches
+from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import ArrayPart, Part
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
-from stopgrad.devices import SmallerBatches
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.forward import Forward
 from stopgrad.evaluation.modes import has_modes, last_linear, measure_modes
 from stopgrad.evaluation.shares import ALONE, Shares
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.networks.adapted import Adapted
 from stopgrad.networks.encoders import Encoder
-from stopgrad.resize import PLAIN, Resize
 from stopgrad.stored.summary import Measures
 
 SPECTRUM_KEPT = 128

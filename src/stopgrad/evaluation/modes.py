@@ -19,7 +19,7 @@ Legend: N images, D width of z, Dy width of y, K = min(D, `KEPT`) pairs, the lar
 import torch
 from torch import Tensor, nn
 
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 
 KEPT = 16
 """Largest number of pairs in a row of the log."""

@@ -14,14 +14,14 @@ import torch
 import torch.distributed as dist
 from torch import Tensor
 
-from stopgrad import progress
+from stopgrad._utils import progress
+from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.decoding.decode import shrink_to
 from stopgrad.data.sources.parallel import own_processors
 from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.evaluation.forward import Forward
-from stopgrad.resize import Resize, resize_square
 
 MOST_THREADS = 16
 SMALLEST_BATCH, LARGEST_BATCH, SMALL_SIDE = 8, 128, 64

@@ -13,6 +13,7 @@ import torch
 from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 from torch import Tensor
 
+from stopgrad._utils.progress import phase
 from stopgrad.config.schema import EvaluationSettings
 from stopgrad.data.sources import Dataset
 from stopgrad.data.sources.parts import fixed_permutation
@@ -22,9 +23,8 @@ from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.linear import ProbeResult, few_labels, linear_probe
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import ALONE, Shares
+from stopgrad.methods.target_modules import TeacherTarget
 from stopgrad.networks.encoders import Encoder
-from stopgrad.parts.target_modules import TeacherTarget
-from stopgrad.progress import phase
 
 LABELS_A_CLASS = 20
 PIXELS_TRIED = 2000

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad._utils.progress import phase
 from stopgrad.config.inspection import inspect_weights
 from stopgrad.config.runs import of_run
 from stopgrad.config.schema import EvaluationSettings, RunSettings
@@ -35,7 +36,6 @@ from stopgrad.networks.encoders import (
 )
 from stopgrad.networks.timm_names import arguments_of
 from stopgrad.networks.weights import PRETRAINED
-from stopgrad.progress import phase
 from stopgrad.starting_weights import lacks_normalisation, read_into
 
 USUAL_SIZE = 224

@@ -15,8 +15,8 @@ import numpy as np
 from numpy.lib import format as npy
 from numpy.typing import NDArray
 
+from stopgrad._utils.files import whole_file
 from stopgrad.errors import require
-from stopgrad.files import whole_file
 from stopgrad.stored.formats import TAG, VECTORS, stamp_npz
 
 Floats = NDArray[np.float32]

@@ -17,16 +17,16 @@ from typing import Any
 import torch
 from filelock import FileLock, Timeout
 
-from stopgrad.collection._new_run import NewRun
-from stopgrad.collection._pool import Task
-from stopgrad.collection.classify import classify
-from stopgrad.collection.labelling import Labelling
-from stopgrad.collection.tables import check_result
+from stopgrad._utils.progress import note
 from stopgrad.data.sources.objects import PYTHON
 from stopgrad.errors import UsageError
 from stopgrad.explorer._process import Job, Step, reason_of
-from stopgrad.progress import note
-from stopgrad.record.known import Known
+from stopgrad.jobs.classifying.classify import classify
+from stopgrad.jobs.labelling._new_run import NewRun
+from stopgrad.jobs.labelling._pool import Task
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.tables import check_result
+from stopgrad.labels.known import Known
 from stopgrad.runs.memory import trim_heap
 
 SECONDS = 5.0

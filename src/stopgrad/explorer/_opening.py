@@ -5,17 +5,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from stopgrad.collection import _earlier as earlier
-from stopgrad.collection._new_run import new_run_for
-from stopgrad.collection.images import data_changes
-from stopgrad.collection.labelling import Labelling
+from stopgrad._utils.progress import display
 from stopgrad.data.sources.settings import NONE
 from stopgrad.errors import is_url
 from stopgrad.explorer.labelling import LabelPage
 from stopgrad.jobs.arguments import Data, job
+from stopgrad.jobs.classifying import _earlier as earlier
+from stopgrad.jobs.images import data_changes
+from stopgrad.jobs.labelling._new_run import new_run_for
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.networks._given import unused_model
-from stopgrad.progress import display
-from stopgrad.record.in_memory import LabelsLike
 
 
 @job()

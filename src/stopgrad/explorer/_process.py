@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 import torch
 
+from stopgrad._utils.devices import is_out_of_memory
+from stopgrad._utils.progress import Display, display
 from stopgrad.data.sources.processes import spawning
-from stopgrad.devices import is_out_of_memory
 from stopgrad.errors import UsageError, first_line
-from stopgrad.progress import Display, display
 
 EVERY = 0.5
 """Seconds between two reports of the progress."""

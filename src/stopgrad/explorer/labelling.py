@@ -15,10 +15,7 @@ from pydantic import BaseModel, Field
 from starlette.concurrency import run_in_threadpool
 from torch import Tensor
 
-from stopgrad.answers.labels import RESERVED, Entry
-from stopgrad.collection._own_tables import CLASSES
-from stopgrad.collection.labelling import Labelling
-from stopgrad.collection.similar import cheap_vector_of, groups_of, query_reading, vector_of
+from stopgrad.classifiers.labels import RESERVED, Entry
 from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.tiles._surroundings import surroundings
@@ -26,7 +23,10 @@ from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.errors import UsageError
 from stopgrad.explorer._background import PAUSE, Background
 from stopgrad.explorer._framed import framed
-from stopgrad.record.table import Conflict
+from stopgrad.jobs.classifying._own_tables import CLASSES
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.similar import cheap_vector_of, groups_of, query_reading, vector_of
+from stopgrad.labels.table import Conflict
 
 GRID = 24
 """Number of images that are shown together."""

@@ -7,9 +7,9 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from stopgrad._utils.shell import quote
 from stopgrad.explorer.views import OFF, View
 from stopgrad.lab import figures
-from stopgrad.shell import quote
 from stopgrad.theory import solver
 from stopgrad.theory.figures.sketch import Figure
 

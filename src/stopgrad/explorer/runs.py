@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from stopgrad.errors import UsageError
 from stopgrad.explorer.imports import before_drawing
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure

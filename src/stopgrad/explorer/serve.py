@@ -12,10 +12,10 @@ from pathlib import Path
 from time import sleep
 from typing import TYPE_CHECKING, Any
 
+from stopgrad._utils.files import to_json
+from stopgrad._utils.progress import display, phase
+from stopgrad._utils.shell import WINDOWS
 from stopgrad.errors import UsageError, names_checked, require
-from stopgrad.files import to_json
-from stopgrad.progress import display, phase
-from stopgrad.shell import WINDOWS
 
 if TYPE_CHECKING:
     from torch import nn
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from stopgrad.adaptation.request import Names
     from stopgrad.explorer.labelling import LabelPage
     from stopgrad.jobs import Data
-    from stopgrad.record.in_memory import LabelsLike
+    from stopgrad.labels.in_memory import LabelsLike
 
 HOST = "127.0.0.1"
 _SERVING = "label at {address} (Ctrl-C to stop); each label is saved at once in {labels}"

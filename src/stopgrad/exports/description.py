@@ -5,6 +5,7 @@ from typing import Any, Literal, get_args
 
 from torch import nn
 
+from stopgrad._utils.resize import Resize
 from stopgrad.exports.encoder import PretrainedEncoder
 from stopgrad.exports.raw_input import RawInput
 from stopgrad.networks._given import MODULE
@@ -16,7 +17,6 @@ from stopgrad.networks.encoders import (
     timm_call,
 )
 from stopgrad.networks.timm_names import arguments_of
-from stopgrad.resize import Resize
 from stopgrad.stored.exports import DESCRIPTION, WEIGHTS
 from stopgrad.stored.formats import EXPORT, KEY
 from stopgrad.version import VERSION

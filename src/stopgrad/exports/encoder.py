@@ -9,17 +9,17 @@ from pydantic import ValidationError
 from safetensors import SafetensorError
 from torch import Tensor
 
+from stopgrad._utils.devices import reraise_machine_failure
+from stopgrad._utils.resize import PLAIN, Resize, resize_square
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources.decoding.formats.raster import Values
 from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.encoders import (
     Encoder,
     EncoderSettings,
 )
-from stopgrad.resize import PLAIN, Resize, resize_square
 from stopgrad.stored._weights import load_weights
 from stopgrad.stored.exports import export_files, read_description
 

@@ -12,7 +12,8 @@ from safetensors.torch import save
 from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
-from stopgrad.devices import is_out_of_memory
+from stopgrad._utils.devices import is_out_of_memory
+from stopgrad._utils.resize import Resize, padded
 from stopgrad.errors import UsageError, first_line, require
 from stopgrad.exports.description import FORMATS, Format
 from stopgrad.exports.encoder import PretrainedEncoder
@@ -21,7 +22,6 @@ from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
     Encoder,
 )
-from stopgrad.resize import Resize, padded
 from stopgrad.stored._weights import without_copies
 
 

@@ -12,6 +12,8 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from stopgrad._utils.files import new_name, replace_file, scratch_folder
+from stopgrad._utils.progress import warn
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError, unknown
@@ -21,12 +23,10 @@ from stopgrad.exports.encoder import PretrainedEncoder, Transform, read_encoder
 from stopgrad.exports.examples import WITH_STOPGRAD, Example, example_for
 from stopgrad.exports.models import WRITERS
 from stopgrad.exports.raw_input import RawInput
-from stopgrad.files import new_name, replace_file, scratch_folder
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
     Encoder,
 )
-from stopgrad.progress import warn
 
 
 class Exported(NamedTuple):

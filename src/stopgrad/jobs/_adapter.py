@@ -16,7 +16,9 @@ from sklearn.base import BaseEstimator, TransformerMixin
 from sklearn.utils.validation import check_is_fitted
 
 from stopgrad import jobs
-from stopgrad._caller import state_kept
+from stopgrad._utils.caller import state_kept
+from stopgrad._utils.files import scratch_folder, to_json, write_text
+from stopgrad._utils.progress import display
 from stopgrad.adaptation.request import Names
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.flags import Device
@@ -26,13 +28,11 @@ from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.errors import UsageError, local_output, names_checked, unknown
 from stopgrad.evaluation.vector_files import Floats
-from stopgrad.files import scratch_folder, to_json, write_text
 from stopgrad.jobs.arguments import Temporary
-from stopgrad.progress import display
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs._packed import PackedRun
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.processes import has_peers
+from stopgrad.stored.run import Run, RunFolder
 
 _OF_THE_IMAGES = ("data", "trim", "focus", "images", "choose_by")
 """Settings of a run that a loaded adapter finds again when it is fitted to other images."""
@@ -164,7 +164,7 @@ class Adapter(TransformerMixin, BaseEstimator):
             if place.is_dir():
                 place.rmdir()
             scratch.rename(place)
-        jobs._write_report(RunFolder(Path(path)))
+        jobs.new_runs.write_report(RunFolder(Path(path)))
         return Path(path)
 
     @classmethod

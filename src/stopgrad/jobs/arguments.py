@@ -9,7 +9,8 @@ from typing import Any, ParamSpec, TypeAlias, TypeVar
 
 from torch import nn
 
-from stopgrad._caller import state_kept
+from stopgrad._utils.caller import state_kept
+from stopgrad._utils.progress import display
 from stopgrad.config import flags
 from stopgrad.config.parse import merge
 from stopgrad.data.sources import (
@@ -18,9 +19,8 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.data.sources.objects import ImagesLike, as_data, is_object, labels_in_order
 from stopgrad.errors import UsageError, names_checked
+from stopgrad.labels._for_data_sets import labels_by_content
 from stopgrad.networks._given import as_model
-from stopgrad.progress import display
-from stopgrad.record._for_data_sets import labels_by_content
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import LoadedRun
 

@@ -4,6 +4,9 @@ from pathlib import Path
 
 from torch import nn
 
+from stopgrad._utils.files import link_if_equal
+from stopgrad._utils.progress import display
+from stopgrad._utils.results import Result
 from stopgrad.data.sources import (
     DataSettings,
     load_all,
@@ -13,17 +16,14 @@ from stopgrad.data.sources.finding.data_names import data_name, folder_of
 from stopgrad.data.sources.storage import Place, is_folder
 from stopgrad.errors import ReadFailure, UsageError, local_input, local_output
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
-from stopgrad.files import link_if_equal
 from stopgrad.jobs.arguments import data_settings, job
 from stopgrad.networks._given import refuse_unused
 from stopgrad.networks.adapted import ADAPTED
-from stopgrad.progress import display
 from stopgrad.report.answer import student_command
-from stopgrad.results import Result
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
+from stopgrad.stored.run import Run, RunFolder
 
 
 class ExportResult(Result):

@@ -11,6 +11,8 @@ from typing import Any
 import torch
 from torch import nn
 
+from stopgrad._utils.progress import display
+from stopgrad._utils.results import Result
 from stopgrad.config.auto import Precision
 from stopgrad.data.sources import (
     DataSettings,
@@ -26,14 +28,12 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import NOT_FEW, probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.arguments import Data, data_settings, job
-from stopgrad.progress import display
-from stopgrad.record._for_data_sets import labels_by_content
-from stopgrad.results import Result
-from stopgrad.run import Run
+from stopgrad.labels._for_data_sets import labels_by_content
 from stopgrad.runs.images import what_was_read
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
 from stopgrad.runs.processes import connect, has_peers
 from stopgrad.runs.seen_labels import inherited_images, without_seen
+from stopgrad.stored.run import Run
 
 
 class Accuracies(Result):

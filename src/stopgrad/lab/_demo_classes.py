@@ -5,11 +5,11 @@ from pathlib import Path
 
 from PIL import Image
 
-from stopgrad.collection.classify import classify
-from stopgrad.collection.suggest import suggest
+from stopgrad._utils.shell import quote
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.evaluation.passes import drawn
-from stopgrad.shell import quote
+from stopgrad.jobs.classifying.classify import classify
+from stopgrad.jobs.labelling.suggest import suggest
 
 IMAGES = 2000
 ROUNDS = ((50, 0), (50, 0), (50, 50))

@@ -23,8 +23,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.shell import escape_unprintable, quote
 from stopgrad.errors import UsageError
-from stopgrad.shell import escape_unprintable, quote
 
 DIGITS, ADAPT = "digits", "adapt"
 ARMS = {
@@ -98,7 +98,7 @@ def _free_folder(images: Path | None, out: Path | None) -> Path:
 
 
 def _is_of_digits(folder: Path) -> bool:
-    from stopgrad.run import Run, RunFolder
+    from stopgrad.stored.run import Run, RunFolder
 
     settings = Run(folder).settings if RunFolder(folder).is_run() else {}
     return (settings.get("method"), settings.get("data", {}).get("name")) == (folder.name, DIGITS)
@@ -185,7 +185,7 @@ def _adapt(data: str, run: Path) -> Row:
 
 def _name(folder: Path, train: int, test: int) -> str:
     """Return the name of a run's row. It says if the run had no pretrained network, or not all images."""
-    from stopgrad.run import Run
+    from stopgrad.stored.run import Run
 
     run = Run(folder)
     lines, adapted = [ARMS[folder.name]], run.summary.get("adapted", {})

@@ -16,8 +16,8 @@ from html import escape
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.files import whole_file
 from stopgrad.errors import UsageError, nearest, require, unknown
-from stopgrad.files import whole_file
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import frame, panel
 from stopgrad.theory.domain import DOMAINS, POSITIVE, number, several, span, whole

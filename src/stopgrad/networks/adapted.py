@@ -17,7 +17,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import interpolate
 
-from stopgrad.devices import reraise_machine_failure
+from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PatchEncoder
 

@@ -12,14 +12,14 @@ from pydantic import Field
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from stopgrad.devices import reraise_machine_failure
+from stopgrad._utils.devices import reraise_machine_failure
+from stopgrad._utils.frozen import Frozen
+from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.errors import UsageError, first_line, require, unknown
-from stopgrad.frozen import Frozen
 from stopgrad.networks._given import MODULE, template_of
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
-from stopgrad.resize import PLAIN, Resize
 
 Stem = Literal["auto", "imagenet", "cifar", "cifar-pooled", "solo-learn", "lightly"]
 CIFAR_STEMS = ("cifar", "cifar-pooled", "solo-learn", "lightly")

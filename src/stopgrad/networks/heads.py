@@ -5,8 +5,8 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, model_validator
 from torch import nn
 
+from stopgrad._utils.frozen import Frozen
 from stopgrad.errors import UsageError
-from stopgrad.frozen import Frozen
 
 Width = Annotated[int, Field(gt=0)]
 

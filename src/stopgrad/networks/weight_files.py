@@ -14,7 +14,7 @@ import torch
 from safetensors import SafetensorError
 from torch import Tensor
 
-from stopgrad.devices import reraise_machine_failure
+from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad.errors import UsageError, first_line
 from stopgrad.networks.transformers_weights import as_timm
 from stopgrad.stored._weights import load_weights

@@ -16,7 +16,8 @@ from typing import Any, NamedTuple, NoReturn
 import torch
 from torch import Tensor, nn
 
-from stopgrad.devices import reraise_machine_failure
+from stopgrad._utils.devices import reraise_machine_failure
+from stopgrad._utils.shell import quote
 from stopgrad.errors import UsageError, require
 from stopgrad.networks.encoders import (
     RESNETS,
@@ -36,7 +37,6 @@ from stopgrad.networks.timm_names import (
     with_classes,
 )
 from stopgrad.networks.weight_files import file_in, read_weights
-from stopgrad.shell import quote
 
 PRETRAINED = "pretrained"
 """Name for the weights that timm itself provides for a network."""

@@ -13,7 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 from torch import Tensor, nn
 
-from stopgrad._caller import state_kept
+from stopgrad._utils.caller import state_kept
+from stopgrad._utils.progress import display, phase
+from stopgrad._utils.resize import Fit
+from stopgrad._utils.results import Result
 from stopgrad.config.adapt import stored_settings
 from stopgrad.config.parse import read_yaml
 from stopgrad.data.sources import (
@@ -38,13 +41,10 @@ from stopgrad.evaluation.measures import materialise, view_quality
 from stopgrad.networks._given import MODULE, as_model, unused_model
 from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
-from stopgrad.progress import display, phase
-from stopgrad.resize import Fit
-from stopgrad.results import Result
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.images import run_data
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import seen_images
+from stopgrad.stored.run import Run, RunFolder
 
 if TYPE_CHECKING:
     from pandas import DataFrame

@@ -26,11 +26,11 @@ from typing import Literal, NamedTuple
 import numpy as np
 
 from stopgrad.config.schema import RunSettings
-from stopgrad.method import Method, Supervised
-from stopgrad.parts.distances import Cosine, SquaredL2
-from stopgrad.parts.gradient import Exact, StraightThrough
-from stopgrad.parts.predictors import Linear, Mlp, Spectral
-from stopgrad.parts.target import Ema
+from stopgrad.methods.distances import Cosine, SquaredL2
+from stopgrad.methods.gradient import Exact, StraightThrough
+from stopgrad.methods.method import Method, Supervised
+from stopgrad.methods.predictors import Linear, Mlp, Spectral
+from stopgrad.methods.target import Ema
 from stopgrad.theory.predict import DataStatistics, NoClosedForm, predict
 
 Grade = Literal["near", "far"]

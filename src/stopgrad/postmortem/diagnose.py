@@ -9,7 +9,7 @@ from pathlib import Path
 from stopgrad.errors import UsageError, local_input, local_output
 from stopgrad.postmortem.diagnosed import Diagnosed, DiagnosisResult, Document
 from stopgrad.report.diagnosed import check_page, write_diagnosis
-from stopgrad.run import Run, RunFolder
+from stopgrad.stored.run import Run, RunFolder
 
 
 def diagnose(

@@ -3,9 +3,9 @@
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from stopgrad._utils.results import Result
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.series import Series
-from stopgrad.results import Result
 
 Document = dict[str, Any]
 

@@ -37,7 +37,7 @@ import torch
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.diagnostics.theory_record import record_of
 from stopgrad.errors import UsageError
-from stopgrad.parts.predictors import Linear, Spectral
+from stopgrad.methods.predictors import Linear, Spectral
 from stopgrad.postmortem.counterpart import (
     SCHEDULE,
     NoCounterpart,
@@ -47,7 +47,7 @@ from stopgrad.postmortem.counterpart import (
     without_momentum,
 )
 from stopgrad.report.figures.eigenvalues import Eigenvalues, Path
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 from stopgrad.theory.predict import DataStatistics, NoClosedForm, course
 
 ALIGNED = 0.8

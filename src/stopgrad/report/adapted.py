@@ -2,10 +2,10 @@
 
 import numpy as np
 
-from stopgrad.files import JsonObject
+from stopgrad._utils.files import JsonObject
 from stopgrad.report.batches import batch_table
 from stopgrad.report.sections import fact_list, note, percent, picture, table, text
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 MODES, ENDS = 8, 4
 """Number of modes that are shown, and of images at each end of one."""

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, TypeGuard
 
+from stopgrad._utils.shell import quote
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, as_flags
 from stopgrad.report.cautions import cautions
 from stopgrad.report.published import comparison
-from stopgrad.run import Run
-from stopgrad.shell import quote
+from stopgrad.stored.run import Run
 
 Tone = Literal["good", "bad", "open", "none"]
 NO_FAULT = "no fault found"

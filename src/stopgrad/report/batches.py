@@ -1,6 +1,6 @@
 """The batch effects of a run or of `classify`, as text. No HTML."""
 
-from stopgrad.files import JsonObject
+from stopgrad._utils.files import JsonObject
 
 
 def batch_table(figures: JsonObject) -> list[list[str]]:

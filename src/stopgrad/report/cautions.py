@@ -1,6 +1,6 @@
 """What a reader should know beside an accuracy: batches, uneven classes, copies, few test images. No HTML."""
 
-from stopgrad.files import JsonObject
+from stopgrad._utils.files import JsonObject
 
 FEW_TESTED = 50
 """With fewer test images, the 95 % interval of an accuracy can be wider than 14 points to each side."""

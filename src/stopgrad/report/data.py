@@ -1,7 +1,7 @@
 """The section of a report that says what was read: splits, classes, pixels, and notes."""
 
 from stopgrad.report.sections import fact_list, note, table, text
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 CLASSES_OPEN, CLASSES_SHOWN = 20, 1000
 _PARTS = ("train", "val", "test")

@@ -5,7 +5,7 @@ from html import escape
 from stopgrad.diagnostics.theory_record import HEAD, LEGEND, on_photographs, record_of
 from stopgrad.report.page import section
 from stopgrad.report.sections import note, table
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 TITLE = "Can the theory forecast a collapse?"
 UNTESTED = "Not for this run: it was tested only with other methods."

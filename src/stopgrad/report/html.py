@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from stopgrad.files import JsonObject
+from stopgrad._utils.files import JsonObject
 from stopgrad.report import adapted, diagnosed, sections
 from stopgrad.report.data import what_was_read
 from stopgrad.report.figures import curves, embedding, spectra
@@ -25,7 +25,7 @@ from stopgrad.report.page import (
     write_page,
 )
 from stopgrad.report.sheet import sheet
-from stopgrad.run import Evaluation, Run
+from stopgrad.stored.run import Evaluation, Run
 
 MOST_COLUMNS = 200  # most epochs in a heat map
 EIGENVALUES = "Eigenvalues of the predictor"

@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from stopgrad._utils.results import Result
 from stopgrad.report.answer import accuracies, answer
 from stopgrad.report.sections import published
-from stopgrad.results import Result
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 from stopgrad.stored.summary import Learned
 
 

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 import numpy as np
 
-from stopgrad.files import whole_file
+from stopgrad._utils.files import whole_file
 from stopgrad.report.figures.style import Figure
 
 Item = TypeVar("Item")

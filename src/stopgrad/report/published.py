@@ -2,8 +2,8 @@
 
 from typing import Literal, NamedTuple
 
-from stopgrad.files import JsonObject
-from stopgrad.run import Run
+from stopgrad._utils.files import JsonObject
+from stopgrad.stored.run import Run
 
 Outcome = Literal["better", "worse", "open"]
 

@@ -12,14 +12,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad._utils.files import JsonObject
+from stopgrad._utils.shell import quote
 from stopgrad.errors import require
-from stopgrad.files import JsonObject
 from stopgrad.report import answer
 from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
 from stopgrad.report.published import comparison
-from stopgrad.run import Evaluation, Run, SideBySide
-from stopgrad.shell import quote
+from stopgrad.stored.run import Evaluation, Run, SideBySide
 
 PROBES = (
     ("knn", "kNN"),

@@ -3,7 +3,7 @@
 import base64
 
 from stopgrad.report.page import section
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 
 TITLE = "What the encoder sees"
 SAYS = "First row: training images as they were read. Second and third row: two random views of each."

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from stopgrad.files import link_if_equal, whole_file
-from stopgrad.run import RunFolder
+from stopgrad._utils.files import link_if_equal, whole_file
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
+from stopgrad.stored.run import RunFolder
 
 
 @dataclass(frozen=True)

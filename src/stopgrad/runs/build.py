@@ -11,13 +11,13 @@ from stopgrad.data.sources import Dataset
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import Shares
-from stopgrad.method import Learner, SiameseLearner, Supervised
+from stopgrad.methods.method import Learner, SiameseLearner, Supervised
+from stopgrad.methods.target import Ema, Teacher
+from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.networks._given import MODULE
 from stopgrad.networks.encoders import Encoder, EncoderSettings, build_encoder
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.teacher import TeacherEncoder
-from stopgrad.parts.target import Ema, Teacher
-from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.runs.fabric import Fabric
 from stopgrad.starting_weights import Start
 

@@ -10,7 +10,7 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources.finding.data_names import moved
 from stopgrad.errors import UsageError
-from stopgrad.run import RunFolder
+from stopgrad.stored.run import RunFolder
 
 
 def holds_run(folder: RunFolder, resume: bool) -> bool:

@@ -9,6 +9,8 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from stopgrad._utils.progress import display, warn
+from stopgrad._utils.resize import Fit
 from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings, load_all
 from stopgrad.data.sources.describe import describe, with_crop_notes
@@ -20,9 +22,7 @@ from stopgrad.data.sources.splits.splits_file import Kept, following, keep_split
 from stopgrad.data.sources.storage import is_folder
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
-from stopgrad.progress import display, warn
-from stopgrad.resize import Fit
-from stopgrad.run import RunFolder
+from stopgrad.stored.run import RunFolder
 
 log = logging.getLogger(__name__)
 

@@ -6,7 +6,7 @@ from typing import Literal
 
 from torch import nn
 
-from stopgrad._caller import state_kept
+from stopgrad._utils.caller import state_kept
 from stopgrad.config.adapt import AdaptSettings, stored_settings
 from stopgrad.config.auto import Precision
 from stopgrad.config.machine import resolve_device
@@ -14,15 +14,15 @@ from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.evaluation.measures import Embedder
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.networks._given import refuse_unused
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.encoders import Encoder, EncoderSettings
-from stopgrad.run import RunFolder
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import make_fabric
 from stopgrad.stored.checkpoint import restore_weights
+from stopgrad.stored.run import RunFolder
 
 Layer = Literal["h", "z"]
 

@@ -8,6 +8,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad._utils.files import link_if_equal, to_json, whole_file, write_text
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
@@ -17,11 +18,10 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.evaluation.published import Prepared
 from stopgrad.exports import export_encoder, sample_files
-from stopgrad.files import link_if_equal, to_json, whole_file, write_text
-from stopgrad.run import RunFolder
 from stopgrad.runs.images import what_was_read
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.formats import SUMMARY, stamp_npz
+from stopgrad.stored.run import RunFolder
 from stopgrad.stored.summary import Figures, Measures, Outcome, RunSummary
 from stopgrad.version import VERSION
 

@@ -15,6 +15,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from stopgrad._utils.files import write_text
 from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage, open_raster
 from stopgrad.data.sources.decoding.reading import Reading
@@ -30,10 +31,9 @@ from stopgrad.data.sources.storage import place_of
 from stopgrad.data.sources.stores import Files, Store
 from stopgrad.data.sources.tiles.grid import file_of, parsed
 from stopgrad.errors import UsageError
-from stopgrad.files import write_text
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.formats import KEY, LEARNED
+from stopgrad.stored.run import Run, RunFolder
 
 Mask = NDArray[np.bool_]
 

@@ -11,9 +11,9 @@ from typing import Any, Required, TypedDict, cast
 import torch
 from torch import Tensor, nn
 
-from stopgrad.devices import reraise_machine_failure
+from stopgrad._utils.devices import reraise_machine_failure
+from stopgrad._utils.files import whole_file
 from stopgrad.errors import UsageError, first_line
-from stopgrad.files import whole_file
 from stopgrad.stored._weights import load_weights, without_copies
 from stopgrad.stored.formats import CHECKPOINT, KEY, SETTINGS, Format
 from stopgrad.stored.settings import migrate_settings

@@ -8,7 +8,7 @@ from stopgrad._compat.settings import renamed
 from stopgrad.stored.formats import KEY, SETTINGS, unstamped
 
 FIRST_RESIZE = {"interpolation": "legacy", "crop": 0.875}
-"""How version 1 resized whole images, see `stopgrad.resize.Resize`."""
+"""How version 1 resized whole images, see `stopgrad._utils.resize.Resize`."""
 
 # The settings that a version added, with the values that do what was done before. Without them, a recipe
 # would give an old run its new defaults.

@@ -18,7 +18,7 @@ import numpy as np
 from torch import Tensor, nn
 
 from stopgrad.errors import UsageError
-from stopgrad.parts.distances import squared_l2
+from stopgrad.methods.distances import squared_l2
 from stopgrad.theory.domain import POSITIVE, matrix, number, of_shape
 
 

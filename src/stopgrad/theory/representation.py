@@ -3,7 +3,7 @@
 An image is a standard Gaussian vector. Its views x1 and x2 add Gaussian noise of variance sigma2_query and
 sigma2_key. The network computes z = phi(W x), where phi is the identity or a ReLU. The predictor is set in
 closed form, W_p = U diag(lam) U^T, where W W^T = U diag(s) U^T and lam = f(s). Gradients ignore that W_p
-depends on W. With zhat = U^T z and D = diag(lam), the loss of a pair is, as in `stopgrad.parts.distance`,
+depends on W. With zhat = U^T z and D = diag(lam), the loss of a pair is, as in `stopgrad.methods.distance`,
 
     euclidean    1/2 ||D zhat1 - sg(zhat2)||^2
     cosine       - <D zhat1, sg(zhat2)> / (||D zhat1|| ||zhat2||)

@@ -24,13 +24,13 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.errors import UsageError
-from stopgrad.method import Method, SiameseLearner
+from stopgrad.methods.distances import Euclidean
+from stopgrad.methods.method import Method, SiameseLearner
+from stopgrad.methods.predictors import Identity, Linear
+from stopgrad.methods.target import Ema, Same
+from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
-from stopgrad.parts.distances import Euclidean
-from stopgrad.parts.predictors import Identity, Linear
-from stopgrad.parts.target import Ema, Same
-from stopgrad.parts.target_modules import EmaTarget
 from stopgrad.theory.domain import POSITIVE, reals, whole
 from stopgrad.theory.flow import Flow, FlowTrajectory
 

@@ -9,8 +9,8 @@ from typing import Any
 import numpy as np
 import torch
 
+from stopgrad._utils.files import whole_file
 from stopgrad.errors import UsageError, unknown
-from stopgrad.files import whole_file
 from stopgrad.stored.formats import SWEEP, stamp_npz
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.domain import reals

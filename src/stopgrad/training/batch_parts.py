@@ -6,9 +6,9 @@ The batch itself keeps its size. So the order of the images, the steps and the l
 import torch
 from torch import Tensor
 
-from stopgrad.devices import usable_memory
+from stopgrad._utils.devices import usable_memory
+from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.diagnostics.submodules import mode
-from stopgrad.ranks import all_gather_with_grad
 from stopgrad.training.session import Session
 
 TEMPORARY = 1.5

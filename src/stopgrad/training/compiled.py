@@ -13,11 +13,11 @@ from contextlib import contextmanager
 import torch
 from torch import Tensor
 
+from stopgrad._utils.progress import note
+from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.config.flags import Compile
 from stopgrad.errors import UsageError
-from stopgrad.method import Learner
-from stopgrad.progress import note
-from stopgrad.ranks import all_gather_with_grad
+from stopgrad.methods.method import Learner
 from stopgrad.runs.fabric import Fabric
 from stopgrad.training.progress import Progress
 

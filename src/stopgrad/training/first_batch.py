@@ -4,9 +4,9 @@ from torch import nn
 
 from stopgrad.diagnostics.preflight import preflight
 from stopgrad.errors import UsageError
-from stopgrad.method import SiameseLearner
-from stopgrad.parts.target import Memory
-from stopgrad.parts.target_modules import EmaTarget
+from stopgrad.methods.method import SiameseLearner
+from stopgrad.methods.target import Memory
+from stopgrad.methods.target_modules import EmaTarget
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.session import Session
 

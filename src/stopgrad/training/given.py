@@ -9,8 +9,8 @@ from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import OPTIONS, validate
 from stopgrad.errors import UsageError
 from stopgrad.networks.timm_names import completed
-from stopgrad.run import ADAPT, RunFolder
 from stopgrad.runs.images import resumed_data
+from stopgrad.stored.run import ADAPT, RunFolder
 from stopgrad.stored.settings import FIRST_RESIZE
 from stopgrad.training.rescue import read_rescues
 

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, TextIO
 
-from stopgrad.files import to_json, write_text
-from stopgrad.run import Run, RunFolder
+from stopgrad._utils.files import to_json, write_text
 from stopgrad.stored.formats import METRICS
+from stopgrad.stored.run import Run, RunFolder
 
 
 class MetricsLog:

@@ -13,7 +13,7 @@ from torch import nn
 
 from stopgrad.config.optimizer import OptimizerSettings
 from stopgrad.errors import require
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.training.muon import Muon
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 import torch
 from torch import Tensor
 
+from stopgrad._utils.resize import resize_square
 from stopgrad.config.auto import work_in
 from stopgrad.config.machine import speed
 from stopgrad.config.schema import RunSettings
@@ -15,7 +16,6 @@ from stopgrad.data.sources import Part, load_dataset, to_decode
 from stopgrad.data.sources.parallel import SHORT, processors
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
 from stopgrad.evaluation.passes import drawn
-from stopgrad.resize import resize_square
 from stopgrad.runs.fabric import Fabric
 from stopgrad.training.plan import Pace
 from stopgrad.training.session import Session

@@ -9,12 +9,12 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
+from stopgrad._utils.progress import clock
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
-from stopgrad.progress import clock
 from stopgrad.runs.time_limit import TARGET
 from stopgrad.training.solved_layers import PAIRS, TEACHER_PAIRS, sample_size
 from stopgrad.training.teacher import LOOKED_AT

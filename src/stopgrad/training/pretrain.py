@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.progress import display, phase
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
@@ -18,8 +19,6 @@ from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.published import MOST, published_start
 from stopgrad.networks._given import MODULE, template_of
-from stopgrad.progress import display, phase
-from stopgrad.run import RunFolder
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.folder import check_resumed, holds_run
@@ -30,6 +29,7 @@ from stopgrad.runs.seen_labels import to_inherit
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.starting_weights import Start, read_start, saved_start
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint, restore_weights
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.compiled import check_compile
 from stopgrad.training.finish import finish
 from stopgrad.training.first_batch import check_first_batch

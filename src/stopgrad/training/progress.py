@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from stopgrad.progress import Phase, phase
+from stopgrad._utils.progress import Phase, phase
 
 
 class Progress:

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from stopgrad.config.schema import apply_changes
 from stopgrad.diagnostics.diagnosis import Diagnosis
-from stopgrad.run import RunFolder
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.rescue import (
     MOST,
     Rescue,

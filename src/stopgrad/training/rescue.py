@@ -6,16 +6,16 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from stopgrad._utils.files import to_json, write_text
 from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.diagnostics.diagnosis import Diagnosis, Fix
 from stopgrad.diagnostics.remedies import changes_of
 from stopgrad.errors import UsageError
-from stopgrad.files import to_json, write_text
-from stopgrad.method import Learner
-from stopgrad.run import RunFolder
+from stopgrad.methods.method import Learner
 from stopgrad.runs.build import follow_online
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.formats import KEY, RESCUES, SETTINGS
+from stopgrad.stored.run import RunFolder
 from stopgrad.stored.settings import migrate_settings
 
 MOST = 5

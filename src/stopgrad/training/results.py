@@ -15,6 +15,7 @@ import torch
 from torch import Tensor
 
 from stopgrad import diagnostics
+from stopgrad._utils.progress import phase
 from stopgrad.config.schema import EvaluationSettings, RunSettings
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.sources.parts import fixed_permutation
@@ -36,13 +37,12 @@ from stopgrad.evaluation.probes import (
 )
 from stopgrad.evaluation.published import Prepared, compare_with_published, published_start
 from stopgrad.evaluation.shares import ALONE
-from stopgrad.method import Learner
-from stopgrad.parts.target_modules import TeacherTarget
-from stopgrad.progress import phase
-from stopgrad.run import Run, RunFolder
+from stopgrad.methods.method import Learner
+from stopgrad.methods.target_modules import TeacherTarget
 from stopgrad.runs.results import save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import Lesson, in_lessons, without_lessons
 from stopgrad.runs.time_limit import comparison_time
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.summary import Learned, Outcome, learned
 from stopgrad.training.plan import SHOWN
 from stopgrad.training.rescue import read_rescues

@@ -7,15 +7,15 @@ from typing import Any
 import torch
 from torch.optim.swa_utils import update_bn
 
+from stopgrad._utils.progress import phase
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
-from stopgrad.method import Learner, Method
+from stopgrad.methods.method import Learner, Method
 from stopgrad.networks.patches import pattern_first_layer
 from stopgrad.networks.whitening import first_convolution, whiten_first_layer
-from stopgrad.progress import phase
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner, follow_online
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.seen_labels import Lesson, without_lessons

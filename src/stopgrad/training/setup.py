@@ -6,20 +6,20 @@ from typing import Any
 
 import torch
 
+from stopgrad._utils.files import write_text
+from stopgrad._utils.progress import display, warn
 from stopgrad.config.schema import facts_of
 from stopgrad.data.sample import Sample
 from stopgrad.diagnostics.monitor import Monitor
-from stopgrad.files import write_text
 from stopgrad.networks._given import MODULE
 from stopgrad.networks.depthwise import speed_up_depthwise
-from stopgrad.progress import display, warn
-from stopgrad.run import Run, RunFolder
 from stopgrad.runs.build import uses_channels_last
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, size_facts, store_splits
 from stopgrad.runs.seen_labels import keep_inherited
 from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import Checkpoint
+from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.batch_norm import join_batch_norm
 from stopgrad.training.batch_parts import advice, fitting_parts
 from stopgrad.training.compiled import Compiled

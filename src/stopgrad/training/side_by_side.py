@@ -17,7 +17,7 @@ from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.config.schema import RunSettings
-from stopgrad.method import Branch, Learner, Method, Nodes
+from stopgrad.methods.method import Branch, Learner, Method, Nodes
 from stopgrad.networks.encoders import CONVNET_S, SMALL
 from stopgrad.runs.fabric import Fabric
 

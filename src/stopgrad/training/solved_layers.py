@@ -14,8 +14,8 @@ from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.evaluation.modes import last_linear
-from stopgrad.method import Learner
-from stopgrad.parts.predictors.fixed_point import PairMoments, leading_axes
+from stopgrad.methods.method import Learner
+from stopgrad.methods.predictors.fixed_point import PairMoments, leading_axes
 
 log = logging.getLogger(__name__)
 

@@ -8,7 +8,7 @@ import torch
 from torch import Tensor, nn
 
 from stopgrad.diagnostics.spread import has_float64
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.runs.fabric import FabricModule
 from stopgrad.stored.checkpoint import Checkpoint, restore_weights
 from stopgrad.training.length import Length

@@ -6,19 +6,19 @@ from dataclasses import dataclass
 import torch
 from torch import Tensor, nn
 
+from stopgrad._utils.progress import phase
 from stopgrad.config.inspection import inspect_weights
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import for_channels
 from stopgrad.data.sources.parts import Part, fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
-from stopgrad.method import Learner, SiameseLearner
+from stopgrad.methods.method import Learner, SiameseLearner
+from stopgrad.methods.target import Teacher
+from stopgrad.methods.target_modules import TeacherTarget
 from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.teacher import TeacherEncoder
-from stopgrad.parts.target import Teacher
-from stopgrad.parts.target_modules import TeacherTarget
-from stopgrad.progress import phase
 from stopgrad.starting_weights import lacks_normalisation, read_into
 from stopgrad.training.solved_layers import TEACHER_PAIRS, solve_last_layer
 

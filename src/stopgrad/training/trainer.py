@@ -15,26 +15,26 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
+from stopgrad._utils.devices import is_out_of_memory, release_memory
+from stopgrad._utils.files import whole_file
+from stopgrad._utils.progress import phase, warn
+from stopgrad._utils.ranks import all_gather_with_grad
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batch, Batches
-from stopgrad.devices import is_out_of_memory, release_memory
 from stopgrad.diagnostics.attached import EVALUATED
 from stopgrad.diagnostics.diagnosis import COLLAPSES, Diagnosis, Reading
 from stopgrad.diagnostics.monitor import Monitor
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.errors import UsageError
-from stopgrad.files import whole_file
-from stopgrad.method import Nodes, SiameseLearner
-from stopgrad.parts.precision import threads_of_an_operation
-from stopgrad.progress import phase, warn
-from stopgrad.ranks import all_gather_with_grad
-from stopgrad.run import COMPARED, Run, RunFolder, changes_since
+from stopgrad.methods.method import Nodes, SiameseLearner
+from stopgrad.methods.precision import threads_of_an_operation
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.memory import trim_heap
 from stopgrad.runs.signals import noted_signals
 from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import save_checkpoint
+from stopgrad.stored.run import COMPARED, Run, RunFolder, changes_since
 from stopgrad.training.batch_parts import advice, possible_parts
 from stopgrad.training.compiled import Compiled
 from stopgrad.training.metrics_log import MetricsLog

@@ -8,7 +8,7 @@ import torch
 from stopgrad.diagnostics.unlabelled import colour_share
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import materialise, measure_learner
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.training.session import Session
 from stopgrad.training.state import TrainState
 

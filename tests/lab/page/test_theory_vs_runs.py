@@ -11,7 +11,7 @@ from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.store import Record
 from stopgrad.lab.page import html, markdown
 from stopgrad.lab.page.theory_vs_runs import pairs, section
-from stopgrad.parts.target import Same
+from stopgrad.methods.target import Same
 from stopgrad.postmortem.counterpart import counterpart
 
 from ..examples import LEARNED, NONE, RAFT, experiment, run

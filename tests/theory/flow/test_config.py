@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 import yaml
 
+from stopgrad._utils.files import to_json
 from stopgrad.errors import UsageError
-from stopgrad.files import to_json
 from stopgrad.theory.flow import Flow, from_config, run_config
 
 

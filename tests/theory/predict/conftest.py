@@ -5,9 +5,9 @@ import pytest
 import torch
 from scipy.integrate import solve_ivp
 
-from stopgrad.parts.gradient import StraightThrough
-from stopgrad.parts.predictors import Identity, Spectral
-from stopgrad.parts.target import Same
+from stopgrad.methods.gradient import StraightThrough
+from stopgrad.methods.predictors import Identity, Spectral
+from stopgrad.methods.target import Same
 from stopgrad.theory.predict import DataStatistics, Prediction, predict
 
 LR = 1e-3

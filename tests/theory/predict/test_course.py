@@ -7,10 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from stopgrad.errors import UsageError
-from stopgrad.method import Method
-from stopgrad.parts.gradient import StraightThrough
-from stopgrad.parts.predictors import Linear, Mlp, Spectral
-from stopgrad.parts.target import Ema
+from stopgrad.methods.gradient import StraightThrough
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Linear, Mlp, Spectral
+from stopgrad.methods.target import Ema
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.predict import Course, DataStatistics, NoClosedForm, course, predict
 

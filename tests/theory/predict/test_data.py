@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from stopgrad.errors import UsageError
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Identity, Linear
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Identity, Linear
 from stopgrad.theory.predict import NoClosedForm, predict
 from stopgrad.theory.predict.data import joint_modes
 from stopgrad.theory.statistics import ViewMoments, gaussian_views

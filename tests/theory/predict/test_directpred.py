@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Spectral
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Spectral
 from stopgrad.theory.predict import DataStatistics
 
 

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Identity, Linear, Spectral
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Identity, Linear, Spectral
+from stopgrad.methods.target import Ema, Same
 
 LR = 1e-3
 SIMSIAM = Method(predictor=Linear(), distance="euclidean")

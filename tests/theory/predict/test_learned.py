@@ -6,9 +6,9 @@ from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 from scipy.integrate import solve_ivp
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Linear
-from stopgrad.parts.target import Ema
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Linear
+from stopgrad.methods.target import Ema
 from stopgrad.theory.basins import collapses
 from stopgrad.theory.modes import Modes
 from stopgrad.theory.predict import DataStatistics

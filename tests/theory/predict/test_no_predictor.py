@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 import scipy.linalg
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Identity
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Identity
+from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.predict import DataStatistics
 
 LR = 1e-3

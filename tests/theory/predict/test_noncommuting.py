@@ -7,9 +7,9 @@ import pytest
 import scipy.linalg
 from scipy.integrate import solve_ivp
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Identity, Linear
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Identity, Linear
+from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.predict import NoClosedForm, predict
 
 LR = 1e-3

@@ -8,9 +8,9 @@ import torch
 
 from stopgrad.diagnostics.spectra import rank_of
 from stopgrad.errors import UsageError
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Linear, Spectral
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Linear, Spectral
+from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.predict import DataStatistics, predict, predict_rank
 from stopgrad.theory.predict.normalised import NormalisedEquations, Weights, predictor_start
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from stopgrad.catalog import lookup
-from stopgrad.method import Method
-from stopgrad.parts.pairing import Pair
-from stopgrad.parts.predictors import Linear, Mlp, Spectral
-from stopgrad.parts.target import Ema, Expectation, Memory, Same
+from stopgrad.methods.catalog import lookup
+from stopgrad.methods.method import Method
+from stopgrad.methods.pairing import Pair
+from stopgrad.methods.predictors import Linear, Mlp, Spectral
+from stopgrad.methods.target import Ema, Expectation, Memory, Same
 from stopgrad.theory.predict import DataStatistics, NoClosedForm, Prediction, predict
 
 LR = 1e-3

@@ -2,9 +2,9 @@
 
 import pytest
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Identity, Linear, Spectral
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Identity, Linear, Spectral
+from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.predict import DataStatistics
 
 LR = 1e-3

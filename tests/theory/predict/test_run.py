@@ -5,11 +5,11 @@ import json
 import numpy as np
 import pytest
 
-from stopgrad.catalog import lookup
 from stopgrad.errors import UsageError
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Linear, Spectral
-from stopgrad.parts.target import Ema
+from stopgrad.methods.catalog import lookup
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Linear, Spectral
+from stopgrad.methods.target import Ema
 from stopgrad.theory.predict import DataStatistics, predict, run
 from stopgrad.theory.predict.data import joint_modes
 

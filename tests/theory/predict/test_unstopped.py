@@ -6,9 +6,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy.integrate import solve_ivp
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Linear
-from stopgrad.parts.target import Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Linear
+from stopgrad.methods.target import Same
 from stopgrad.theory.predict import DataStatistics
 
 UNSTOPPED = Method(predictor=Linear(), distance="euclidean", target=Same(stop_gradient=False))

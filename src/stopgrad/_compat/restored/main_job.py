@@ -76,7 +76,7 @@ def main() -> None:
     page = render(results, arguments.seeds)
     print(page)
     if arguments.write:
-        from stopgrad.files import write_text
+        from stopgrad._utils.files import write_text
 
         write_text(PAGE, page)
 

@@ -3,8 +3,8 @@
 from typing import Any
 
 from stopgrad._compat.calls import Function
-from stopgrad.parts.predictors.learned import Bias, Linear, Mlp, TanhFc, TanhPredictor, TwoFc
-from stopgrad.parts.predictors.partitioned import Partitioned, PartitionPredictor
+from stopgrad.methods.predictors.learned import Bias, Linear, Mlp, TanhFc, TanhPredictor, TwoFc
+from stopgrad.methods.predictors.partitioned import Partitioned, PartitionPredictor
 
 
 def bias(new: Function, self: Any, dim: int, normalise: bool = True) -> None:

@@ -6,15 +6,15 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad._compat.calls import Function
+from stopgrad._utils.files import JsonObject
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.series import Series
-from stopgrad.files import JsonObject
 from stopgrad.report.figures import curves
 from stopgrad.report.figures.eigenvalues import Eigenvalues
 from stopgrad.report.figures.style import REFERENCE_LINE, Figure, as_number
 from stopgrad.report.html import render
 from stopgrad.report.page import write_page
-from stopgrad.run import Run
+from stopgrad.stored.run import Run
 from stopgrad.theory.figures.sketch import Sketch
 
 

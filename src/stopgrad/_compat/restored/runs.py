@@ -11,13 +11,13 @@ from torch import nn
 from stopgrad._compat.calls import Function
 from stopgrad.errors import UsageError
 from stopgrad.exports import read_encoder
-from stopgrad.method import Learner
+from stopgrad.methods.method import Learner
 from stopgrad.networks.encoders import Encoder
-from stopgrad.run import RunFolder
 from stopgrad.runs.build import follow_online
 from stopgrad.runs.processes import restartable
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.exports import export_files
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.session import Session
 
 

@@ -10,9 +10,9 @@ import torch
 from pydantic import Field
 from torch import Tensor
 
+from stopgrad._utils.devices import send
 from stopgrad.data.augment.draws import Draws
 from stopgrad.data.augment.op import Op, Params, Probability, Sometimes, between, per_image
-from stopgrad.devices import send
 
 _LUMA = (0.2989, 0.587, 0.114)
 """Weights of red, green and blue in grey: ITU-R BT.601, rounded as in torchvision."""

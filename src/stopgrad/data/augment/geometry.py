@@ -12,10 +12,10 @@ from pydantic import Field
 from torch import Tensor
 from torch.nn.functional import interpolate
 
+from stopgrad._utils.devices import send
 from stopgrad.data.augment import resample
 from stopgrad.data.augment.draws import Draws
 from stopgrad.data.augment.op import Op, Params, PositiveRange, Probability, Range, Sometimes, between
-from stopgrad.devices import send
 
 _TRIES = 10
 

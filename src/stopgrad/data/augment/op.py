@@ -10,9 +10,9 @@ import torch
 from pydantic import AfterValidator, Field
 from torch import Tensor
 
+from stopgrad._utils.devices import send
+from stopgrad._utils.frozen import Frozen
 from stopgrad.data.augment.draws import Draws
-from stopgrad.devices import send
-from stopgrad.frozen import Frozen
 
 Params = dict[str, Tensor]
 """Named parameters of an augmentation, each (B, ...), with one entry per image."""

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from stopgrad._utils.resize import legacy_square, resize_square
 from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
 from stopgrad.data.sources.dataset import Dataset, Loaded
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
@@ -38,7 +39,6 @@ from stopgrad.data.sources.standard.imagenet import ILSVRC, find_imagenet
 from stopgrad.data.sources.standard.stl10 import load_stl10
 from stopgrad.data.sources.standard.tiny_imagenet import load_tiny_imagenet
 from stopgrad.errors import UsageError, is_url, local_input, unknown
-from stopgrad.resize import legacy_square, resize_square
 
 __all__ = [
     "DATASETS",

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import Any
 
+from stopgrad._utils.files import JsonObject
+from stopgrad._utils.resize import Fit
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.skipped import Skipped, summarise
-from stopgrad.files import JsonObject
-from stopgrad.resize import Fit
 
 
 def describe(read: JsonObject | None, skipped: Sequence[Skipped] = ()) -> list[str]:

@@ -15,6 +15,7 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.progress import phase, warn
 from stopgrad.data.sources.ahead import is_remote
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches.file_checks import Ints, forget_shared
@@ -23,7 +24,6 @@ from stopgrad.data.sources.stores import Files, Store
 from stopgrad.data.sources.tiles.scan import paths_of
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
-from stopgrad.progress import phase, warn
 
 PROBES = 16
 """Number of files that show whether processes have a common disk. Of copies, so many are always read."""

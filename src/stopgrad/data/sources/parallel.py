@@ -8,9 +8,9 @@ from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import nullcontext
 from typing import Any, TypeVar
 
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources import processes
 from stopgrad.data.sources.ahead import Announced
-from stopgrad.progress import phase
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")

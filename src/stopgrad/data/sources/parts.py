@@ -17,6 +17,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from stopgrad._utils.resize import Fit, Resize, legacy_square, resize_square
 from stopgrad.data.sources.ahead import Announced, Result, is_remote, read_ahead
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.caches.resized_images import Shrunk
@@ -41,7 +42,6 @@ from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.stores import Store, with_defaults
 from stopgrad.errors import UsageError
-from stopgrad.resize import Fit, Resize, legacy_square, resize_square
 
 log = logging.getLogger(__name__)
 

@@ -7,10 +7,10 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator
 
+from stopgrad._utils.resize import Fit
 from stopgrad.data.sources._versions import OPTIONS, Options
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import refuse_credentials
-from stopgrad.resize import Fit
 
 RULES = 4
 TABLE_RULES = 3

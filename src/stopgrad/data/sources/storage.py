@@ -15,12 +15,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, NamedTuple, cast
 
+from stopgrad._utils.files import new_name, whole_file
 from stopgrad.data.sources.buckets.clients import LIBRARIES, Object
 from stopgrad.data.sources.buckets.listing import listed
 from stopgrad.data.sources.buckets.reading import ObjectFile
 from stopgrad.data.sources.buckets.url import Url
 from stopgrad.errors import ReadFailure, UsageError, is_url, refuse_credentials
-from stopgrad.files import new_name, whole_file
 
 Place = Path | Url
 _STARTS = tuple(f"{scheme}://" for scheme in LIBRARIES)

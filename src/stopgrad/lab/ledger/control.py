@@ -38,7 +38,7 @@ def untrained(seed: int, limit: int | None = None, settings: Mapping[str, Any] |
     from stopgrad.evaluation.probes import probe_features
     from stopgrad.lab.ledger.features.encoder import on_features
     from stopgrad.lab.ledger.features.training import FeatureTraining
-    from stopgrad.parts.precision import threads_of_an_operation
+    from stopgrad.methods.precision import threads_of_an_operation
     from stopgrad.runs.processes import launch
     from stopgrad.training.pretrain import complete
     from stopgrad.training.session import Session

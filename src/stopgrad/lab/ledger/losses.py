@@ -18,9 +18,9 @@ import numpy as np
 import torch
 from PIL import Image
 
+from stopgrad._utils.files import write_text
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
-from stopgrad.files import write_text
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.papers import EXPERIMENTS

@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Any
 
 from stopgrad.config.schema import RunSettings
-from stopgrad.method import Method
+from stopgrad.methods.method import Method
 
 MOVED = {
     "counterpart.predicted": "prediction.predicted",

@@ -63,9 +63,9 @@ from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.ledger.control import is_still
 from stopgrad.lab.ledger.schema import Experiment, Result, Trial
 from stopgrad.lab.ledger.trials import rounded
-from stopgrad.method import Method, SiameseLearner
-from stopgrad.parts.predictors import Linear, Spectral
-from stopgrad.parts.predictors.learned import LinearPredictor
+from stopgrad.methods.method import Method, SiameseLearner
+from stopgrad.methods.predictors import Linear, Spectral
+from stopgrad.methods.predictors.learned import LinearPredictor
 from stopgrad.postmortem.counterpart import NoCounterpart, Rates, counterpart, rates_of, without_momentum
 from stopgrad.theory.predict import DataStatistics, NoClosedForm, Prediction, predict
 from stopgrad.theory.predict.data import joint_modes

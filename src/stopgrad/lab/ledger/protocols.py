@@ -4,7 +4,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from stopgrad.frozen import Frozen
+from stopgrad._utils.frozen import Frozen
 
 
 class Protocol(Frozen):

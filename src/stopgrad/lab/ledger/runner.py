@@ -5,12 +5,12 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from stopgrad._utils.progress import note, phase
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger import control, prediction
 from stopgrad.lab.ledger.executors import Attempt, executor_named, visible_gpus, wait_for
 from stopgrad.lab.ledger.schema import Experiment, Trial
 from stopgrad.lab.ledger.store import TrialStore
-from stopgrad.progress import note, phase
 
 CONTROL_MINUTES = 0.15
 """Expected minutes to probe one untrained encoder, on one core."""

@@ -18,6 +18,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from stopgrad._utils.progress import warn
 from stopgrad.config.layers import section
 from stopgrad.config.messages import describe
 from stopgrad.config.parse import merge
@@ -32,7 +33,6 @@ from stopgrad.data.sources.standard.stl10 import STL10
 from stopgrad.data.sources.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
 from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, RAFT, RAFT_ASSUMED, ZHANG, Protocol
-from stopgrad.progress import warn
 
 FOLDER = "folder"
 ISOLOSS_CODE = "isoloss-code"

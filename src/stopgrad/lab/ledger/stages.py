@@ -5,11 +5,11 @@ from typing import Any, TypeVar
 
 import torch
 
-from stopgrad.files import write_text
+from stopgrad._utils.files import write_text
 from stopgrad.lab.ledger.trials import kept_folder
-from stopgrad.run import RunFolder
 from stopgrad.stored.checkpoint import load_checkpoint, load_tensors, save_checkpoint, save_tensors
 from stopgrad.stored.formats import CHECKPOINT
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.trainer import Trainer
 
 Value = TypeVar("Value")

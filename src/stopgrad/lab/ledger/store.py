@@ -22,8 +22,8 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.files import scratch_folder, to_json, whole_file, write_text
 from stopgrad.errors import UsageError
-from stopgrad.files import scratch_folder, to_json, whole_file, write_text
 from stopgrad.lab.ledger.schema import Experiment, Result, Trial, canonical
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL

@@ -4,17 +4,17 @@ import heapq
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from stopgrad._utils.progress import display, phase, warn
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger.executors import executor_named, wait_for
 from stopgrad.lab.ledger.protocols import Protocol
 from stopgrad.lab.ledger.runner import Job
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import TrialStore
-from stopgrad.progress import display, phase, warn
-from stopgrad.run import RunFolder
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch
 from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import RunFolder
 from stopgrad.training.pretrain import complete, prepare
 
 

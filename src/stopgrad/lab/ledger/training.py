@@ -26,8 +26,8 @@ from stopgrad.lab.ledger.features.training import FeatureTraining
 from stopgrad.lab.ledger.stages import Stages
 from stopgrad.lab.ledger.trials import as_begun, kept_folder
 from stopgrad.lab.ledger.vectors import Vectors
-from stopgrad.method import Learner, Nodes
-from stopgrad.parts.precision import threads_of_an_operation
+from stopgrad.methods.method import Learner, Nodes
+from stopgrad.methods.precision import threads_of_an_operation
 from stopgrad.runs.processes import launch
 from stopgrad.training.pretrain import complete
 from stopgrad.training.session import Session

@@ -50,7 +50,7 @@ def train(
     from stopgrad.lab.ledger.features.training import FeatureTraining
     from stopgrad.lab.ledger.linear_evaluation import evaluate
     from stopgrad.lab.ledger.protocols import Protocol
-    from stopgrad.run import Run
+    from stopgrad.stored.run import Run
     from stopgrad.training.pretrain import run
 
     settings = as_begun(resolve(arguments), kept)
@@ -76,7 +76,7 @@ def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
     """
     from stopgrad.config.parse import read_yaml
     from stopgrad.config.schema import validate
-    from stopgrad.run import RunFolder
+    from stopgrad.stored.run import RunFolder
 
     automatic = [name for name in ("precision", "threads") if getattr(settings, name) == "auto"]
     if not automatic or kept is None or not RunFolder(kept).config.exists():

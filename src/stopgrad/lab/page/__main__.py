@@ -13,8 +13,9 @@ from difflib import unified_diff
 from itertools import islice
 from pathlib import Path
 
+from stopgrad._utils.files import write_text
+from stopgrad._utils.shell import escape_unprintable, quote
 from stopgrad.errors import UsageError
-from stopgrad.files import write_text
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.schema import Experiment
@@ -23,7 +24,6 @@ from stopgrad.lab.page import html, markdown
 from stopgrad.lab.page.theory_vs_runs import record
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.report.page import write_page
-from stopgrad.shell import escape_unprintable, quote
 
 PAGE = Path("docs/results") / markdown.OVERVIEW
 HTML = PAGE.with_suffix(".html")

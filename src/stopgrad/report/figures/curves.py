@@ -7,8 +7,8 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.files import JsonObject
 from stopgrad.errors import unknown
-from stopgrad.files import JsonObject
 from stopgrad.report.figures.embedding import CLASS_COLOURS
 from stopgrad.report.figures.style import (
     ACCENT,

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad.files import JsonObject
+from stopgrad._utils.files import JsonObject
 from stopgrad.report.figures.style import (
     MOST_MARKERS,
     REFERENCE_LINE,

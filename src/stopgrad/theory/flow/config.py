@@ -6,10 +6,10 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.yaml_files import read_mapping
 from stopgrad.errors import UsageError, nearest
 from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, matrix, number, whole
 from stopgrad.theory.flow.model import Flow
-from stopgrad.yaml_files import read_mapping
 
 
 def from_config(config: Mapping[str, Any] | str | Path) -> tuple[Flow, np.ndarray]:

@@ -48,15 +48,15 @@ from typing import Any
 import numpy as np
 import torch
 
-from stopgrad.catalog import lookup
 from stopgrad.diagnostics.spectra import rank_of
 from stopgrad.diagnostics.theory_record import record_of
 from stopgrad.diagnostics.verdict import rank_threshold
 from stopgrad.errors import UsageError, unknown
-from stopgrad.method import Method, Supervised
-from stopgrad.parts.distances import DISTANCES, SquaredL2
-from stopgrad.parts.predictors import Linear
-from stopgrad.parts.target import Ema
+from stopgrad.methods.catalog import lookup
+from stopgrad.methods.distances import DISTANCES, SquaredL2
+from stopgrad.methods.method import Method, Supervised
+from stopgrad.methods.predictors import Linear
+from stopgrad.methods.target import Ema
 from stopgrad.theory.domain import POSITIVE, increasing, reals, whole
 from stopgrad.theory.predict.answers import (
     NO_MODES,

@@ -9,9 +9,9 @@ import numpy as np
 import scipy.linalg
 from scipy.special import wrightomega
 
-from stopgrad.method import Method
-from stopgrad.parts.predictors import Identity, Linear
-from stopgrad.parts.target import Ema
+from stopgrad.methods.method import Method
+from stopgrad.methods.predictors import Identity, Linear
+from stopgrad.methods.target import Ema
 from stopgrad.theory.domain import ROUNDING
 from stopgrad.theory.predict.answers import ASSUMPTIONS, NO_MODES, Beyond, Prediction
 from stopgrad.theory.predict.mode_equations import ModeEquations, State

@@ -5,8 +5,8 @@ from functools import cached_property
 import numpy as np
 import torch
 
-from stopgrad.parts.gradient import Exact
-from stopgrad.parts.predictors import Spectral
+from stopgrad.methods.gradient import Exact
+from stopgrad.methods.predictors import Spectral
 from stopgrad.theory.predict.answers import Beyond
 from stopgrad.theory.predict.certain import Unstopped
 from stopgrad.theory.predict.mode_equations import ModeEquations, ModeInputs, State

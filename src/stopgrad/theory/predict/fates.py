@@ -3,7 +3,7 @@
 import numpy as np
 
 from stopgrad.errors import UsageError
-from stopgrad.parts.predictors import Identity, Spectral
+from stopgrad.methods.predictors import Identity, Spectral
 from stopgrad.theory.domain import ROUNDING
 from stopgrad.theory.predict.answers import ASSUMPTIONS, Course, ModePrediction, Prediction
 from stopgrad.theory.predict.certain import NoPredictor, Unstopped

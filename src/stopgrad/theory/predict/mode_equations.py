@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from scipy.integrate import LSODA
 
-from stopgrad.method import Method
-from stopgrad.parts.target import Ema
+from stopgrad.methods.method import Method
+from stopgrad.methods.target import Ema
 from stopgrad.theory.predict.answers import Beyond
 from stopgrad.theory.predict.data import DataStatistics
 

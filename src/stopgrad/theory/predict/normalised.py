@@ -53,7 +53,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from stopgrad.parts.predictors import Linear
+from stopgrad.methods.predictors import Linear
 from stopgrad.theory.predict.answers import Beyond, TooFast
 from stopgrad.theory.predict.data import DataStatistics
 

@@ -1,11 +1,11 @@
 """Check whether the theory covers a method and a learning rate."""
 
-from stopgrad.method import Method, Supervised
-from stopgrad.parts.distances import Cosine, Euclidean, SquaredL2
-from stopgrad.parts.gradient import Exact, StraightThrough
-from stopgrad.parts.pairing import CROSS_VIEW
-from stopgrad.parts.predictors import Identity, Linear, Mlp, Spectral
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.distances import Cosine, Euclidean, SquaredL2
+from stopgrad.methods.gradient import Exact, StraightThrough
+from stopgrad.methods.method import Method, Supervised
+from stopgrad.methods.pairing import CROSS_VIEW
+from stopgrad.methods.predictors import Identity, Linear, Mlp, Spectral
+from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.predict.answers import Beyond, TooFast
 
 # Predictors that the theory covers, with their settings that may have any value

@@ -7,8 +7,8 @@ from typing import Any
 
 import numpy as np
 
-from stopgrad.parts.predictors import Linear
-from stopgrad.parts.target import Ema, Same
+from stopgrad.methods.predictors import Linear
+from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.predict.answers import Beyond, Prediction
 from stopgrad.theory.predict.fates import equations_of, of_modes
 from stopgrad.theory.predict.learned import Learned

@@ -9,9 +9,9 @@ from typing import Any
 
 import numpy as np
 
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.buckets.clients import Object, client_for
-from stopgrad.progress import phase
 
 _listings: list[weakref.ref["Listing"]] = []
 """The latest comes first."""

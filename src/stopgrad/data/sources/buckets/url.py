@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from stopgrad._utils.files import whole_file
 from stopgrad.data.sources.buckets.clients import Object, client_for
 from stopgrad.data.sources.buckets.reading import BLOCK, RUN, ObjectFile
 from stopgrad.data.sources.caches.downloads import bucket_folder
 from stopgrad.errors import FileGone
-from stopgrad.files import whole_file
 
 
 @dataclass(frozen=True)

@@ -19,6 +19,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad._utils.files import whole_file
 from stopgrad.data.sources.ahead import announced, ends
 from stopgrad.data.sources.blobs import Columns, Texts
 from stopgrad.data.sources.caches.space import cache_folder
@@ -32,7 +33,6 @@ from stopgrad.data.sources.decoding.formats.pillow import COLOUR, reads_heic
 from stopgrad.data.sources.sharing import is_helped, shared_map
 from stopgrad.data.sources.stores import Store
 from stopgrad.errors import ReadFailure, require
-from stopgrad.files import whole_file
 
 log = logging.getLogger(__name__)
 

@@ -22,6 +22,9 @@ import numpy as np
 import torch
 from filelock import FileLock, Timeout
 
+from stopgrad._utils.files import whole_file
+from stopgrad._utils.progress import phase
+from stopgrad._utils.resize import Fit
 from stopgrad.data.sources.ahead import read_ahead
 from stopgrad.data.sources.caches.file_checks import Ints, decoders
 from stopgrad.data.sources.caches.space import LIMIT, SPARE, cache_folder, limit
@@ -30,9 +33,6 @@ from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import processors
 from stopgrad.data.sources.storage import absolute, resolved, stamp_of
 from stopgrad.data.sources.stores import Store
-from stopgrad.files import whole_file
-from stopgrad.progress import phase
-from stopgrad.resize import Fit
 
 log = logging.getLogger(__name__)
 

@@ -6,8 +6,8 @@ from typing import Annotated, Any, Literal, Self
 import numpy as np
 from pydantic import Field, field_validator, model_validator
 
+from stopgrad._utils.frozen import Frozen
 from stopgrad.data.sources.decoding.channel_names import channel_paths
-from stopgrad.frozen import Frozen
 
 MOST_BANDS = 512
 Spans = tuple[tuple[float, float], ...]

@@ -6,11 +6,11 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import islice
 
+from stopgrad._utils.shell import quote
 from stopgrad.data.sources.decoding.channel_names import BY_RESOLUTION, channel_paths
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.tiles._ground import cover_same_ground
 from stopgrad.data.sources.tiles.store import Tiles
-from stopgrad.shell import quote
 
 _BAND = re.compile(r"(?<![a-z0-9])b(?:and)?(\d\d?)(a?)(?![a-z0-9])", re.IGNORECASE)
 _FOLDERS, _FILES, _TRIED = 4, 64, 4

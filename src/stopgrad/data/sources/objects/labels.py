@@ -9,10 +9,10 @@ from numbers import Integral
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.files import write_text
 from stopgrad.data.sources.caches.space import cache_folder
 from stopgrad.data.sources.objects.items import columns_of
 from stopgrad.errors import UsageError, unknown
-from stopgrad.files import write_text
 
 Cell = str | int | float | None
 

@@ -16,6 +16,7 @@ from weakref import WeakSet
 import numpy as np
 import torch
 
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources.caches.file_checks import Checks, Ints
 from stopgrad.data.sources.decoding.decode import Source, UnreadableImage, open_raster, read_header
 from stopgrad.data.sources.decoding.formats.arrays import from_array
@@ -27,7 +28,6 @@ from stopgrad.data.sources.objects.items import Items, is_a
 from stopgrad.data.sources.objects.labels import label_of_item
 from stopgrad.data.sources.stores import Files, Store
 from stopgrad.errors import ReadFailure, UsageError, first_line
-from stopgrad.progress import phase
 
 OF_PIXELS = 1 << 62
 """Every `pixel_checksum` is at least this, and that of a file is less."""

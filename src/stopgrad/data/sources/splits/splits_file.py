@@ -11,6 +11,7 @@ from pathlib import Path
 
 import numpy as np
 
+from stopgrad._utils.files import write_text
 from stopgrad.data.sources.assemble import Found
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.reading import Reading
@@ -22,7 +23,6 @@ from stopgrad.data.sources.stores import checksum_of
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.sources.tiles.scan import digest_at
 from stopgrad.errors import UsageError
-from stopgrad.files import write_text
 from stopgrad.stored.formats import SPLITS
 
 _COMPARED = 32

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad._utils.progress import clock
 from stopgrad.data.sources.caches.file_checks import Ints, read_cache, write_cache
 from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable
 from stopgrad.data.sources.decoding.formats.raster import TRANSPARENT, Raster, Values, with_gaps
@@ -26,7 +27,6 @@ from stopgrad.data.sources.tiles.grid import corners
 from stopgrad.data.sources.tiles.recent import RECENT, readers
 from stopgrad.data.sources.tiles.scene import Scene, version_of
 from stopgrad.errors import UsageError
-from stopgrad.progress import clock
 
 MOST_TILES = 1 << 24
 """Limit for one scene."""

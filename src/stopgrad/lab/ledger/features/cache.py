@@ -16,13 +16,13 @@ from safetensors import SafetensorError
 from safetensors.torch import load, save
 from torch import Tensor
 
+from stopgrad._utils.files import whole_file
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
 from stopgrad.data.sources.caches.file_checks import cache_file
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise
-from stopgrad.files import whole_file
 from stopgrad.lab.ledger.features.encoder import EncoderName
 from stopgrad.lab.ledger.scale import listing
 from stopgrad.lab.ledger.schema import canonical

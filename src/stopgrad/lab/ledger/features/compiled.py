@@ -12,9 +12,9 @@ import torch
 from torch import Tensor
 from torch.fx.experimental.proxy_tensor import make_fx
 
+from stopgrad._utils.progress import note
 from stopgrad.errors import first_line
-from stopgrad.method import Learner, Nodes
-from stopgrad.progress import note
+from stopgrad.methods.method import Learner, Nodes
 
 Passes = Callable[[Tensor, Sequence[Tensor]], Nodes]
 """Takes the images' numbers and their views, sets the gradients of the weights, and returns the nodes."""

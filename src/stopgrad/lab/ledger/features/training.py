@@ -22,7 +22,7 @@ from stopgrad.lab.ledger.features.cache import Labelled, features_of
 from stopgrad.lab.ledger.features.compiled import Passes, compiled_passes
 from stopgrad.lab.ledger.features.encoder import EncoderName, PooledLayer
 from stopgrad.lab.ledger.vectors import Vectors
-from stopgrad.method import Method, Nodes
+from stopgrad.methods.method import Method, Nodes
 from stopgrad.networks.encoders import Encoder
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import torch
 
+from stopgrad._utils.shell import escape_unprintable
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.forecasts import normalised
 from stopgrad.lab.ledger.forecasts.design import CHANGES, DRAWS, STORE, tally_of, trial_of
@@ -16,7 +17,6 @@ from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import THREADS, TrialStore
 from stopgrad.lab.ledger.trials import run_trial
-from stopgrad.shell import escape_unprintable
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -13,9 +13,9 @@ from torch import Tensor
 from torch.nn.functional import layer_norm
 
 from stopgrad.lab.ledger.features.training import FeatureTraining
-from stopgrad.parts.gradient import StraightThrough
-from stopgrad.parts.predictors import Linear, Spectral
-from stopgrad.parts.target import Ema
+from stopgrad.methods.gradient import StraightThrough
+from stopgrad.methods.predictors import Linear, Spectral
+from stopgrad.methods.target import Ema
 
 
 def train_together(trainings: Sequence[FeatureTraining]) -> None:

@@ -13,8 +13,8 @@ from stopgrad.lab.ledger.control import is_still
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.schema import Result, canonical
 from stopgrad.lab.ledger.store import Record
-from stopgrad.method import Method
-from stopgrad.parts.target import Same
+from stopgrad.methods.method import Method
+from stopgrad.methods.target import Same
 from stopgrad.postmortem.counterpart import Counterpart, Grade, NoCounterpart, counterpart
 
 Fate = Literal["collapsed", "not collapsed", "diverged"]

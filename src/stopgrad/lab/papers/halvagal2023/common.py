@@ -16,8 +16,8 @@ import torch
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.page import traces
-from stopgrad.parts.distances import Cosine, Distance, Euclidean
-from stopgrad.parts.gradient import straight_through
+from stopgrad.methods.distances import Cosine, Distance, Euclidean
+from stopgrad.methods.gradient import straight_through
 from stopgrad.theory.figures import style
 from stopgrad.theory.representation import Loss, Variant
 

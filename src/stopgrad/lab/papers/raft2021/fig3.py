@@ -42,7 +42,7 @@ def circle(changes: Mapping[str, Any], seed: int, arcs: int = 36) -> Result:
 def _projections(changes: Mapping[str, Any]) -> np.ndarray:
     """Train a network and return the projections of the N test images. (N, D)"""
     from stopgrad.config.resolve import resolve
-    from stopgrad.run import RunFolder
+    from stopgrad.stored.run import RunFolder
     from stopgrad.training.pretrain import run
 
     with run_folder(kept_folder.get()) as folder:

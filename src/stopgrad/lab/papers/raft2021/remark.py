@@ -8,7 +8,7 @@ import torch
 from stopgrad.diagnostics import unit
 from stopgrad.lab.ledger.rules import All, Always, HoldsIf
 from stopgrad.lab.ledger.schema import Experiment, Result
-from stopgrad.parts.distances import squared_l2
+from stopgrad.methods.distances import squared_l2
 
 
 def rescaled(rows: int = 100, width: int = 8, seed: int = 0) -> Result:

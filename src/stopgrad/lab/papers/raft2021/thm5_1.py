@@ -8,17 +8,17 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from stopgrad.catalog import CATALOG
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import PREDICTORS
-from stopgrad.method import Method, SiameseLearner
+from stopgrad.methods.catalog import CATALOG
+from stopgrad.methods.gradient import Tangential
+from stopgrad.methods.method import Method, SiameseLearner
+from stopgrad.methods.pairing import raft_pairs
+from stopgrad.methods.target import Ema
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.heads import ProjectorSettings
-from stopgrad.parts.gradient import Tangential
-from stopgrad.parts.pairing import raft_pairs
-from stopgrad.parts.target import Ema
 from stopgrad.theory import raft
 
 

@@ -17,8 +17,8 @@ from stopgrad.lab.ledger.schema import DIGITS, MINUTES, QUICK, SEEDS, Arm, Exper
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.tian2021.arms import PAPER_DECAY, RECIPE_DECAY, SCALED_DECAY
-from stopgrad.method import Learner
-from stopgrad.parts.predictors.learned import LinearPredictor
+from stopgrad.methods.method import Learner
+from stopgrad.methods.predictors.learned import LinearPredictor
 from stopgrad.theory.figures import style
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from stopgrad.diagnostics.spectra import rank_of
 from stopgrad.lab.ledger.schema import Result
 from stopgrad.lab.ledger.trials import rounded
 from stopgrad.lab.papers.tian2021.phases import DataModes, agreement, axis, draw, modes_of, panel
-from stopgrad.method import SiameseLearner
-from stopgrad.parts.predictors.learned import LinearPredictor
+from stopgrad.methods.method import SiameseLearner
+from stopgrad.methods.predictors.learned import LinearPredictor
 from stopgrad.theory.statistics import ViewMoments
 
 if TYPE_CHECKING:
@@ -188,7 +188,7 @@ class EncoderRow:
     def measure(self, learner: SiameseLearner) -> DataModes:
         """Return the modes of h over the first epoch's views, with batch normalisation as in training."""
         from stopgrad.diagnostics.submodules import mode
-        from stopgrad.parts.precision import threads_of_an_operation
+        from stopgrad.methods.precision import threads_of_an_operation
 
         moments = ViewMoments.empty(_last(learner).in_features)
         with (
@@ -211,7 +211,7 @@ class EncoderRow:
 
     def train(self, eta: float) -> tuple[SiameseLearner, float]:
         """Return the learner after all steps, and the loss of the last step."""
-        from stopgrad.parts.precision import threads_of_an_operation
+        from stopgrad.methods.precision import threads_of_an_operation
 
         learner, optimizer = self.learner(eta)
         learner.train()
@@ -228,7 +228,7 @@ class EncoderRow:
 
     def point(self, eta: float) -> tuple[bool | None, float]:
         """Train with one eta; return whether z has collapsed (None: diverged), and its effective rank."""
-        from stopgrad.parts.precision import threads_of_an_operation
+        from stopgrad.methods.precision import threads_of_an_operation
 
         learner, loss = self.train(eta)
         with threads_of_an_operation(self.session.settings.threads):

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from stopgrad.lab.ledger.schema import Result
-from stopgrad.parts.distances import Decorrelation
+from stopgrad.methods.distances import Decorrelation
 
 
 def correlation(

@@ -9,7 +9,7 @@ from torch import Tensor
 from stopgrad.lab.ledger.rules import All, Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result
 from stopgrad.lab.papers.zhang2022.common import ROUNDING
-from stopgrad.parts.distances import DISTANCES, Distance
+from stopgrad.methods.distances import DISTANCES, Distance
 
 
 def decentring(distance: str, images: int = 256, width: int = 8, seed: int = 0) -> Result:

@@ -17,7 +17,7 @@ from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf, Withi
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ENDS, SHORT, ending_colours
-from stopgrad.method import Nodes
+from stopgrad.methods.method import Nodes
 from stopgrad.theory.figures import style
 
 EPOCHS = 4

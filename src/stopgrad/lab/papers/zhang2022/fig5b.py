@@ -14,7 +14,7 @@ from stopgrad.lab.ledger.rules import All, HoldsIf, Within
 from stopgrad.lab.ledger.schema import SEEDS, Arm, Experiment, Result
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.zhang2022.common import ENDS, SHORT, ending_colours
-from stopgrad.parts.distances import Cosine, Decorrelation
+from stopgrad.methods.distances import Cosine, Decorrelation
 from stopgrad.theory.figures import style
 
 

@@ -20,10 +20,10 @@ from torch import nn
 from torch.optim.swa_utils import update_bn
 from torchvision.models import resnet18
 
+from stopgrad._utils.files import write_text
 from stopgrad.config.resolve import resolve
 from stopgrad.diagnostics import uniformity
 from stopgrad.evaluation.measures import materialise
-from stopgrad.files import write_text
 from stopgrad.lab.figures import write_figure
 from stopgrad.lab.findings import RESULTS, ROOT, arguments, markdown
 from stopgrad.lab.ledger.scale import named

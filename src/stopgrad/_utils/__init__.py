@@ -1,0 +1,1 @@
+"""Small helpers that know nothing of images or methods. Import each from its own module."""

@@ -1,0 +1,387 @@
+"""The classifier and the regression of `stopgrad classify` as scikit-learn estimators, for any vectors.
+
+Shapes: N vectors, D their width, T classes.
+"""
+
+import copy
+import warnings
+from collections.abc import Callable, Hashable
+from numbers import Integral
+from typing import Any, Self
+
+import numpy as np
+import torch
+from numpy.typing import ArrayLike, NDArray
+from sklearn.base import BaseEstimator, ClassifierMixin, RegressorMixin
+from sklearn.metrics import accuracy_score, r2_score
+from sklearn.utils.multiclass import check_classification_targets
+from sklearn.utils.validation import check_array, check_is_fitted, column_or_1d, validate_data
+from torch import Tensor
+
+from stopgrad._utils.caller import state_kept
+from stopgrad.classifiers import choice, trust
+from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined
+from stopgrad.classifiers.alignment import NO_LABELS, TWICE, aligned, obstacle
+from stopgrad.classifiers.batches import BatchFigures, Examples, batch_figures
+from stopgrad.classifiers.calibration import probabilities
+from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.earlier import added_to, examples_in, group_hashes
+from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, Ints, Labels, Mask, lots_of
+from stopgrad.classifiers.model import Model, lead
+from stopgrad.classifiers.regression import fit_assessed
+from stopgrad.classifiers.shift import Shift, lowered, measure_shift
+from stopgrad.classifiers.space import Space
+from stopgrad.errors import UsageError
+
+Floats = NDArray[np.float64]
+
+
+class _FewLabels:
+    """What both estimators share."""
+
+    no_label: Hashable
+    predict: Callable[..., NDArray[Any]]
+    _model: Model
+    """In double precision, so that a prediction does not depend on the other vectors of its batch."""
+
+    @state_kept()
+    def suggest(
+        self, X: ArrayLike, y: ArrayLike | None = None, *, count: int = 10, random: bool = False,
+        earlier: "Classifier | None" = None,
+    ) -> Ints:  # fmt: skip
+        """Return the rows to label next, the most useful first. The estimator need not be fitted.
+
+        Args:
+            X: all vectors, (N, D).
+            y: the labels so far, as for `fit`.
+            count: number of rows; fewer are returned if no more are left.
+            random: whether to continue the random sample instead, which measures the accuracy. About a
+                fifth of the rows are kept for it, and are never chosen.
+            earlier: as for `Classifier.fit`.
+        """
+        if not isinstance(count, Integral) or count < 0:
+            raise UsageError(f"count: must be a whole number from 0 on, not {count!r}")
+        vectors = check_array(_detached(X), dtype=np.float32, order="C")
+        known, given = self._labelled([None] * len(vectors) if y is None else y, len(vectors))
+        if not isinstance(self, ClassifierMixin):
+            given, earlier = np.zeros(len(given), int), None
+        lots = _lots(len(vectors))
+        _, labels = _labels(X, known, given, np.where(lots < RESERVED, RANDOM, CHOSEN), earlier)
+        if random:
+            return choice.draw(labels, lots, count)
+        return choice.choose(Space(torch.tensor(vectors)), labels, lots, count)
+
+    def unfamiliar(self, X: ArrayLike) -> Mask:
+        """Return which vectors (N,) are far from all labelled ones. Do not rely on their predictions."""
+        return self._outputs(X)["unfamiliar"]
+
+    def shift(self, X: ArrayLike) -> Shift:
+        """Return how far the vectors (N, D), taken together, are from those of `fit`.
+
+        Examples:
+            >>> vectors = np.random.default_rng(0).normal(size=(200, 50))
+            >>> fitted = Classifier().fit(vectors, vectors[:, 0] > 0)
+            >>> fitted.shift(vectors).shifted, fitted.shift(vectors + 1).shifted
+            (False, True)
+        """
+        vectors = self._later_vectors(X)
+        return measure_shift(self._model, vectors)
+
+    def score(self, X: ArrayLike, y: ArrayLike, sample_weight: ArrayLike | None = None) -> float:
+        """Return the accuracy, or the R2 of a regression, on the rows that have a label."""
+        predicted = self.predict(X)
+        known, given = self._labelled(y, len(predicted))
+        if not known.any():
+            raise UsageError("y: no row has a label, so there is nothing to score")
+        weights = None if sample_weight is None else np.asarray(sample_weight)[known]
+        metric = accuracy_score if isinstance(self, ClassifierMixin) else r2_score
+        return float(metric(given, predicted[known], sample_weight=weights))
+
+    def __sklearn_is_fitted__(self) -> bool:
+        return hasattr(self, "_model")
+
+    def _training_vectors(self, X: ArrayLike) -> Tensor:
+        checked = validate_data(self, _detached(X), dtype=np.float32, order="C", ensure_min_samples=2)
+        return torch.tensor(checked)
+
+    def _later_vectors(self, X: ArrayLike) -> Tensor:
+        check_is_fitted(self)
+        return torch.tensor(validate_data(self, _detached(X), dtype=np.float64, order="C", reset=False))
+
+    def _outputs(self, X: ArrayLike) -> dict[str, NDArray[Any]]:
+        vectors = self._later_vectors(X)
+        return {name: column.numpy() for name, column in self._model.predict(vectors).items()}
+
+    def _labelled(self, y: ArrayLike, count: int) -> tuple[Mask, NDArray[Any]]:
+        """Return which of ``count`` rows have a label, and these labels."""
+        if y is None:
+            raise UsageError(f"{type(self).__name__} requires y to be passed, but the target y is None")
+        column = _column(y, "y", count)
+        # NumPy turns -1 into text when it stands among names
+        marks = () if self.no_label is None else (self.no_label, str(self.no_label))
+        known = np.array([not _is_missing(label) and label not in marks for label in column.tolist()])
+        given = column[known]
+        if given.dtype == object and not any(isinstance(label, str) for label in given):
+            given = np.array(given.tolist())
+        return known, given
+
+
+class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
+    """A semi-supervised classifier for few labels: kernel ridge regression with label spreading.
+
+    Vectors are compared by their cosine after centring, which suits the embeddings of any network.
+
+    Args:
+        no_label: the value of ``y`` for a row without a label. None, NaN and "" always mean that.
+
+    Attributes:
+        classes_: (T,), sorted.
+        transduction_: (N,), the label or else the predicted class of each row of `fit`.
+        doubt_: (N,), from 0 to 1. Sort by it to find wrong labels.
+        doubtful_: (N,), the labels that the others contradict.
+        figures_: the ``accuracy``, ``classes`` and other figures, as in the result of `classify`.
+
+    Examples:
+        >>> vectors = np.array([[1.0, 0.0], [0.9, 0.1], [0.0, 1.0], [0.1, 0.9]])
+        >>> Classifier().fit(vectors, ["cat", -1, "dog", -1]).predict(vectors).tolist()
+        ['cat', 'cat', 'dog', 'dog']
+    """
+
+    _groups: frozenset[str] = frozenset()
+    _is_aligned = False
+
+    def __init__(self, *, no_label: Hashable = -1) -> None:
+        self.no_label = no_label
+
+    @state_kept()
+    def fit(
+        self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, random: ArrayLike | None = None,
+        batches: ArrayLike | None = None, earlier: "Classifier | None" = None,
+    ) -> Self:  # fmt: skip
+        """Learn from all vectors, with or without a label.
+
+        Args:
+            X: (N, D). The figures and probabilities assume that these labels have not shaped the vectors.
+            y: (N,), numbers or names.
+            groups: (N,), such as patients. Probabilities and cross-validation then hold for new groups.
+            random: the rows that were drawn at random, as numbers or as a mask (N,). Twenty of them give
+                the accuracy and the shares of the classes.
+            batches: (N,), such as labs or plates. ``figures_["batches"]`` then compares them.
+            earlier: a classifier of other images, whose labels and classes ``y`` adds to. It stays as it is.
+
+        Raises:
+            ValueError: for bad input, such as labels of fewer than two classes.
+        """
+        earlier = copy.copy(earlier)  # it may be this estimator
+        vectors = self._training_vectors(X)
+        count = len(vectors)
+        known, given = self._labelled(y, count)
+        lots = _lots(count)
+        names = None if groups is None else _names(groups, "groups", count)
+        classes, labels = _labels(X, known, given, _asked(random, lots), earlier, names)
+        if len(classes) < 2 or not known.any():
+            raise UsageError(
+                f"y: needs labels of more than one class; {self.no_label!r} means no label (see no_label)"
+            )
+        numbers = _group_numbers(groups, count)
+        fit = fit_classes(Space(vectors), labels, groups=numbers)
+        predicted = np.where(known, labels.index, fit.model.scores(vectors).argmax(1).numpy())
+        self.figures_ = trust.assess(
+            labels, fit.left_out, np.ones(count, bool), fit.by_groups, predicted=predicted, lots=lots
+        )
+        if are_most_joined(numbers, fit.groups, known):
+            self.figures_["verdict"] += f" {MOST_JOINED}"
+        examples = Examples(vectors, labels, groups=numbers)
+        self.figures_["batches"] = _compared(examples, batches)
+        self.classes_, self.transduction_ = classes, classes[predicted]
+        self.doubt_, self.doubtful_ = fit.doubt, fit.doubtful
+        self._model = fit.model.double()
+        self._groups, self._is_aligned = group_hashes(labels, names), False
+        return self
+
+    def predict(self, X: ArrayLike) -> NDArray[Any]:
+        """Return the most probable class (N,) of each vector."""
+        numbers = self._outputs(X)["class"]
+        return np.asarray(self.classes_[numbers])
+
+    def predict_proba(self, X: ArrayLike, *, shift: Shift | None = None) -> Floats:
+        """Return the probabilities (N, T) of ``classes_``. The largest is the calibrated confidence.
+
+        No row depends on the others. Give the result of `shift` to lower the confidence as `classify` does.
+        """
+        vectors = self._later_vectors(X)
+        scores = self._model.scores(vectors)
+        confidence = self._model.confidence(lead(scores))
+        if shift is not None:
+            unfamiliar = self._model.predict(vectors)["unfamiliar"]
+            confidence = lowered(confidence, shift, len(self.classes_), unfamiliar)
+        return probabilities(scores, confidence).numpy()
+
+    @state_kept()
+    def align(self, X: ArrayLike) -> Self:
+        """Return a new classifier for shifted vectors (N, D), and for later ones of the same origin.
+
+        This assumes that all classes occur, in roughly the old shares. The result has no ``figures_``, since
+        no label measures it. Where aligning cannot help, this warns and returns an unchanged copy.
+
+        Examples:
+            >>> other_lab = fitted.align(new_vectors)  # doctest: +SKIP
+            >>> other_lab.predict(new_vectors[:1])  # doctest: +SKIP
+        """
+        vectors = self._later_vectors(X).float()
+        result, model = copy.deepcopy(self), copy.deepcopy(self._model).float()
+        shift = measure_shift(model, vectors)
+        if reason := TWICE if self._is_aligned else obstacle(model, vectors, shift):
+            warnings.warn(f"the classifier was not aligned: {reason}", stacklevel=3)
+            return result
+        result._model, result._is_aligned = aligned(model, Space(vectors), shift).double(), True
+        result.transduction_ = result.predict(X)
+        for about_labels in ("figures_", "doubt_", "doubtful_"):
+            result.__dict__.pop(about_labels, None)
+        return result
+
+
+class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
+    """The same method as `Classifier`, for a measurement such as an age or a concentration.
+
+    Args:
+        no_label: a value of ``y`` that marks a row without a measurement, beside None and NaN.
+
+    Attributes:
+        figures_: the cross-validated ``error`` and a ``verdict``, as in the result of `classify`.
+
+    Examples:
+        >>> angles = np.linspace(0, 3, 99)
+        >>> vectors = np.stack([np.cos(angles), np.sin(angles)], axis=1)
+        >>> measured = np.where(np.arange(99) % 4 == 0, angles, np.nan)
+        >>> Regressor().fit(vectors, measured).score(vectors, angles) > 0.99
+        True
+    """
+
+    def __init__(self, *, no_label: Hashable = None) -> None:
+        self.no_label = no_label
+
+    @state_kept()
+    def fit(
+        self, X: ArrayLike, y: ArrayLike, groups: ArrayLike | None = None, batches: ArrayLike | None = None
+    ) -> Self:
+        """Learn from vectors (N, D) and values (N,). With ``groups`` (N,), errors are those of new groups.
+
+        ``batches`` (N,) are compared as by `Classifier.fit`.
+
+        Raises:
+            ValueError: for bad input, such as fewer than two different values.
+        """
+        vectors = self._training_vectors(X)
+        count = len(vectors)
+        known, given = self._labelled(y, count)
+        if not known.any():
+            raise UsageError("y: no row has a measurement")
+        values, numbers = np.full(count, np.nan), _group_numbers(groups, count)
+        values[known] = check_array(given, dtype=np.float64, ensure_2d=False, input_name="y")
+        model, self.figures_ = fit_assessed(Space(vectors), values, numbers)
+        measured = Labels(("",), np.where(known, 0, -1), np.full(count, GIVEN))
+        self.figures_["batches"] = _compared(Examples(vectors, measured, values, numbers), batches)
+        self._model = model.double()
+        return self
+
+    def predict(self, X: ArrayLike) -> Floats:
+        """Return the value (N,) of each vector."""
+        return self._outputs(X)["value"]
+
+    def predict_interval(self, X: ArrayLike) -> Floats:
+        """Return the ends (N, 2) of 95 % intervals. They are infinite with fewer than 20 measurements."""
+        outputs = self._outputs(X)
+        return np.stack([outputs["low"], outputs["high"]], axis=1)
+
+
+def _detached(values: Any) -> Any:
+    if not isinstance(values, Tensor):
+        return values
+    return (values.float() if values.dtype == torch.bfloat16 else values).numpy(force=True)
+
+
+def _column(values: ArrayLike, name: str, count: int) -> NDArray[Any]:
+    """Return one value for each row. Lists stay objects, or NaN among names would become the name "nan"."""
+    array = np.array(values, object) if isinstance(values, list | tuple) else _detached(values)
+    column: NDArray[Any] = column_or_1d(array, warn=True)
+    if len(column) != count:
+        raise UsageError(f"{name}: has {len(column):,} entries for {count:,} vectors; give one for each")
+    return column
+
+
+def _names(values: ArrayLike, name: str, count: int) -> list[str | None]:
+    return [None if _is_missing(value) else str(value) for value in _column(values, name, count).tolist()]
+
+
+def _is_missing(value: Any) -> bool:
+    try:
+        return bool(value is None or value != value or value == "")
+    except TypeError:  # pandas.NA is neither true nor false
+        return True
+
+
+def _labels(
+    X: ArrayLike, known: Mask, given: NDArray[Any], asked: NDArray[np.str_], earlier: Classifier | None,
+    groups: list[str | None] | None = None,
+) -> tuple[NDArray[Any], Labels]:  # fmt: skip
+    """Return the sorted classes, with any earlier ones, and the labels that are ``given`` to some rows."""
+    index, count = np.full(len(known), -1), len(given)
+    if earlier is None:
+        classes, index[known] = _numbered(given) if count else (given, index[:0])
+        return classes, Labels(tuple(map(str, classes)), index, asked)
+    if not isinstance(earlier, Classifier):
+        raise UsageError(f"earlier: must be a fitted sg.Classifier, not {type(earlier).__name__}")
+    if earlier._is_aligned:
+        raise UsageError(f"earlier: {NO_LABELS}")
+    earlier._later_vectors(X)  # checks that it is fitted, and the width
+    both = [*given.tolist(), *earlier.classes_.tolist()]
+    has_names = any(isinstance(label, str) for label in both)
+    classes, numbers = _numbered(np.array(both, object if has_names else None))
+    index[known], names = numbers[:count], tuple(map(str, classes))
+    model = copy.copy(earlier._model)
+    model.classes = [names[number] for number in numbers[count:]]  # 1 may have become 1.0
+    return classes, added_to(examples_in(model, earlier._groups), Labels(names, index, asked), groups=groups)
+
+
+def _numbered(given: NDArray[Any]) -> tuple[NDArray[Any], Ints]:
+    """Return the sorted classes, and the position of each label among them."""
+    if len({isinstance(label, str) for label in given}) > 1:
+        raise UsageError("y: mixes names and numbers; if one of them means no label, give it as no_label")
+    if given.dtype.kind not in "iubUO":
+        check_classification_targets(given)
+    return np.unique(given, return_inverse=True)
+
+
+def _group_numbers(groups: ArrayLike | None, count: int) -> Tensor | None:
+    """Number the groups. A row without one is a group of its own."""
+    if groups is None:
+        return None
+    numbers: dict[Hashable, int] = {}
+    names = [object() if _is_missing(name) else name for name in _column(groups, "groups", count).tolist()]
+    return torch.tensor([numbers.setdefault(name, len(numbers)) for name in names])
+
+
+def _compared(examples: Examples, batches: ArrayLike | None) -> BatchFigures | None:
+    if batches is None:
+        return None
+    figures = batch_figures(examples, _names(batches, "batches", len(examples.vectors)))
+    if figures is not None and figures["warning"]:
+        warnings.warn(figures["warning"], stacklevel=4)
+    return figures
+
+
+def _lots(count: int) -> Floats:
+    return lots_of([str(row) for row in range(count)])
+
+
+def _asked(random: ArrayLike | None, lots: Floats) -> NDArray[np.str_]:
+    """Return how each row was asked for. A sample of `suggest` stands for all rows, another for the rest."""
+    drawn = np.zeros(len(lots), bool)
+    if random is not None and np.size(rows := np.asarray(_detached(random))):
+        try:
+            drawn[rows] = True
+        except IndexError:
+            raise UsageError(f"random: give row numbers below {len(lots):,}, or a mask of all rows") from None
+    is_suggested = drawn.any() and lots[drawn].max() < RESERVED
+    return np.where(drawn, RANDOM, CHOSEN if is_suggested else GIVEN)

@@ -1,0 +1,220 @@
+"""Scores of each labelled image that its own label has not shaped, neither in the classifier nor the encoder.
+
+Shapes: N images, D width of their vectors, L labelled images, T classes.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn.functional import one_hot
+
+from stopgrad.classifiers._copies import one_of_each
+from stopgrad.classifiers._joined_groups import are_most_joined, joined_groups
+from stopgrad.classifiers.earlier import LEAST_RIDGE, prior_of
+from stopgrad.classifiers.labels import RANDOM, Labels, Mask
+from stopgrad.classifiers.ridge import (
+    SUPPORT,
+    Prior,
+    Queries,
+    Solution,
+    from_other_folds,
+    group_folds,
+    in_turns,
+    solve,
+)
+from stopgrad.classifiers.space import Space
+from stopgrad.errors import UsageError
+from stopgrad.evaluation.cross_validation import folds
+
+RIDGE, RIDGES = 0.04, (0.2, 1.0)
+"""The ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
+BALANCE, PLENTY = 1 / 3, 30
+"""A label weighs the size of its class, at most PLENTY, to the power -BALANCE. Without class weights, the
+large classes win wherever the evidence is weak."""
+ENOUGH = 200
+"""Number of labels unseen by the encoder that calibrate well enough without the others."""
+
+
+class Stretched(NamedTuple):
+    """How labels have changed the vectors, in `adapt` or `refit`."""
+
+    matrix: Tensor
+    """(D, D), by which the vectors were multiplied."""
+    solve: Callable[[Tensor, Tensor], Tensor]
+    """Returns such a matrix for unchanged vectors (L, D) and their classes (L,)."""
+    inherited: Mask
+    """(N,), the images whose labels remain in the vectors when the matrix is undone."""
+
+
+class HeldOut(NamedTuple):
+    """The ``solution`` for the labels of ``rows`` (L,), and what they get without their own label."""
+
+    space: Space
+    """That of the solution, see `space_for`."""
+    rows: Tensor
+    solution: Solution
+    scores: Tensor
+    """(L, T), from the other labels."""
+    fair: Tensor
+    """(L,), where the encoder has not given the label away."""
+    by_groups: Tensor | None = None
+    """(L, T), from the labels of other groups."""
+    fair_by_groups: Tensor | None = None
+    groups: Tensor | None = None
+    """(N,)"""
+    unstretched: "HeldOut | None" = None
+    """The same for the vectors before labels changed them."""
+    distinct: "HeldOut | None" = None
+    """If copies of an image are labelled: the same with only one of them. It stands for new images."""
+    most_joined: bool = False
+    """Whether copies connect most groups with labels, so that no score stands for a new group."""
+
+
+def space_for(space: Space, labels: Labels) -> Space:
+    """Return `Space.without_islands` for all labels."""
+    rows = in_turns(labels.index)[:SUPPORT]
+    return space.without_islands(rows, torch.from_numpy(labels.index)[rows])
+
+
+def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
+    """Fit a score for each class to the labels of ``rows``."""
+    return _Task.of(space, labels, rows).solved()
+
+
+class _Task(NamedTuple):
+    """The regression for the labels of ``rows``. Its ``targets`` are what the ``prior`` leaves to explain."""
+
+    space: Space
+    rows: Tensor
+    targets: Tensor
+    ridge: float
+    prior: Prior | None = None
+
+    @classmethod
+    def of(cls, space: Space, labels: Labels, rows: Tensor) -> "_Task":
+        targets, ridge = _targets_and_ridge(labels, rows)
+        if (prior := prior_of(space, labels)) is None:
+            return cls(space, rows, targets, ridge)
+        residuals = targets - targets.float().mean(1, keepdim=True) - prior.scores(space.vectors[rows])
+        return cls(space, rows, residuals, max(ridge, LEAST_RIDGE), prior)
+
+    def solved(self, queries: Queries | None = None) -> Solution:
+        solution = solve(self.space, self.rows, self.targets, self.ridge, queries)
+        return solution._replace(left_out=self._with_prior(solution.left_out, queries), prior=self.prior)
+
+    def by_folds(self, fold: Tensor, queries: Queries | None) -> Tensor:
+        scores = from_other_folds(self.space, self.rows, self.targets, self.ridge, fold, queries)
+        return self._with_prior(scores, queries)
+
+    def _with_prior(self, scores: Tensor, queries: Queries | None) -> Tensor:
+        if self.prior is None:
+            return scores
+        if queries is None:
+            return scores + self.prior.scores(self.space.vectors[self.rows])
+        return scores + queries.values(self.prior.scores, self.rows)
+
+
+def _targets_and_ridge(labels: Labels, rows: Tensor) -> tuple[Tensor, float]:
+    ridge = float(np.clip(RIDGE * len(rows) / len(labels.classes), *RIDGES))
+    truth = torch.from_numpy(labels.index)[rows]
+    weights = truth.bincount()[truth].clamp(max=PLENTY) ** -BALANCE
+    return one_hot(truth, len(labels.classes)) * (weights / weights.mean())[:, None], ridge
+
+
+def in_unseen_groups(unseen: Mask, groups: Tensor | None) -> Mask:
+    """Return the images (N,) of the groups from which the encoder has learned no label at all."""
+    return unseen if groups is None else ~np.isin(groups.numpy(), groups.numpy()[~unseen])
+
+
+def hold_out(
+    space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None,
+    stretched: Stretched | None = None, queries: Queries | None = None,
+) -> HeldOut:  # fmt: skip
+    """Fit all labels, and score each without itself and without its group; `UsageError` for one class.
+
+    ``unseen`` (N,) are the images whose labels have not shaped the encoder, by default all. ``groups`` (N,)
+    numbers the scenes or patients. With ``queries``, these are scored instead of the images' vectors.
+    """
+    if len(labels.classes) < 2:
+        raise UsageError(
+            f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
+        )
+    unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
+    space = space_for(space, labels)
+    joined = joined_groups(space.vectors, labels.known, groups)
+    held = _held_out(space, labels, unseen, joined, stretched, queries)
+    held = held._replace(most_joined=are_most_joined(groups, joined, labels.known))
+    kept = one_of_each(space.vectors, labels.known, ~unseen, labels.labelled_as(RANDOM), truth=labels.index)
+    if kept.sum() == labels.known.sum():
+        return held
+    distinct = replace(labels, index=np.where(kept, labels.index, -1))
+    return held._replace(distinct=_held_out(space, distinct, unseen, joined, stretched, queries))
+
+
+def _held_out(
+    space: Space, labels: Labels, unseen: Mask, groups: Tensor | None, stretched: Stretched | None,
+    queries: Queries | None,
+) -> HeldOut:  # fmt: skip
+    rows = in_turns(labels.index)
+    task = _Task.of(space, labels, rows)
+    solution = task.solved(queries)
+    truth = torch.from_numpy(labels.index)[rows]
+    held = HeldOut(space, rows, solution, solution.left_out, torch.from_numpy(unseen)[rows], groups=groups)
+    apart, fold = task, None if groups is None else group_folds(truth, groups[rows])
+    if groups is not None and labels.earlier is not None and labels.earlier.shares_groups:
+        apart = _Task.of(space, replace(labels, earlier=None), rows)  # they would give the group away
+        if 1 < len(groups[rows].unique()) == len(rows):
+            fold = groups[rows] if len(rows) <= SUPPORT else folds(truth, groups[rows])
+    if fold is not None:
+        held = held._replace(
+            by_groups=apart.by_folds(fold, queries),
+            fair_by_groups=torch.from_numpy(in_unseen_groups(unseen, groups))[rows],
+        )
+    if stretched is None or task.prior is not None or held.fair.all():
+        return held
+    return _unlearned(held, space, labels, stretched, queries)
+
+
+def _unlearned(
+    held: HeldOut, space: Space, labels: Labels, stretched: Stretched, queries: Queries | None
+) -> HeldOut:
+    """Replace the scores of learned labels by those of folds that each solve the matrix again."""
+    undo = stretched.matrix.double().inverse().float()
+    plain = Space(space.vectors @ undo)
+    targets, ridge = _targets_and_ridge(labels, held.rows)
+    learned = ~held.fair
+    # a random part of many labels is enough, and keeps the graphs of the folds small
+    tested = torch.from_numpy(np.random.default_rng(0).permutation(len(held.rows))[:SUPPORT])
+    rows, truth = held.rows[tested], targets[tested].argmax(1)
+    vectors = plain.vectors[torch.cat([rows, plain.anchors[~torch.isin(plain.anchors, rows)]])]
+
+    def mended(scores: Tensor, fair: Tensor, groups: Tensor | None) -> tuple[Tensor, Tensor]:
+        undone = torch.from_numpy(in_unseen_groups(~stretched.inherited, groups))[rows]
+        wanted = undone & ~fair[tested]
+        fold = folds(truth, None if groups is None else groups[rows])
+        if fair.sum() >= ENOUGH or not fold.any():
+            return scores, fair
+        scores, fair = scores.clone(), fair.clone()
+        for number in fold[wanted].unique():
+            outside, inside = (fold != number).nonzero()[:, 0], ((fold == number) & wanted).nonzero()[:, 0]
+            taught = outside[learned[tested[outside]]]
+            matrix = stretched.solve(vectors[taught], truth[taught]) if len(taught) else torch.eye(len(undo))
+            again = Space(vectors @ matrix).without_islands(outside, truth[outside])
+            solution = solve(again, outside, targets[tested[outside]], ridge)
+            if queries is None:
+                kernel = again.kernel(inside, solution.support)
+            else:
+                kernel = queries.times(undo @ matrix).kernel(again, rows[inside], solution.support)
+            scores[tested[inside]] = kernel @ solution.weights
+            fair[tested[inside]] = True
+        return scores, fair
+
+    scores, fair = mended(held.scores, held.fair, None)
+    if held.by_groups is not None and held.fair_by_groups is not None:
+        by_groups, fair_by_groups = mended(held.by_groups, held.fair_by_groups, held.groups)
+        held = held._replace(by_groups=by_groups, fair_by_groups=fair_by_groups)
+    return held._replace(scores=scores, fair=fair, unstretched=hold_out(plain, labels, ~stretched.inherited))

@@ -1,0 +1,64 @@
+"""The random sample, and whether it still stands for the folder.
+
+The sample is the start of a random order of the images, that of their lots. Images that are added later take
+random places in this order. They open gaps in the sample, and once these are labelled it is random again.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad.classifiers.labels import GIVEN, RANDOM, RESERVED, Labels, Mask
+from stopgrad.evaluation.intervals import Interval
+
+GAPS = 0.1
+"""Largest share of a sample that may wait for a label while figures are given."""
+
+
+class RandomSample(NamedTuple):
+    """The images (N,) of the sample that are ``labelled``, and how many others belong to it."""
+
+    labelled: Mask
+    waiting: int = 0
+    skipped: int = 0
+    left: int | None = None
+    """How many images can still be drawn, if that is known."""
+
+    @classmethod
+    def of(cls, labels: Labels, lots: NDArray[np.float64] | None, later: Mask | None) -> "RandomSample":
+        """Find the sample. ``later`` (N,) marks the images that came after it was begun."""
+        random, eligible = labels.labelled_as(RANDOM), ~labels.labelled_as(GIVEN)
+        left = None if lots is None else int((labels.open & (lots < RESERVED)).sum())
+        if not random.any():
+            return cls(random, left=left)
+        if lots is None or lots[random].max() >= RESERVED:
+            blank = ~labels.known & (labels.asked == RANDOM)
+            return cls(random, max(int(blank.sum()), _still_due(random, eligible, later)))
+        # However they got their labels: to leave out those that were easy to confirm would be a selection.
+        drawn = eligible & (lots <= lots[random].max())
+        skipped = drawn & ~labels.open & ~labels.known
+        return cls(drawn & labels.known, int((drawn & labels.open).sum()), int(skipped.sum()), left)
+
+    @property
+    def size(self) -> int:
+        """The number of labelled images."""
+        return int(self.labelled.sum())
+
+    @property
+    def has_gaps(self) -> bool:
+        """Whether too many images wait for a label."""
+        return self.waiting > GAPS * (self.size + self.waiting)
+
+    def widened(self, share: Interval) -> Interval:
+        """Return the interval of a share that holds whatever the missing answers would have been."""
+        answered = self.size / (self.size + self.waiting + self.skipped)
+        return Interval(share.value, answered * share.low, 1 - answered * (1 - share.high))
+
+
+def _still_due(random: Mask, eligible: Mask, later: Mask | None) -> int:
+    """Return how many later images a sample of the user's own lacks, to be as dense as among the first."""
+    if later is None or not (random & ~later).any():
+        return 0
+    due = float(random[eligible & ~later].mean() * (eligible & later).sum())
+    return round(due) - int((random & later).sum())

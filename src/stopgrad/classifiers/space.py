@@ -1,0 +1,155 @@
+"""How alike two images are: directly, and over the graph of nearest neighbours.
+
+The graph lets images without a label help: a label spreads within a cluster, and hardly across a gap (Zhou et
+al. 2004, "Learning with local and global consistency"). It joins only some *anchors*. Any image, also a later
+one, is attached to its nearest anchors, so the work grows linearly with the folder.
+
+A few images of another lamp form an *island* in the graph, whatever their classes. One label there would
+decide all of them, and all later images of that lamp. So a classifier uses `Space.without_islands`.
+
+Shapes: N images, D width of their vectors, A anchors.
+"""
+
+import copy
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn.functional import embedding_bag, normalize
+
+from stopgrad.classifiers.neighbours import Index, nearest
+
+ANCHORS = 3000
+NEIGHBOURS, ATTACHED = 6, 10
+"""Number of anchors that an anchor is joined with, and that an image is attached to."""
+SPREAD = 0.98
+"""Share of a label that an anchor passes on."""
+ISLAND = 5.0
+"""An anchor is on an island if its label spreads over so many times fewer anchors than the median one."""
+MAINLAND = 50
+"""Least number of anchors that must remain beside the islands."""
+DIRECT, GRAPH, CONSTANT = 0.35, 0.4, 0.1
+"""Weights of the kernel's parts. A large constant would favour classes that happen to have most labels."""
+
+
+def closeness(cosines: Tensor) -> Tensor:
+    """Return the Gaussian kernel of unit vectors, without most of its constant part."""
+    return DIRECT * (cosines.exp() - 1) + CONSTANT
+
+
+def strength(cosines: Tensor) -> Tensor:
+    """Return the weights of edges."""
+    return cosines.clamp(min=1e-2) ** 3
+
+
+def attachment(cosines: Tensor) -> Tensor:
+    """Return the weights (N, ATTACHED) of each image's nearest anchors, which add up to 1."""
+    return normalize(strength(cosines), p=1)
+
+
+class Space:
+    """The vectors (N, D) of a folder. If they are no fair sample of it, give its ``mean`` (D,).
+
+    Attributes:
+        units: the vectors, centred and at length 1.
+        order: their rows (N,), shuffled.
+        anchors: the first A of these.
+        reach: (A, A), how much of a label at one anchor arrives at another.
+    """
+
+    def __init__(self, vectors: Tensor, mean: Tensor | None = None) -> None:
+        self.vectors, self.index = vectors, Index(vectors, mean)
+        self.units = self.index.units
+        self.order = _order(self.units)
+        self.anchors = self.order[:ANCHORS]
+        self.reach = _reach(self.units[self.anchors])
+        self._mainland = torch.arange(len(self.anchors))
+        self._attached, self._weights = self._attach(self.units)
+        self._scale = self._scale_reach()
+
+    def without_islands(self, rows: Tensor, classes: Tensor) -> "Space":
+        """Return the space for the labelled images ``rows`` (L,), in which none is attached to an island.
+
+        An island stays if it is a rare class: one of the ``classes`` (L,) whose labels lie mostly on islands.
+        """
+        concentration = self.at(self.anchors, self.reach).square_().sum(1)
+        is_island = concentration > ISLAND * concentration.median()
+        if not len(rows) or not is_island.any() or (~is_island).sum() < MAINLAND:
+            return self
+        on_island = self.at(rows, is_island[:, None].float())[:, 0] > 0.5
+        is_rare = classes.bincount(on_island.float()) > classes.bincount() / 2
+        nearest_label = self.at(rows, self.reach[:, is_island]).argmax(0)
+        left_out = is_island.masked_scatter(is_island, ~is_rare[classes[nearest_label]])
+        return self._without(left_out) if left_out.any() else self
+
+    def _without(self, left_out: Tensor) -> "Space":
+        """Return a copy in which nothing reaches some anchors (A,), and their images attach to others."""
+        other = copy.copy(self)
+        other._mainland = (~left_out).nonzero()[:, 0]
+        pairs = other._mainland[:, None], other._mainland
+        other.reach = torch.zeros_like(self.reach)
+        other.reach[pairs] = _centred(self.reach[pairs] / self._scale)
+        other._attached, other._weights = self._attached.clone(), self._weights.clone()
+        if (moved := left_out[self._attached].any(1)).any():
+            other._attached[moved], other._weights[moved] = other._attach(self.units[moved])
+        other._scale = other._scale_reach()
+        return other
+
+    def _scale_reach(self) -> Tensor:
+        """Give the graph its weight in the kernel, and return the factor."""
+        own = self.at(self.anchors, self.at(self.anchors, self.reach).T).diag().mean()
+        scale = GRAPH / own.clamp(min=0.5)  # in a tiny folder the graph tells nothing, and stays weak
+        self.reach *= scale
+        return scale
+
+    def _attach(self, units: Tensor) -> tuple[Tensor, Tensor]:
+        """Return the anchors of some unit vectors, and their weights."""
+        cosines, places = nearest(units, self.units[self.anchors[self._mainland]], ATTACHED)
+        return self._mainland[places], attachment(cosines)
+
+    def at(self, rows: Tensor, values: Tensor) -> Tensor:
+        """Return the values at some images, from ``values`` (A, any) at the anchors."""
+        weights = self._weights[rows]
+        return embedding_bag(
+            self._attached[rows], values.contiguous(), mode="sum", per_sample_weights=weights
+        )
+
+    def kernel(self, rows: Tensor, others: Tensor) -> Tensor:
+        """Return how alike each of ``rows`` is to each of ``others``. It is positive semi-definite."""
+        over_graph = self.at(rows, self.at(others, self.reach).T)
+        return over_graph.add_(closeness(self.units[rows] @ self.units[others].T))
+
+    def kernel_of(self, vectors: Tensor, others: Tensor) -> Tensor:
+        """Do `kernel` for vectors that are not among the folder's."""
+        units = normalize(vectors - self.index.mean)
+        attached, weights = self._attach(units)
+        reached = self.at(others, self.reach).T.contiguous()
+        over_graph = embedding_bag(attached, reached, mode="sum", per_sample_weights=weights)
+        return over_graph.add_(closeness(units @ self.units[others].T))
+
+
+def _order(units: Tensor) -> Tensor:
+    """Shuffle the rows. A tenth of the anchors come from the images least like the rest: rare kinds."""
+    random = np.random.default_rng(0)
+    order, rare = torch.from_numpy(random.permutation(len(units))), ANCHORS // 10
+    if len(order) > ANCHORS:
+        rest = order[ANCHORS - rare :]
+        cosines = nearest(units, units[order[:rare]], 1)[0][rest, 0]
+        is_usual = cosines > cosines.kthvalue(max(rare, len(rest) // 100)).values
+        rest[:] = rest[is_usual.int().argsort(stable=True)]
+        for part in (order[:ANCHORS], order[ANCHORS:]):
+            part[:] = part[random.permutation(len(part))]
+    return order
+
+
+def _reach(units: Tensor) -> Tensor:
+    cosines, rows = nearest(units, units, NEIGHBOURS + 1)
+    edges = torch.zeros(len(units), len(units)).scatter_(1, rows, strength(cosines)).fill_diagonal_(0)
+    edges = edges + edges.T
+    scale = edges.sum(1).clamp(min=1e-12).rsqrt()
+    laplacian = torch.eye(len(units)) - SPREAD * scale[:, None] * edges * scale
+    return _centred(torch.cholesky_inverse(torch.linalg.cholesky(laplacian)).contiguous())
+
+
+def _centred(reach: Tensor) -> Tensor:
+    return reach - reach.mean(0) - reach.mean(1, keepdim=True) + reach.mean()

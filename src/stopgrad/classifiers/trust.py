@@ -1,0 +1,288 @@
+"""Every figure about a classifier or a regression, and the checks that it is valid.
+
+A figure that is not valid is None, and the verdict says what to label to get it. The commands, the page and
+the estimators only show what is returned here.
+"""
+
+import math
+from collections import Counter
+from typing import Any, NamedTuple, NotRequired, TypedDict
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from scipy.special import betaincinv
+from torch import Tensor
+
+from stopgrad.classifiers.held_out import in_unseen_groups
+from stopgrad.classifiers.labels import GIVEN, Ints, Labels, Mask
+from stopgrad.classifiers.sample import RandomSample
+from stopgrad.classifiers.shares import estimate_shares
+from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.evaluation.intervals import Interval, interval_of_mean
+
+FEWEST = 20
+"""Number of labels below which nothing is estimated."""
+NARROW = 0.1
+"""Width of an interval below which the headline names a single value."""
+CONFUSIONS = 10
+
+
+class Estimate(TypedDict):
+    """A share from 0 to 1, its 95 % interval, that interval as ``text``, and the ``images`` it rests on."""
+
+    value: float
+    low: float
+    high: float
+    text: str
+    images: NotRequired[int]
+    baseline: NotRequired[float]
+    """Of a cross-validation: what always answering the largest class would get."""
+
+
+class ClassFigures(TypedDict):
+    """A class: its number of ``labels`` and of ``images`` in the table, its true share, and its recall."""
+
+    name: str
+    labels: int
+    share: Estimate | None
+    recall: Estimate | None
+    images: NotRequired[int]
+
+
+class Confusion(TypedDict):
+    """How many scored ``images`` with one ``label`` were ``predicted`` as another class."""
+
+    label: str
+    predicted: str
+    images: int
+
+
+class ByGroups(NamedTuple):
+    """The class (N,) that each labelled image gets without any label of its group, and the groups (N,).
+
+    Of copies that agree, all but one get -1 and are not learned from. If that is all, ``groups`` is None.
+    """
+
+    predicted: Ints
+    groups: Tensor | None
+
+
+def proportion(hits: float, count: float) -> Interval:
+    """Return hits / count with the exact interval of Clopper and Pearson (1934)."""
+    low = betaincinv(hits, count - hits + 1, 0.025) if hits else 0
+    high = betaincinv(hits + 1, count - hits, 0.975) if hits < count else 1
+    return Interval(hits / count, float(low), float(high))
+
+
+def assess(
+    labels: Labels, left_out: Ints | None, unseen: Mask, by_groups: ByGroups | None = None, *,
+    predicted: Ints | None = None, lots: NDArray[np.float64] | None = None, later: Mask | None = None,
+) -> dict[str, Any]:  # fmt: skip
+    """Return the figures of a classifier, by the names that `sg.classify` gives them.
+
+    Args:
+        labels: of N images.
+        left_out: (N,), the class that each labelled image gets from all other labels; -1 or None if unknown.
+        unseen: (N,), the images whose label has not shaped the encoder. No others are scored.
+        by_groups: replaces ``left_out`` in ``cross_validated`` and ``new_groups``. The ``accuracy`` needs no
+            groups: the sample stands for the other images of the folder, which share its groups and copies.
+        predicted: (N,), the class of each image without a label. It narrows the shares.
+        lots, later: see `RandomSample.of`.
+    """
+    sample = RandomSample.of(labels, lots, later)
+    left_out = np.full_like(labels.index, -1) if left_out is None else left_out
+    apart, groups = by_groups or (left_out, None)
+    scored, scored_apart = unseen & (left_out >= 0), in_unseen_groups(unseen, groups) & (apart >= 0)
+    random = _Test(labels, left_out, sample.labelled & scored, sample=sample)
+    new_groups = _Test(labels, apart, sample.labelled & scored_apart, groups, sample)
+    given = _Test(labels, apart, labels.labelled_as(GIVEN) & scored_apart, groups)
+    scored_on, test = ("random", random) if random.is_valid else ("given", given)
+
+    strata = None
+    if predicted is not None and scored[sample.labelled].all():  # else they would look better than they are
+        strata = np.where(labels.known & (left_out >= 0), left_out, predicted)
+    counts = np.bincount(labels.index[labels.known], minlength=len(labels.classes)).tolist()
+    shares = _shares(labels, sample, strata)
+    classes = [
+        ClassFigures(name=name, labels=counts[number], share=shares[number], recall=test.recall(number))
+        for number, name in enumerate(labels.classes)
+    ]
+    accuracy = random.accuracy()
+    missing = FEWEST - int((sample.labelled & unseen).sum())
+    needed = 0 if labels.known.all() else max(missing, sample.waiting if sample.has_gaps else 0)
+    return {
+        "accuracy": accuracy,
+        "headline": accuracy and _headline(accuracy),
+        "verdict": _verdict(labels, sample, unseen, accuracy, needed, has_groups=groups is not None),
+        "random_needed": needed,
+        "new_groups": None if groups is None else new_groups.with_baseline(),
+        "cross_validated": given.with_baseline(),
+        "classes": classes,
+        "scored_on": scored_on if test.is_valid else None,
+        "confusions": test.confusions(),
+    }
+
+
+def assess_values(error: dict[str, float] | None, fair: Mask) -> dict[str, Any]:
+    """Return the ``error`` of a regression with a ``verdict``. ``fair`` says which measured images count."""
+    if error is not None:
+        verdict = (
+            f"Each measured image, predicted from the others, is off by {error['mean_absolute']:.3g} on "
+            f"average (R2 {error['r2']:.2f}). This holds for the rest only if they were picked at random."
+        )
+    else:
+        more = counted(FEWEST - int(fair.sum()), "more image")
+        verdict = f"There are too few labels to tell the error. Measure {more}."
+    if seen := int((~fair).sum()):
+        verdict += f" Images that do not count, since the encoder has learned them or their group: {seen}."
+    return {"error": error, "verdict": verdict}
+
+
+class _Test(NamedTuple):
+    """The held-out classes ``predicted`` (N,) of some labelled ``images`` (N,), perhaps of the ``sample``."""
+
+    labels: Labels
+    predicted: Ints
+    images: Mask
+    groups: Tensor | None = None
+    sample: RandomSample | None = None
+
+    @property
+    def is_valid(self) -> bool:
+        return bool(self.images.sum() >= FEWEST) and not (self.sample and self.sample.has_gaps)
+
+    def accuracy(self) -> Estimate | None:
+        return self._right_among(self.images)
+
+    def with_baseline(self) -> Estimate | None:
+        if (accuracy := self.accuracy()) is not None:
+            sizes = np.bincount(self.labels.index[self.images])
+            accuracy["baseline"] = float(sizes.max() / sizes.sum())
+        return accuracy
+
+    def recall(self, number: int) -> Estimate | None:
+        return self._right_among(self.images & (self.labels.index == number))
+
+    def confusions(self) -> list[Confusion]:
+        if not self.is_valid:
+            return []
+        names, wrong = self.labels.classes, self.images & (self.predicted != self.labels.index)
+        pairs = Counter(zip(self.labels.index[wrong], self.predicted[wrong], strict=True))
+        return [
+            Confusion(label=names[label], predicted=names[predicted], images=count)
+            for (label, predicted), count in pairs.most_common(CONFUSIONS)
+        ]
+
+    def _right_among(self, images: Mask) -> Estimate | None:
+        if not self.is_valid or not images.any():
+            return None
+        groups = None if self.groups is None else self.groups[torch.from_numpy(images)]
+        of_labels = float(images.sum() / self.labels.known.sum())
+        return share_right(
+            self.predicted[images] == self.labels.index[images], groups, self.sample, of_labels
+        )
+
+
+def share_right(
+    right: Mask, groups: Tensor | None, sample: RandomSample | None = None, of_labels: float = 0
+) -> Estimate:
+    """Return an accuracy. Its interval allows for the images' groups, and for the gaps of their sample.
+
+    ``of_labels`` is their share of the labels from which they were predicted.
+    """
+    weight = 1.0 if groups is None else image_weight(torch.from_numpy(right), groups)
+    weight /= _mutual_errors(float(right.mean()), of_labels)
+    _, low, high = proportion(weight * int(right.sum()), weight * len(right))
+    interval = Interval(float(right.mean()), low, high)
+    return {**_estimate(sample.widened(interval) if sample else interval), "images": len(right)}
+
+
+def _mutual_errors(accuracy: float, share: float) -> float:
+    """Return by what factor an accuracy varies more, because its images are a ``share`` of all labels.
+
+    Each is predicted from the others, so two similar images of different classes are wrong together. For coin
+    flips that all score each other, this doubles the variance. The factor falls with the spread of the hits.
+    """
+    return 1 + share * 2 * math.sqrt(accuracy * (1 - accuracy))
+
+
+def image_weight(right: Tensor, groups: Tensor) -> float:
+    """Return how much an image counts: 1 if all are independent, less if groups succeed or fail together."""
+    least = len(groups.unique()) / len(groups)
+    value, _, high = interval_of_mean(right, groups)
+    if not high > value:  # nothing shows how much the groups vary
+        return least
+    independent = value * (1 - value) * (1.96 / (high - value)) ** 2  # so many would give this interval
+    return float(np.clip(independent / len(groups), least, 1))
+
+
+def _shares(labels: Labels, sample: RandomSample, strata: Ints | None) -> list[Estimate | None]:
+    if labels.known.all():
+        exact = np.bincount(labels.index, minlength=len(labels.classes)) / len(labels.index)
+        return [_estimate(Interval(share, share, share)) for share in exact.tolist()]
+    if sample.size < FEWEST or sample.has_gaps:
+        return [None] * len(labels.classes)
+    return [_estimate(share) for share in estimate_shares(labels, sample, strata)]
+
+
+def _estimate(interval: Interval) -> Estimate:
+    value, low, high = interval
+    ends = dict.fromkeys([_percent(low), _percent(high)])
+    return Estimate(value=value, low=low, high=high, text=f"{' to '.join(ends)} %")
+
+
+def _percent(share: float) -> str:
+    """Round to whole percent, but not to 0 or 100.
+
+    >>> [_percent(share) for share in (0, 0.0004, 0.916, 0.997, 0.99903, 1)]
+    ['0', '0.04', '92', '99.7', '99.9', '100']
+    """
+    margin = 100 * min(share, 1 - share)
+    digits = -math.floor(math.log10(margin)) if 1e-9 < margin <= 0.5 else 0
+    text = f"{100 * share:.{digits}f}"
+    return text.rstrip("0") if digits else text
+
+
+def _headline(accuracy: Estimate) -> str:
+    """No sample shows that all images are right, so 100 % is never the headline."""
+    if accuracy["high"] - accuracy["low"] > NARROW or accuracy["value"] == 1:
+        return accuracy["text"]
+    return f"{_percent(accuracy['value'])} % ({accuracy['text']})"
+
+
+def _verdict(
+    labels: Labels, sample: RandomSample, unseen: Mask, accuracy: Estimate | None, needed: int,
+    has_groups: bool,
+) -> str:  # fmt: skip
+    """Say what the accuracy rests on, or what to label to get one."""
+    request = f"Label {counted(needed, 'more random image')}."
+    if sample.left is not None and sample.left < needed:
+        request = (
+            f"It takes {counted(needed, 'more random image')}, but the folder has {sample.left} to draw "
+            "(each image has a chance of one in five). Label all images, or draw a sample yourself: see "
+            "'Small folders' in the manual."
+        )
+    if accuracy:
+        count = accuracy["images"]
+        right = round(accuracy["value"] * count)
+        sentences = [f"The 95 % interval comes from {count} random images, {right} of them right."]
+        if unanswered := sample.waiting + sample.skipped:
+            sentences.append(f"It allows for any answer to {counted(unanswered, 'other')} without a label.")
+        if has_groups:
+            sentences.append("It holds for this folder, not for new groups.")
+    elif labels.known.all():
+        sentences = ["Every image has a label."]
+    elif sample.has_gaps and sample.size >= FEWEST:
+        sentences = ["The random sample does not cover the folder: images were added or left out.", request]
+    elif needed:
+        sentences = ["There are too few labels to tell.", request]
+    elif len(labels.classes) < 2:
+        sentences = ["There are too few labels to tell: a second class is needed."]
+    else:
+        sentences = ["The random images have not been scored yet."]
+    if seen := int((sample.labelled & ~unseen).sum()):
+        sentences.append(
+            f"Random images that do not count, since the encoder has learned their labels: {seen}."
+        )
+    return " ".join(sentences)

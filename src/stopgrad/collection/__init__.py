@@ -1,1 +1,0 @@
-"""`stopgrad classify`, `label`, `search` and `duplicates`: ``answers/`` applied to runs and files."""

@@ -1,0 +1,1 @@
+"""`stopgrad classify`: ``classifiers/`` applied to runs and files. Start reading at ``classify.py``."""

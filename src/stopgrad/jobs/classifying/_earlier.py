@@ -1,0 +1,191 @@
+"""The classifier of other images that a table of labels adds to.
+
+`label` copies it into the table's hidden folder, so the table keeps its meaning if the run learns more.
+An empty file there says that the table adds to none.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from stopgrad._utils.files import whole_file
+from stopgrad.classifiers.alignment import NO_LABELS
+from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.earlier import MOST, are_among, examples_in
+from stopgrad.classifiers.ridge import in_turns
+from stopgrad.classifiers.space import Space
+from stopgrad.data.sources.settings import NONE
+from stopgrad.data.sources.storage import Place
+from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying.model_files import FILE, Saved, encoder_digest, save_model
+from stopgrad.jobs.classifying.purpose import Purpose, table_digest
+from stopgrad.jobs.images import Source
+from stopgrad.labels.history import folder_beside
+from stopgrad.labels.places import Places
+from stopgrad.labels.record import Record
+
+
+def begin(
+    source: Source, record: Record, classifier: str | Path | None, before: Sequence[Place] = ()
+) -> None:
+    """Decide what the record's table adds to. It may continue the tables ``before``.
+
+    That is the user's ``classifier``, or else what was decided when it began, or else what the run knows.
+    """
+    copies = _copies(source, [*before, *record.tables])
+    if classifier is None and source.own and not copies:
+        return
+    copy = folder_beside(record.path) / _name(source)
+    kept = [file for file in copies if file.name == copy.name]
+    if str(classifier) == NONE:
+        _write(copy, b"")
+    elif classifier is not None:
+        _write(copy, _checked(Path(classifier), source).read_bytes())
+    elif kept:
+        _write(copy, kept[-1].read_bytes())
+    elif not source.own:
+        try:
+            _copy_from_run(source, record, copy)
+        except UsageError as error:
+            copy.unlink(missing_ok=True)  # nothing is decided, since the user may remove the cause
+            record.add_note(f"the run's earlier labels are not used: {error}")
+    _use(copy, record)
+
+
+def resume(source: Source, record: Record, classifier: str | Path | None) -> Path | None:
+    """Let labels add to the user's ``classifier``, or else to that with which they began. Return its file."""
+    known, copies = record.read(), _copies(source, record.tables)
+    if not known.labels.classes or str(classifier) == NONE:
+        return None
+    used = None
+    if classifier is not None:
+        if known.values is not None:
+            raise UsageError("--classifier: only classes can add to it, and these labels are measurements")
+        _use(used := _checked(Path(classifier), source), record, whatever_classes=True)
+    elif began_with_one(source, record):
+        name = _name(source)
+        if kept := [file for file in copies if file.name == name]:
+            _use(used := kept[-1], record)
+        else:
+            record.add_note(
+                "these labels began with the classifier of another encoder, which is not used; "
+                "to add them to one of this run, give it to --classifier"
+            )
+    return None if record.read().labels.earlier is None else used
+
+
+def began_with_one(source: Source, record: Record) -> bool:
+    """Whether the record's table began with a classifier, of whichever encoder."""
+    return any(file.stat().st_size for file in _copies(source, record.tables))
+
+
+def refuse(classifier: str | Path | None) -> None:
+    """Raise `UsageError` if a classifier is named for a run that is yet to be adapted."""
+    if classifier not in (None, NONE):
+        raise UsageError("--classifier needs the run that it was made for: stopgrad label RUN --data FOLDER")
+
+
+def _prefix(source: Source) -> str:
+    """One table may serve the run's images too, which must not add to a copy of their own old labels."""
+    return "own-earlier" if source.own else "earlier"
+
+
+def _name(source: Source) -> str:
+    return f"{_prefix(source)}-{encoder_digest(source.loaded)[:8]}.safetensors"
+
+
+def _copies(source: Source, tables: Sequence[Place]) -> list[Path]:
+    folders = [folder_beside(table) for table in tables if isinstance(table, Path) and table.is_file()]
+    return [file for folder in folders for file in folder.glob(f"{_prefix(source)}-*.safetensors")]
+
+
+def _write(file: Path, content: bytes) -> None:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    with whole_file(file) as temporary:
+        temporary.write_bytes(content)
+
+
+def _use(file: Path, record: Record, whatever_classes: bool = False) -> None:
+    if file.is_file() and file.stat().st_size:
+        saved = Saved.read(file)
+        record.add_to(examples_in(saved.model, saved.purpose.groups), whatever_classes)
+
+
+def _checked(file: Path, source: Source) -> Path:
+    """Return the file of a classifier; `UsageError` unless it suits these images."""
+    saved = Saved.read(file := file / FILE if file.is_dir() else file)
+    saved.check_encoder(file, source.loaded)
+    if not saved.model.classes:
+        raise UsageError(f"{file}: predicts measurements, and labels can add only to classes")
+    if saved.purpose.aligned_from:
+        raise UsageError(f"{file}: {NO_LABELS}")
+    _check_reading(saved.purpose, source)
+    return file
+
+
+def _check_reading(purpose: Purpose, source: Source) -> None:
+    if (tile := purpose.cutting.get("tile", source.settings.tile)) != source.settings.tile:
+        raise UsageError(f"the classifier needs --tile {tile or 0}")
+    if bands := purpose.bands(source, False, []):
+        raise UsageError(f"the classifier needs --set data.bands={','.join(map(str, bands))}")
+
+
+def _copy_from_run(source: Source, record: Record, copy: Path) -> None:
+    """Copy the run's classifier. If its labels have changed, or were never classified, they are fitted."""
+    run = source.loaded.folder.path
+    file, table = run / FILE, Places(run, suffix="").last
+    try:
+        if not _is_current(file, source) and _fitted_at_home(source, copy):
+            return
+    except UsageError as error:  # its images may be gone
+        if table is not None:
+            record.add_note(f"the labels in {table} cannot be used: {error}")
+    is_usable = file.is_file() and not _was_made_from(_checked(file, source), source, record)
+    _write(copy, file.read_bytes() if is_usable else b"")
+
+
+def _is_current(file: Path, source: Source) -> bool:
+    """Whether the run's encoder and table are as they were when this classifier was made."""
+    if not file.is_file():
+        return False
+    saved = Saved.read(file)
+    if saved.encoder != encoder_digest(source.loaded):
+        return False
+    if table_digest(source) in (None, saved.purpose.run_table):
+        return True
+    if saved.purpose.labels is not None or not saved.model.classes:
+        return False
+    # earlier releases kept no hash; a classifier with more labels than the table was made from another one
+    _, record = _home(source)
+    return len(saved.model.support) > int(record.read().labels.known.sum())
+
+
+def _home(source: Source) -> tuple[Source, Record]:
+    return Source.labelled(source.run, None, None, source.loaded.embedder.device.type)
+
+
+def _fitted_at_home(source: Source, copy: Path) -> bool:
+    """Save a classifier for the run's own images, and return whether they have the labels for one."""
+    home, record = _home(source)
+    known = record.read()
+    if known.values is not None or len(known.labels.classes) < 2:
+        return False
+    _check_reading(purpose := Purpose.of(home, known), source)
+    vectors = FolderVectors(home.loaded, home.images.part).full
+    rows = vectors.complete(in_turns(known.labels.index)[:MOST].numpy(), "Embedding the earlier labels")
+    model = fit_classes(Space(vectors.of(rows)), known.take(rows).labels).model
+    copy.parent.mkdir(parents=True, exist_ok=True)
+    copy.unlink(missing_ok=True)
+    save_model(model, purpose, copy, source.loaded)
+    return True
+
+
+def _was_made_from(file: Path, source: Source, record: Record) -> bool:
+    """Whether a classifier has learned the record's labels already."""
+    if not (labelled := record.read().labels.known).any():
+        return False
+    vectors = FolderVectors(source.loaded, source.images.part).full
+    found = vectors.of(np.flatnonzero(labelled & vectors.known))
+    return bool(are_among(examples_in(Saved.read(file).model), found).float().mean() > 0.5)

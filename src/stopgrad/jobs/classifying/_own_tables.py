@@ -1,0 +1,97 @@
+"""Names for tables of classes that the user has not named. Such a table replaces only its earlier version."""
+
+import csv
+import hashlib
+import itertools
+import os
+import re
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.parts import Part
+from stopgrad.errors import ReadFailure
+from stopgrad.jobs.classifying.map_folder import MapFolder
+from stopgrad.jobs.images import Source
+from stopgrad.labels.places import suffix_of
+from stopgrad.labels.record import Record
+from stopgrad.labels.sheet import as_text
+
+CLASSES = Path("classes.csv")
+
+
+@dataclass(frozen=True)
+class OwnTables:
+    """The tables that a ``run`` has written for some images. ``labels`` is their `labels_name`."""
+
+    run: Path
+    settings: DataSettings
+    own: bool
+    part: Part
+    labels: str = ""
+
+    @classmethod
+    def of(cls, source: Source, labels: str = "") -> "OwnTables":
+        """Return those of a finished run."""
+        return cls(source.loaded.folder.path, source.settings, source.own, source.images.part, labels)
+
+    def remember(self, table: Path) -> None:
+        """Add a table that was just written."""
+        with suppress(OSError, ReadFailure, UnreadableImage), self._list.open("ab") as file:
+            digest = self._digest(table)
+            file.write(digest + b" " + self._picture_of(_middle_id(table, digest)) + b"\n")
+
+    def name_for(self, wanted: Path) -> Path:
+        """Return the first of NAME, NAME-FOLDER, NAME-FOLDER-2, ... that is an own table, or else is free."""
+        folder = folder_of(self.settings)
+        name = "images" if folder is None else re.sub(r"\W", "-", folder.name)[:50]
+        second = wanted.with_stem(f"{wanted.stem}-{name}")
+        for table in (wanted, second, *sorted(wanted.parent.glob(f"{second.stem}-*{wanted.suffix}"))):
+            with suppress(OSError, ReadFailure, UnreadableImage):
+                if self._is_own(table):
+                    return table
+        numbered = (second.with_stem(f"{second.stem}-{number}") for number in itertools.count(2))
+        return next(filter(_is_free, itertools.chain([wanted, second], numbered)))
+
+    @property
+    def _list(self) -> Path:
+        return self.run / f"classes{suffix_of(self.settings, self.own)}.sha256"
+
+    def _is_own(self, table: Path) -> bool:
+        written = self._list.read_bytes()
+        if (digest := self._digest(table)) not in written:
+            return False
+        picture = self._picture_of(_middle_id(table, digest))
+        return bool(picture) and digest + b" " + picture in written
+
+    def _picture_of(self, listed: str) -> bytes:
+        """Hash an image of a table, if it is still there. A folder may be emptied and filled again."""
+        for row, name in enumerate(self.part.ids):
+            if listed.endswith(name) and as_text(name) == listed:  # the quick test first
+                return hashlib.sha256(self.part.decode(row).tobytes()).hexdigest().encode()
+        return b""
+
+    def _digest(self, table: Path) -> bytes:
+        names = os.fsencode(f"{self.labels}/{table.name}/")  # a renamed table is one that the user keeps
+        return hashlib.sha256(names + table.read_bytes()).hexdigest().encode()
+
+
+def labels_name(record: Record) -> str:
+    """Return the name of the last table of labels, if any. Another table may answer another question."""
+    return next((table.name for table in reversed(record.tables) if table.is_file()), "")
+
+
+@lru_cache
+def _middle_id(table: Path, _digest: bytes) -> str:
+    """Parse a table only once for each content, since the page asks after every label."""
+    with table.open(encoding="utf-8-sig", newline="") as file:
+        listed = [line["id"] for line in csv.DictReader(file)]
+    return listed[len(listed) // 2]
+
+
+def _is_free(table: Path) -> bool:
+    return not table.is_file() and not MapFolder(table).place.exists()

@@ -1,0 +1,176 @@
+"""Work on a large folder with cheap vectors, and compute full ones only where they are needed.
+
+What is computed depends on the images, the labels and the run, and never on what is cached.
+
+Shapes: N images, D width of the vectors.
+"""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad._utils.progress import phase
+from stopgrad.classifiers.cascade import Gate, Pairs, fit_cascade, fit_gate
+from stopgrad.classifiers.choice import Lots
+from stopgrad.classifiers.labels import Ints, Mask, lots_of
+from stopgrad.classifiers.model import Model
+from stopgrad.data.sources.describe import crop_notes
+from stopgrad.embedding import pipeline
+from stopgrad.embedding.cheap import CheapHead
+from stopgrad.embedding.on_demand import CheapVectors, FolderVectors, VectorCache
+from stopgrad.errors import UsageError
+from stopgrad.evaluation._nearest import nearest
+from stopgrad.jobs.classifying.fitting import Answers, Routed, applied, from_fit, stretched_of
+from stopgrad.jobs.images import Collection, Source
+from stopgrad.labels.known import Known
+
+LARGE = 2000
+"""Number of images from which cheap vectors are used."""
+PAIRS, FRESH = 400, 100
+"""Least numbers of images that get both vectors: in all, and among those that the run has not seen."""
+LIKELIEST = 80
+"""Number of further ones in a folder without labels: the likeliest of each class, so that none is missing."""
+
+
+class Cascaded(NamedTuple):
+    """The answers of a cascade. The ``collection`` holds the vector that has decided for each image."""
+
+    collection: Collection
+    answers: Answers
+
+
+def is_large(source: Source) -> bool:
+    """Whether the run has a cheap head, and the folder enough images for it to pay."""
+    return len(source.images.part) >= LARGE and source.loaded.folder.cheap_head.is_file()
+
+
+def may_cascade(source: Source, known: Known) -> bool:
+    """Whether a cascade is tried: for classes, on a large folder of which most images have no label."""
+    return is_large(source) and known.values is None and bool(known.labels.known.mean() < 0.5)
+
+
+def embedded_cheaply(source: Source, cheap: VectorCache) -> Collection:
+    """Do `Source.embedded` with cheap vectors."""
+    images = source.images
+    ids = images.part.ids
+    if len(set(ids)) < len(ids):
+        raise UsageError(f"{source.settings.name}: several images have one name; save them in a folder")
+    rows = cheap.complete(np.arange(len(ids)), "Embedding with the cheap encoder")
+    rows = rows[~np.isin(rows, list(cheap.unreadable))]
+    pipeline.check_readable(images, cheap.unreadable)
+    counts = pipeline.describe(images, rows, cheap.records(rows), cheap.unreadable)
+    counts["notes"] = [*crop_notes(images.oblong, source.loaded.embedder.resize.fit), *counts["notes"]]
+    counts["reused"] = int((~cheap.computed[rows]).sum())
+    return Collection(source, [ids[row] for row in rows], cheap.of(rows), rows, counts)
+
+
+def held_out_vectors(head: CheapHead, cheap: Tensor) -> tuple[Tensor, Mask]:
+    """Return cheap vectors (N, D) that no image's own full vector has shaped, and which were replaced.
+
+    The head's images are recognised by their vectors, since names may change or be used again.
+    """
+    rows = nearest(head.fitted - head.bias, cheap - head.bias, 1)[1][:, 0]
+    spread = (head.fitted - head.bias).norm(dim=1).mean()
+    found = (cheap[rows] - head.fitted).norm(dim=1) <= 0.01 * spread
+    rows, first = map(torch.from_numpy, np.unique(rows[found].numpy(), return_index=True))  # of copies
+    return cheap.index_copy(0, rows, head.held_out[found][first]), np.isin(np.arange(len(cheap)), rows)
+
+
+def paired_rows(known: Known, of_head: Mask) -> Ints:
+    """Return the rows that need both vectors: those of the head, those with labels, and some random ones."""
+    return np.flatnonzero(_random_pairs(known.lots, of_head) | known.labels.known | known.learned)
+
+
+def _random_pairs(lots: Lots, of_head: Mask) -> Mask:
+    paired, others = of_head.copy(), np.flatnonzero(~of_head)
+    by_lot = others[np.argsort(lots[others], kind="stable")]
+    paired[by_lot[: max(FRESH, PAIRS - int(of_head.sum()))]] = True
+    return paired
+
+
+class Cascading:
+    """Classifies the images of a source; `UsageError` if its run has no cheap head."""
+
+    def __init__(self, source: Source) -> None:
+        vectors = FolderVectors(source.loaded, source.images.part)
+        if vectors.cheap is None:
+            missing = source.loaded.folder.cheap_head
+            raise UsageError(
+                f"{missing}: no such file, and the classifier needs it; restore it, or add --exact"
+            )
+        self._cheap: CheapVectors = vectors.cheap
+        self._source, self._full = source, vectors.full
+
+    def fitted(self, of_source: Known) -> Cascaded | None:
+        """Fit a cascade to the labels, and apply it; None if the cheap vectors do not serve."""
+        collection = embedded_cheaply(self._source, self._cheap)
+        known = of_source.take(collection.rows)
+        held_out, of_head = held_out_vectors(self._cheap.head, collection.vectors)
+        if (pairs := self._pairs(collection, held_out, paired_rows(known, of_head))) is None:
+            return self.fitted(of_source)
+        about_labels = known.labels, ~known.learned, known.groups, stretched_of(collection, known)
+        with phase("Classifying", kept=False):
+            first = fit_cascade(pairs, *about_labels)
+        if first is None:
+            return None
+        uncertain = first.uncertain(held_out, self._cheap.novelty(collection.rows), known.lots)
+        if (pairs := self._pairs(collection, held_out, np.union1d(first.paired, uncertain))) is None:
+            return self.fitted(of_source)
+        with phase("Classifying", kept=False):
+            cascade = fit_cascade(pairs, *about_labels, first) or first
+        if (routed := self._routed(collection, cascade.model, cascade.gate)) is None:
+            return self.fitted(of_source)
+        collection = self._delivered(collection, routed)
+        return Cascaded(
+            collection, from_fit(cascade.fit, collection, known, routed)._replace(model=cascade.model)
+        )
+
+    def applied(self, model: Model, gate: Gate | None) -> Cascaded | None:
+        """Apply a saved model. Without a gate, one is fitted here; None if the cheap vectors do not serve."""
+        collection = embedded_cheaply(self._source, self._cheap)
+        if gate is None:
+            held_out, of_head = held_out_vectors(self._cheap.head, collection.vectors)
+            random = _random_pairs(lots_of(collection.ids), of_head)
+            likeliest = model.scores(held_out).topk(max(1, LIKELIEST // len(model.classes)), dim=0).indices
+            paired = np.union1d(np.flatnonzero(random), likeliest.numpy())
+            if (pairs := self._pairs(collection, held_out, paired)) is None:
+                return self.applied(model, None)
+            if (gate := fit_gate(model, pairs, random[paired])) is None:
+                return None
+        if (routed := self._routed(collection, model, gate)) is None:
+            return self.applied(model, gate)
+        collection = self._delivered(collection, routed)
+        return Cascaded(collection, applied(model, collection, routed))
+
+    def _pairs(self, collection: Collection, held_out: Tensor, paired: Ints) -> Pairs | None:
+        """Compute the full vectors of some positions in the collection; None as for `_completed`."""
+        rows = collection.rows[paired]
+        if not self._completed(rows, "Embedding a sample in full"):
+            return None
+        return Pairs(paired, self._full.of(rows), held_out[paired], self._cheap.novelty(rows))
+
+    def _routed(self, collection: Collection, model: Model, gate: Gate) -> Routed | None:
+        """Find the images that need their full vector, and compute it; None as for `_completed`."""
+        scores, by_cheap = gate.route(model, collection.vectors, self._cheap.novelty(collection.rows))
+        rest = collection.rows[~by_cheap.numpy()]
+        if not self._completed(rest, "Embedding uncertain images in full"):
+            return None
+        scores[~by_cheap] = model.scores(self._full.of(rest))
+        return Routed(gate, by_cheap.numpy(), scores)
+
+    def _completed(self, rows: Ints, title: str) -> bool:
+        """Compute full vectors. False: damage has shown only at full size, so begin again without those."""
+        readable = self._full.complete(rows, title)
+        self._cheap.unreadable |= self._full.unreadable
+        return len(readable) == len(rows)
+
+    def _delivered(self, collection: Collection, routed: Routed) -> Collection:
+        vectors = collection.vectors.clone()
+        vectors[~routed.by_cheap] = self._full.of(collection.rows[~routed.by_cheap])
+        computed = (self._cheap.computed | self._full.computed)[collection.rows]
+        return replace(
+            collection, vectors=vectors, counts={**collection.counts, "reused": int((~computed).sum())}
+        )

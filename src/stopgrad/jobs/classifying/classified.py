@@ -1,0 +1,60 @@
+"""The result of `sg.classify`."""
+
+from stopgrad._utils.results import TableResult
+from stopgrad.classifiers.batches import BatchFigures
+from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
+from stopgrad.jobs.classifying._shift import ShiftFigures
+from stopgrad.jobs.classifying.counts import Counts
+
+
+class Classified(TableResult):
+    """A dictionary of figures, with the ``table`` of all images. A figure that is not valid is None."""
+
+    accuracy: Estimate | None
+    """On the random sample: ``value``, the 95 % interval from ``low`` to ``high``, and that as ``text``."""
+    headline: str | None
+    """The accuracy as it should be quoted: only its interval, as long as that is wide."""
+    verdict: str
+    """What the accuracy rests on, or what to label to get one."""
+    random_needed: int | None
+    """How many more random images the accuracy needs."""
+    new_groups: Estimate | None
+    """The accuracy on the random sample, with each image's whole group held out."""
+    cross_validated: Estimate | None
+    """The accuracy on given labels, by groups; ``baseline`` is the largest class's share."""
+    classes: list[ClassFigures] | None
+    """Each class's ``name``, numbers of ``labels`` and ``images``, estimated ``share``, and ``recall``."""
+    confusions: list[Confusion]
+    """The ten most frequent mistakes: ``label``, ``predicted``, and the number of ``images``."""
+    scored_on: str | None
+    """Whether recall and confusions come from the "random" sample or from "given" labels."""
+    counts: Counts
+    """The images of each class in each "subfolder", "scene", "group" and "batch", if there are several."""
+    batches: BatchFigures | None
+    """How far ``neighbours`` follow the batch, the accuracy with one ``left_out``, and a ``warning``."""
+    calibrated: bool | None
+    """False if the encoder has learned too many labels to calibrate, or if copies connect most groups."""
+    error: dict[str, float] | None
+    """Of a regression: the cross-validated ``mean_absolute`` error and ``r2``."""
+    decided_by: dict[str, int] | None
+    """Of a cascade: how many classes come from the "cheap" encoder, the "full" one, and a "label"."""
+    shifted: bool | None
+    """Whether the images differ from those of the saved classifier; None if a new one was fitted."""
+    shift: ShiftFigures | None
+    """Its ``distance``, a ``picture``, the ``next`` commands, and why an alignment was ``declined``."""
+    aligned: bool
+    """Whether ``classifier`` is an aligned one."""
+    labels: int
+    unfamiliar: int
+    doubtful: int
+    fitted: bool
+    """False if a saved classifier was applied."""
+    question: str | None
+    """The heading of the labels."""
+    classifier: str
+    replaced: str | None
+    """The copy of an earlier classifier."""
+    maps: str | None
+    """With tiles and ``out``, the folder that has a picture of each scene's classes."""
+    out: str | None
+    onnx: str | None

@@ -1,0 +1,180 @@
+"""From vectors and labels to the table and the figures of `stopgrad classify`."""
+
+from collections import Counter
+from typing import Any, NamedTuple
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from stopgrad._utils.progress import phase
+from stopgrad.adaptation.labels import USUAL, Stretch
+from stopgrad.classifiers import trust
+from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, joined_groups
+from stopgrad.classifiers.cascade import Gate
+from stopgrad.classifiers.classifier import Fit, fit_classes
+from stopgrad.classifiers.held_out import Stretched
+from stopgrad.classifiers.labels import Mask
+from stopgrad.classifiers.model import Model, chance_of, lead
+from stopgrad.classifiers.regression import fit_assessed
+from stopgrad.jobs.classifying.counts import count_classes
+from stopgrad.jobs.images import Collection
+from stopgrad.labels.known import Known
+from stopgrad.stored.run import Run
+
+UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"
+"""The values of the column ``flag``."""
+DECIDED_BY, CHEAP, FULL, LABEL = "decided_by", "cheap", "full", "label"
+"""The column that a cascade adds, and its values."""
+FIGURES = (
+    "classes", "accuracy", "headline", "random_needed", "new_groups", "cross_validated", "scored_on",
+    "calibrated", "error",
+)  # fmt: skip
+"""The entries of the result that only some kinds of answers have."""
+
+
+class Answers(NamedTuple):
+    """A model, the table that it gives, and the entries of the result. ``is_new``: it was fitted just now."""
+
+    model: Model
+    columns: dict[str, list[Any]]
+    figures: dict[str, Any]
+    is_new: bool = True
+    gate: Gate | None = None
+    groups: torch.Tensor | None = None
+    """Those that the figures hold out, see `joined_groups`."""
+
+
+class Routed(NamedTuple):
+    """The gate of a cascade, where it has let the cheap vector decide, and the deciding scores (N, T)."""
+
+    gate: Gate
+    by_cheap: Mask
+    scores: torch.Tensor
+
+
+def fitted(collection: Collection, known: Known) -> Answers:
+    """Fit a classifier, or a regression to measurements. ``known`` is about the collection's images."""
+    return _classes(collection, known) if known.values is None else _values(collection, known, known.values)
+
+
+def _classes(collection: Collection, known: Known) -> Answers:
+    with phase("Classifying", kept=False):
+        stretched = stretched_of(collection, known)
+        fit = fit_classes(collection.space, known.labels, ~known.learned, known.groups, stretched)
+    return from_fit(fit, collection, known)
+
+
+def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | None = None) -> Answers:
+    """Return the table and the figures of a fitted classifier."""
+    labels, unseen = known.labels, ~known.learned
+    with phase("Classifying", kept=False):
+        columns = _columns(fit.model, collection, routed)
+        if fit.by_groups is not None:
+            scores = fit.model.scores(collection.vectors) if routed is None else routed.scores
+            confidence = fit.confidence(lead(scores))
+            columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
+    for row in np.flatnonzero(labels.known):
+        columns["class"][row] = columns["label"][row] = labels.classes[labels.index[row]]
+        columns["confidence"][row] = round(1 - float(fit.against[row]), 4)
+        columns["doubt"][row] = round(float(fit.doubt[row]), 4)
+        doubtful = fit.against[row] > 0
+        columns["flag"][row] = DOUBTFUL if doubtful else None
+        columns["instead"][row] = labels.classes[fit.instead[row]] if doubtful else None
+        if routed is not None:
+            columns[DECIDED_BY][row] = LABEL
+    numbers = {name: number for number, name in enumerate(labels.classes)}
+    predicted = np.array([numbers[name] for name in columns["class"]])
+    figures = trust.assess(
+        labels, fit.left_out, unseen, fit.by_groups, predicted=predicted, lots=known.lots, later=known.later
+    )
+    figures["calibrated"] = fit.is_calibrated
+    figures["counts"] = count_classes(collection, known.group_names, columns["class"], labels.classes)
+    sizes = Counter(columns["class"])
+    figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
+    gate = None if routed is None else routed.gate
+    return Answers(fit.model, columns, figures, gate=gate, groups=fit.groups)
+
+
+def stretched_of(collection: Collection, known: Known) -> Stretched | None:
+    """Return how the run's labels have changed its vectors, if that can be undone."""
+    run = Run(collection.source.loaded.folder.path)
+    if run.label_matrix is None or not known.learned.any():
+        return None
+    chosen = run.summary.get("adapted", {}).get("stretch")
+    stretch = Stretch(**chosen) if chosen else USUAL
+    if len(run.label_matrix) != collection.vectors.shape[1] or not stretch.share:
+        return None
+    return Stretched(torch.from_numpy(run.label_matrix), stretch.solve, known.inherited)
+
+
+def _values(collection: Collection, known: Known, values: NDArray[np.float64]) -> Answers:
+    model, figures = fit_assessed(collection.space, values, known.groups, ~known.learned)
+    columns = _columns(model, collection)
+    columns["label"] = [None if np.isnan(value) else value for value in values.tolist()]
+    groups = joined_groups(collection.vectors, np.isfinite(values), known.groups)
+    return Answers(model, columns, figures, groups=groups)
+
+
+def figure_notes(known: Known, answers: Answers, has_scenes: bool) -> list[str]:
+    """Say what groups, scenes and learned labels mean for the figures."""
+    figures, groups, notes = answers.figures, known.groups, []
+    labelled = np.array([label is not None for label in answers.columns["label"]])
+    if are_most_joined(groups, answers.groups, labelled):
+        if answers.model.classes:  # a regression says it in its verdict
+            notes.append(f"the confidence for new groups is kept near that of guessing. {MOST_JOINED}")
+    elif figures.get("calibrated") is False:
+        where = "" if groups is None else " of other groups"
+        notes.append(
+            "the encoder has learned these labels, so the confidence is kept near that of guessing; "
+            f"label {trust.FEWEST} new images{where} to calibrate it"
+        )
+    crossed = figures.get("cross_validated") or figures.get("error")
+    if groups is not None:
+        if answers.groups is not None and not torch.equal(answers.groups[labelled], groups[labelled]):
+            groups = answers.groups
+            notes.append("some groups hold copies of each other's images, and count as one")
+        if (count := len(np.unique(groups.numpy()[labelled]))) == 1:
+            notes.append("all labels are in one group, so the figures say nothing about other groups")
+        elif crossed:
+            notes.append(f"cross-validation holds out whole groups, of which {count:,} have labels")
+    if has_scenes and (crossed or figures.get("accuracy")):
+        notes.append("tiles of one scene are alike, so scenes without any label may fare worse")
+    return notes
+
+
+def applied(model: Model, collection: Collection, routed: Routed | None = None) -> Answers:
+    """Apply a saved model."""
+    columns = _columns(model, collection, routed)
+    sizes = Counter(columns.get("class", ()))
+    classes = [
+        {"name": name, "labels": 0, "share": None, "recall": None, "images": sizes[name]}
+        for name in model.classes
+    ]
+    verdict = "Not measured on these images, since no labels of theirs were used."
+    counts = count_classes(collection, None, columns["class"], model.classes) if classes else {}
+    return Answers(
+        model, columns, {"classes": classes or None, "verdict": verdict, "counts": counts}, is_new=False
+    )
+
+
+def _columns(model: Model, collection: Collection, routed: Routed | None = None) -> dict[str, list[Any]]:
+    """Return the table as if no image had a label."""
+    outputs, deciders = model.predict(collection.vectors), {}
+    if routed is not None:
+        outputs["class"] = routed.scores.argmax(1)
+        outputs["confidence"] = chance_of(lead(routed.scores), routed.gate.calibration, len(model.classes))
+        outputs["unfamiliar"][routed.by_cheap] = False  # the limits are for full vectors
+        deciders[DECIDED_BY] = np.where(routed.by_cheap, CHEAP, FULL).tolist()
+    columns = {name: output.tolist() for name, output in outputs.items()}
+    flags = [UNFAMILIAR if strange else None for strange in columns.pop("unfamiliar")]
+    if model.classes:
+        columns["class"] = [model.classes[number] for number in columns["class"]]
+        columns["confidence"] = [round(value, 4) for value in columns["confidence"]]
+    else:
+        columns = {
+            name: [float(f"{value:.7g}") if np.isfinite(value) else None for value in own]
+            for name, own in columns.items()
+        }
+    empty = ("label", "doubt", "instead") if model.classes else ("label",)
+    return {**columns, "flag": flags, **{name: [None] * len(flags) for name in empty}, **deciders}

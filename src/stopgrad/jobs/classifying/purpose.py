@@ -1,0 +1,93 @@
+"""What a classifier was made for, and how other images must be read for it."""
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from stopgrad.classifiers.earlier import group_hashes
+from stopgrad.data.sources.tiles.store import Tiles
+from stopgrad.errors import UsageError
+from stopgrad.jobs.channels import are_misplaced, bands_for, in_use, listed, stored_channels
+from stopgrad.jobs.images import Source
+from stopgrad.labels.known import Known
+from stopgrad.labels.places import Places
+
+
+@dataclass(frozen=True)
+class Purpose:
+    """The defaults stand for a classifier of format 1, which did not say.
+
+    Attributes:
+        question: the heading of its labels; "" for subfolders.
+        labels: their number.
+        cutting: the data settings ``tile`` and, with tiles, ``pixel_size``.
+        channels: the names of the bands in use, if the files have any.
+        aligned_from: for an aligned classifier, a hash of the model that it was made from.
+        groups: the `group_hashes` of its labels.
+        run_table: the `table_digest` of the run when it was made.
+    """
+
+    question: str = ""
+    labels: int | None = None
+    cutting: dict[str, Any] = field(default_factory=dict)
+    channels: list[str] = field(default_factory=list)
+    aligned_from: str | None = None
+    groups: list[str] = field(default_factory=list, compare=False)
+    run_table: str | None = field(default=None, compare=False)
+
+    @classmethod
+    def of(cls, source: Source, known: Known) -> "Purpose":
+        """Describe a classifier for these images and labels."""
+        settings = source.settings
+        stored = stored_channels(source.images.part, settings)
+        cutting: dict[str, Any] = {"tile": settings.tile}
+        if isinstance(tiles := source.images.part.store, Tiles):
+            cutting["pixel_size"] = tiles.pixel_size or 0
+        channels = [] if stored is None else list(in_use(stored, settings))
+        groups = sorted(group_hashes(known.labels, known.group_names))
+        labels = int(known.labels.known.sum())
+        return cls(known.question, labels, cutting, channels, groups=groups, run_table=table_digest(source))
+
+    def extends(self, other: "Purpose") -> bool:
+        """Whether it differs from another only in having more labels."""
+        has_more = other.labels is not None and other.labels < (self.labels or 0)
+        return has_more and replace(other, labels=self.labels) == self
+
+    def cut(self, data: Mapping[str, Any], notes: list[str]) -> dict[str, Any]:
+        """Return the user's data settings with the classifier's tiles, unless these name others."""
+        for name, value in self.cutting.items():
+            if name in data and (data[name] or None) != (value or None):
+                made_for = f"data.{name}={value}" if value else f"images without data.{name}"
+                notes.append(f"the classifier was made for {made_for}, and gets data.{name}={data[name]}")
+        if "tile" in data and not data["tile"]:
+            return dict(data)
+        return {name: value or 0 for name, value in self.cutting.items()} | dict(data)
+
+    def bands(self, source: Source, are_chosen: bool, notes: list[str]) -> list[int] | None:
+        """Return other ``data.bands``, if the files need them and the user's have not been chosen.
+
+        Raises:
+            UsageError: if a channel is missing, and others are in the wrong place.
+        """
+        if not self.channels or (stored := stored_channels(source.images.part, source.settings)) is None:
+            return None
+        used = in_use(stored, source.settings)
+        if bands_for(self.channels, stored) == bands_for(used, stored):
+            return None
+        differ = (
+            f"the classifier was made for the channels {listed(self.channels)}, but these are {listed(used)}"
+        )
+        if not are_chosen and (bands := bands_for(self.channels, stored)):
+            notes.append(f"{differ}; they were read with data.bands={','.join(map(str, bands))}")
+            return bands
+        if not are_chosen and are_misplaced(self.channels, used, stored):
+            raise UsageError(f"{differ}; give their order with --set data.bands=...")
+        notes.append(differ)
+        return None
+
+
+def table_digest(source: Source) -> str | None:
+    """Return the SHA-256 of the run's own table of labels, if any. Unlike a date, it survives a copy."""
+    table = Places(source.loaded.folder.path, suffix="").last
+    return None if table is None else hashlib.sha256(table.read_bytes()).hexdigest()

@@ -1,0 +1,135 @@
+"""The run that `stopgrad label FOLDER` makes, and finds again when the command is repeated."""
+
+import json
+import shutil
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from filelock import FileLock
+
+from stopgrad import jobs
+from stopgrad._utils.files import write_text
+from stopgrad._utils.progress import phase
+from stopgrad.adaptation.request import Names, settings_for, sources_of
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.errors import UsageError, local_input, local_output
+from stopgrad.jobs.arguments import changes_of
+from stopgrad.jobs.images import data_changes
+from stopgrad.runs.time_limit import seconds_of
+from stopgrad.stored.run import RunFolder
+
+IMAGES = 500
+"""The size of a run without a time limit. A fixed amount of work gives the same encoder on a busy machine."""
+REQUEST = "label-request.txt"
+"""The file in the run that says what it was begun for. Labels may be saved before any setting is."""
+
+
+def new_run_for(place: str | Path, data: jobs.Data, device: str, **adapting: Any) -> "NewRun | None":
+    """Do `NewRun.of` if the first argument of `label` names images; return None if it names a run."""
+    if _is_folder_of_images(place):
+        return NewRun.of(place, data, device, **adapting)
+    if given := [name for name, value in adapting.items() if value]:
+        raise UsageError(f"--{given[0]}: is for a folder of images, but {place} is a run already")
+    return None
+
+
+def _is_folder_of_images(place: str | Path) -> bool:
+    """Whether the argument of `label` is not meant as a run; `UsageError` if it cannot be used as either."""
+    local_input(place)
+    if not (path := Path(place)).exists():
+        raise UsageError(f"{place}: not a run folder, nor a folder of images")
+    if (path / REQUEST).exists() and not RunFolder(path).summary.exists():
+        raise UsageError(f"{place}: this run is not finished; repeat the stopgrad label that began it")
+    return path.is_dir() and not _holds_run(path)
+
+
+def _holds_run(path: Path) -> bool:
+    folder = RunFolder(path)  # a folder of images may have a config.yaml of another program
+    return folder.config.is_file() and any(
+        one.exists() for one in (folder.log, folder.checkpoint, folder.splits)
+    )
+
+
+@dataclass(frozen=True)
+class NewRun:
+    """A run in ``out`` with some ``changes`` of the settings, which need not be finished or even begun."""
+
+    out: Path
+    changes: dict[str, Any]
+    time: str | float | None
+
+    @classmethod
+    def of(
+        cls, images: str | Path, data: jobs.Data, device: str, out: str | Path | None = None,
+        time: str | float | None = None, weights: Names = None,
+    ) -> "NewRun":  # fmt: skip
+        """Check the arguments of `label`, and choose the run's folder. Nothing is written."""
+        if "name" in (asked := data_changes(data)):
+            raise UsageError(f"{images}: not a run folder; give a run and --data, or only the images")
+        local_output(out)
+        # without labels in the encoder, all of them can test it
+        settings = {"data": asked, "choose_by": "rule", "sources": sources_of(weights, None)}
+        changes = changes_of({"data": Path(images), "device": device}, settings)
+        new = cls(Path(), changes, None if time is None else seconds_of(time))
+        given = new.settings
+        places = jobs.run_names(given.data.name, given.method, given.seed) if out is None else [Path(out)]
+        for place in places:
+            if (there := replace(new, out=place))._is_begun or not place.exists():
+                return there
+        if there.out.is_dir() and not any(there.out.iterdir()):
+            return there
+        raise UsageError(
+            f"--out {out}: has other files, or a run for other images or settings; choose another folder, or "
+            "name the run instead of the images"
+        )
+
+    @property
+    def settings(self) -> AdaptSettings:
+        """The settings before the plan completes them."""
+        return settings_for(self.changes, None, None, resume=False)
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether the run can be used."""
+        return RunFolder(self.out).summary.exists()
+
+    def begin(self) -> None:
+        """Take the folder."""
+        write_text(self.out / REQUEST, self._request)
+
+    def adapt(self) -> None:
+        """Make the run, or continue it. If the images have changed since it was stopped, it begins again."""
+        self.begin()
+        folder = RunFolder(self.out)
+        with ExitStack() as stack:
+            waiting = phase("Waiting for another command", kept=False)
+            with waiting, suppress(NotImplementedError, OSError):  # some file systems have no locks
+                stack.enter_context(FileLock(self.out / ".lock"))
+            if self.is_finished:
+                return
+            if folder.config.exists():
+                try:
+                    jobs.adapt(out=self.out, time=self.time, resume=True, device=self.changes["device"])
+                    return
+                except UsageError as error:
+                    if not str(error).startswith("--resume"):
+                        raise
+                folder.config.unlink()
+            shutil.rmtree(folder.features, ignore_errors=True)
+            changes = self.changes if self.time else self.changes | {"images": IMAGES}
+            jobs.adapt(out=self.out, time=self.time, brief=True, **changes)
+
+    @property
+    def _request(self) -> str:
+        settings = self.settings
+        data = settings.data.model_dump(mode="json", include=set(self.changes["data"]) - {"workers"})
+        data["name"] = str(folder_of(settings.data))
+        return json.dumps([data, [source.weights for source in settings.sources]], sort_keys=True)
+
+    @property
+    def _is_begun(self) -> bool:
+        file = self.out / REQUEST
+        return file.is_file() and file.read_bytes() == self._request.encode()

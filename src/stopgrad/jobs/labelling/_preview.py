@@ -1,0 +1,140 @@
+"""What `classify` would say with the vectors of a pool. The labels in the pool must have two classes.
+
+Shapes: N images of the folder. Classes are numbered as in its labels, and are -1 outside the pool.
+"""
+
+from functools import cached_property
+from typing import Any, NamedTuple
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from stopgrad.classifiers._joined_groups import joined_like
+from stopgrad.classifiers.cascade import Cascade, Pairs, fit_cascade
+from stopgrad.classifiers.classifier import Fit, fit_classes
+from stopgrad.classifiers.held_out import solve_classes, space_for
+from stopgrad.classifiers.labels import Ints
+from stopgrad.classifiers.model import lead
+from stopgrad.classifiers.ridge import in_turns
+from stopgrad.classifiers.space import Space
+from stopgrad.classifiers.trust import ByGroups
+from stopgrad.jobs.classifying.cascade import paired_rows
+from stopgrad.jobs.labelling._pool import Pool
+from stopgrad.labels.known import Known
+
+WITNESSES = 500
+"""Number of images without a label that help to find doubtful ones after `refit`."""
+
+
+class Scored(NamedTuple):
+    """Arguments of `trust.assess`."""
+
+    left_out: Ints | None = None
+    by_groups: ByGroups | None = None
+    predicted: Ints | None = None
+
+
+def can_fit(rows: Ints, known: Known) -> bool:
+    """Whether some rows have labels of two classes, or any label beside earlier ones."""
+    return len(set(known.labels.index[rows]) - {-1}) >= (2 if known.labels.earlier is None else 1)
+
+
+def scored_exactly(pool: Pool, known: Known) -> Scored:
+    """Score each label from the others."""
+    inside = known.take(pool.rows)
+    scored = _scored(fit_classes(pool.space, inside.labels, ~inside.learned, inside.groups), pool.rows, known)
+    if pool.exact.sum() < len(known.lots):  # predictions from other vectors would bias the shares
+        return scored
+    return scored._replace(predicted=predictions(pool, known)[0])
+
+
+class CascadeRounds:
+    """The two rounds of a cascade, with the images that have both vectors so far.
+
+    Attributes:
+        uncertain: the rows of the folder that the second round wants.
+    """
+
+    def __init__(self, pool: Pool, known: Known) -> None:
+        assert pool.cheap is not None
+        self.pool, self.known, self._cheap = pool, known, pool.cheap
+        self._paired = self._with_both(paired_rows(known.take(pool.rows), pool.cheap.of_head))
+        # a label has to wait for both of its vectors
+        places = np.union1d(self._paired, np.flatnonzero(~known.labels.known[pool.rows]))
+        self._places, self._inside = places, known.take(pool.rows[places])
+        self._first = self._fitted(self._paired) if can_fit(pool.rows[self._paired], known) else None
+        self._added = places[:0]
+        if self._first is not None and pool.is_complete:
+            cheap, novelty = pool.cheap.held_out[places], pool.cheap.novelty[places]
+            self._added = places[self._first.uncertain(cheap, novelty, self._inside.lots)]
+        self.uncertain = pool.rows[self._added]
+
+    @cached_property
+    def scored(self) -> Scored:
+        """Each label, scored as the cascade would deliver it."""
+        pool, known = self.pool, self.known
+        if (cascade := self._first) is not None:
+            if len(added := self._with_both(self._added)):
+                cascade = self._fitted(np.union1d(self._paired, added), cascade) or cascade
+            return _scored(cascade.fit, pool.rows[self._places], known)
+        if not can_fit(rows := pool.rows[self._paired], known):
+            return Scored()
+        inside, space = known.take(rows), Space(pool.vectors[self._paired])  # no cheap vector will be used
+        return _scored(fit_classes(space, inside.labels, ~inside.learned, inside.groups), rows, known)
+
+    def _with_both(self, places: Ints) -> Ints:
+        return places[(self.pool.exact & self._cheap.known)[places]]
+
+    def _fitted(self, places: Ints, first: Cascade | None = None) -> Cascade | None:
+        cheap, inside, rows = self._cheap, self._inside, np.searchsorted(self._places, places)
+        pairs = Pairs(rows, self.pool.vectors[places], cheap.held_out[places], cheap.novelty[places])
+        return fit_cascade(pairs, inside.labels, ~inside.learned, inside.groups, first=first)
+
+
+def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:
+    """Return the classes (N,), and by how much each leads."""
+    labels = known.take(pool.rows).labels
+    space = space_for(pool.space, labels)
+    solution = solve_classes(space, labels, in_turns(labels.index))
+    batches = torch.arange(len(pool.rows)).split(8192)
+    scores = torch.cat([solution.scores(space, rows) for rows in batches])
+    return _classes(scores.argmax(1).numpy(), pool.rows, known), _column(
+        lead(scores).numpy(), pool.rows, known
+    )
+
+
+def doubts(pool: Pool, known: Known, matrix: NDArray[np.float32] | None) -> tuple[NDArray[np.float64], Ints]:
+    """Return `Fit.doubt` (N,), and for doubtful labels the likelier class.
+
+    ``matrix`` is the run's label matrix. It is undone, since it hides the wrong labels that it has learned.
+    """
+    rows, space, learned = pool.rows, pool.space, known.learned
+    if matrix is not None and known.labels.earlier is None and len(matrix) == space.vectors.shape[1]:
+        places = np.union1d(np.flatnonzero(known.labels.known[rows]), space.anchors[:WITNESSES].numpy())
+        space = Space(space.vectors[places] @ torch.from_numpy(matrix).double().inverse().float())
+        rows, learned = rows[places], known.inherited
+    fit = fit_classes(space, known.take(rows).labels, ~learned[rows])
+    return _column(fit.doubt, rows, known), _classes(np.where(fit.doubtful, fit.instead, -1), rows, known)
+
+
+def _scored(fit: Fit, rows: Ints, known: Known) -> Scored:
+    left_out = _classes(fit.left_out, rows, known)
+    if fit.by_groups is None:
+        return Scored(left_out)
+    groups = joined_like(known.groups, rows, fit.by_groups.groups)
+    return Scored(left_out, ByGroups(_classes(fit.by_groups.predicted, rows, known), groups))
+
+
+def _classes(numbers: Ints, rows: Ints, known: Known) -> Ints:
+    """Do `_column` for classes that are numbered as in ``known.take(rows)``."""
+    if known.labels.earlier is not None:
+        return _column(numbers, rows, known)
+    present = np.setdiff1d(known.labels.index[rows], [-1])
+    return _column(np.append(present, -1)[numbers], rows, known)
+
+
+def _column(values: NDArray[Any], rows: Ints, known: Known) -> NDArray[Any]:
+    column = np.full(len(known.lots), -1, values.dtype)
+    column[rows] = values
+    return column

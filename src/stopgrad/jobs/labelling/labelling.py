@@ -1,0 +1,265 @@
+"""Labelling a folder: which images to offer, and what the answers amount to. Rows are those of the folder."""
+
+import itertools
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from stopgrad import jobs
+from stopgrad._utils.progress import phase
+from stopgrad._utils.shell import quote
+from stopgrad.classifiers import choice, trust
+from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined
+from stopgrad.classifiers.labels import CONFIRMED, RANDOM, RESERVED, Ints
+from stopgrad.classifiers.sample import RandomSample
+from stopgrad.data.sources import listed_once
+from stopgrad.data.sources.describe import crop_notes
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying import _earlier as earlier
+from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
+from stopgrad.jobs.classifying.cascade import may_cascade
+from stopgrad.jobs.images import Collection, Source, data_changes
+from stopgrad.jobs.labelling import _preview as preview
+from stopgrad.jobs.labelling._first_look import MOST, FirstLook
+from stopgrad.jobs.labelling._new_run import NewRun
+from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task, drawable
+from stopgrad.labels.in_memory import LabelsLike
+from stopgrad.labels.known import Known
+from stopgrad.labels.record import Record
+from stopgrad.stored.run import Run
+
+
+@dataclass(frozen=True, eq=False)
+class Arguments:
+    """What the user has named."""
+
+    run: Path
+    data: dict[str, Any]
+    labels: LabelsLike
+    device: str
+
+
+class Member(NamedTuple):
+    """An image of a class, its label if any, how a new one counts, and a class that seems likelier."""
+
+    row: int
+    label: str
+    asked: str
+    instead: str | None = None
+
+
+class Labelling:
+    """The ``record`` of the labels, and the ``pool`` of vectors, which is replaced as the ``supply`` grows.
+
+    Until a run is finished, ``encoder`` is that `NewRun`.
+    """
+
+    def __init__(self, arguments: Arguments, record: Record, encoder: Source | NewRun) -> None:
+        self.arguments, self.record, self.encoder = arguments, record, encoder
+        record.read()  # a wrong table is reported before any long work
+        if isinstance(encoder, Source):
+            self.supply = Supply.of(encoder)
+        else:
+            self.supply = Supply(FirstLook(record.images.part, encoder.settings.sources), most=MOST)
+        self.supply.fill(FIRST)
+        self.pool = self.supply.pool()
+        self._rounds: preview.CascadeRounds | None = None
+
+    @classmethod
+    def open(
+        cls,
+        run: str | Path,
+        data: jobs.Data,
+        labels: LabelsLike,
+        device: str,
+        classifier: str | Path | None = None,
+    ) -> "Labelling":
+        """Begin with a run. A table in a bucket or in another form is only read; the run's is written."""
+        changes = data_changes(data)
+        labels = changes.pop("labels", labels)
+        source, record = Source.labelled(run, changes, labels, device, writing=True)
+        earlier.begin(source, record, classifier)
+        return cls(Arguments(Path(run), changes, labels, device), record, source)
+
+    @classmethod
+    def of_new_run(cls, new: NewRun, labels: LabelsLike) -> "Labelling":
+        """Begin with the images of a run, whether or not it is finished."""
+        if new.is_finished:
+            return cls.open(new.out, None, labels, new.settings.device)
+        with phase("Finding the images", kept=False), listed_once():
+            record = Record(new.settings.data, new.out, labels=labels, writing=True)
+        work = cls(Arguments(new.out, {}, labels, new.settings.device), record, new)
+        new.begin()
+        return work
+
+    def reopened(self) -> "Labelling":
+        """Find the images again, and use the run if it has been finished meanwhile."""
+        given = self.arguments
+        if isinstance(self.encoder, NewRun):
+            return self.of_new_run(self.encoder, self.table)
+        return self.open(given.run, given.data, self.table, given.device)
+
+    @property
+    def source(self) -> Source:
+        """The run with the images; `UsageError` if it is not finished."""
+        if not isinstance(self.encoder, Source):
+            raise UsageError("This needs the encoder, which is still being adapted.")
+        return self.encoder
+
+    @property
+    def folder(self) -> Path:
+        """The folder of the run."""
+        return self.encoder.loaded.folder.path if isinstance(self.encoder, Source) else self.encoder.out
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the run is finished, and all images are in the pool."""
+        return isinstance(self.encoder, Source) and self.pool.is_complete
+
+    @property
+    def table(self) -> LabelsLike:
+        """The argument ``labels`` with which another command gets the same labels."""
+        return self.record.path if self.record.path.exists() else self.arguments.labels
+
+    def described(self) -> dict[str, Any]:
+        """Return what the results of all commands say about the images."""
+        counts = self.supply.described(self.record.images)
+        if isinstance(self.encoder, Source):
+            counts["notes"] += crop_notes(self.record.images.oblong, self.encoder.loaded.embedder.resize.fit)
+        return {"run": str(self.arguments.run), "data": self.record.settings.name, **counts}
+
+    def collection(self, pool: Pool) -> Collection:
+        """Return the images of a complete pool with one kind of vectors, so that copies have equal ones."""
+        ids = [self.record.ids[row] for row in pool.rows]
+        vectors = pool.vectors if pool.cheap is None else pool.cheap.vectors
+        return Collection(self.source, ids, vectors, pool.rows, {})
+
+    def offers(self, only_random: bool = False) -> list[choice.Offer]:
+        """Return a few images to label. Chosen ones come from the pool, random ones from the whole folder."""
+        known, pool = self.record.read(), self.pool
+        inside = known.take(pool.rows)
+        chosen = [] if only_random else choice.chosen_round(pool.space, inside.labels, inside.lots)
+        chosen = [offer._replace(row=int(pool.rows[offer.row])) for offer in chosen]
+        return choice.with_random(chosen, known.labels, drawable(known, pool.unreadable))
+
+    def of_class(self, name: str, refused: Sequence[int], count: int) -> Ints:
+        """Do `choice.of_class` in the pool."""
+        pool = self.pool
+        inside, places = self.record.read().take(pool.rows), np.flatnonzero(np.isin(pool.rows, refused))
+        return pool.rows[
+            choice.of_class(pool.space, inside.labels, inside.lots, name, places.tolist(), count)
+        ]
+
+    def members(self, name: str, predicted: bool) -> list[Member]:
+        """Return the images that are labelled or else ``predicted`` as a class, likely errors first."""
+        known, pool = self.record.read(), self.pool
+        labels, can_fit = known.labels, preview.can_fit(pool.rows, known)
+        if name not in labels.classes or (predicted and not can_fit):
+            return []
+        number = labels.classes.index(name)
+        if predicted:
+            classes, leads = preview.predictions(pool, known)
+            rows = np.flatnonzero(~labels.known & (classes == number))
+            return [Member(row, "", CONFIRMED) for row in rows[np.argsort(leads[rows])].tolist()]
+        rows = np.flatnonzero(labels.index == number)
+        members = [Member(row, name, str(labels.asked[row])) for row in rows.tolist()]
+        if not can_fit:
+            return members
+        matrix = Run(self.folder).label_matrix if known.learned.any() else None
+        doubt, instead = preview.doubts(pool, known, matrix)
+        # Hints would bring the labels that test the classifier closer to it, and so raise its accuracy.
+        is_test = RandomSample.of(labels, known.lots, known.later).labelled
+        doubt[is_test] = instead[is_test] = -1
+        names = (*labels.classes, None)
+        members.sort(key=lambda member: -doubt[member.row])
+        return [member._replace(instead=names[instead[member.row]]) for member in members]
+
+    def assess(self) -> dict[str, Any]:
+        """Return `trust.assess`, and ``notes``. Only the run's own encoder gives an accuracy."""
+        known, pool = self.record.read(), self.pool
+        labels, lots, notes = known.labels, drawable(known, pool.unreadable), list(known.notes)
+        if isinstance(self.encoder, NewRun) and labels.labelled_as(RANDOM).any():
+            notes.append("the accuracy is measured once the encoder is adapted")
+        left_out, by_groups, predicted = self._scored(known, pool)
+        figures = trust.assess(
+            labels, left_out, ~known.learned, by_groups, predicted=predicted, lots=lots, later=known.later
+        )
+        if by_groups is not None and are_most_joined(known.groups, by_groups.groups, labels.known):
+            notes.append(MOST_JOINED)
+        if (lots < RESERVED).sum() < trust.FEWEST and not labels.known.all() and not figures["accuracy"]:
+            notes.append("this folder is too small to draw the random images for an accuracy")
+        order = self.record.in_order(labels.classes)
+        figures["classes"].sort(key=lambda one: order.index(one["name"]))
+        return {**figures, "labelled": int(labels.known.sum()), "notes": notes}
+
+    def out_for(self, wanted: Path) -> Path:
+        """Return a name for the table of classes under which it replaces no other."""
+        record = self.record
+        tables = OwnTables(self.folder, record.settings, record.own, record.images.part, labels_name(record))
+        return tables.name_for(wanted)
+
+    def command(self, out: Path) -> str:
+        """Return the command that classifies these images with these labels."""
+        words: list[object] = ["stopgrad", "classify", self.arguments.run]
+        table = self.table if self.record.read().labels.known.any() else self.record.path
+        for name, value in self.arguments.data.items():
+            if name in ("name", "tile"):
+                words += ["--data" if name == "name" else "--tile", value]
+            else:
+                words += ["--set", f"data.{name}={json.dumps(value, default=str, ensure_ascii=False)}"]
+        if isinstance(table, str | Path):
+            words += ["--labels", table]
+        return " ".join(quote(str(word)) for word in (*words, "--out", out))
+
+    @property
+    def can_refit(self) -> bool:
+        """Whether these are the images of a finished run of `adapt`."""
+        if not isinstance(source := self.encoder, Source):
+            return False
+        return source.own and source.loaded.learner is None and folder_of(source.settings) is not None
+
+    def refitted(self) -> "Labelling":
+        """Solve the head again in a new run, and continue with that. It never sees the random sample."""
+        source = self.source
+        out = _next_run(source.loaded.folder.path)
+        data = {"name": source.settings.name, "dir": source.settings.dir}
+        table = next((str(table) for table in reversed(self.record.tables) if table.exists()), "none")
+        jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type, quiet=True)
+        source = source.with_run(out)
+        return Labelling(replace(self.arguments, run=out), self.record.with_run(source.loaded), source)
+
+    def next_task(self, known: Known) -> Task | None:
+        """Do `Supply.next_task`. Last come the images that the accuracy of a cascade depends on."""
+        task, pool = self.supply.next_task(known), self.pool
+        if task is None and self._can_score(known, pool) and may_cascade(self.source, known):
+            return self.supply.in_full(self._rounds_for(known, pool).uncertain)
+        return task
+
+    def _scored(self, known: Known, pool: Pool) -> preview.Scored:
+        if not self._can_score(known, pool):
+            return preview.Scored()
+        if may_cascade(self.source, known):
+            return self._rounds_for(known, pool).scored
+        return preview.scored_exactly(pool, known)
+
+    def _can_score(self, known: Known, pool: Pool) -> bool:
+        has_sample = RandomSample.of(known.labels, known.lots, known.later).size >= trust.FEWEST
+        return isinstance(self.encoder, Source) and has_sample and preview.can_fit(pool.rows, known)
+
+    def _rounds_for(self, known: Known, pool: Pool) -> preview.CascadeRounds:
+        rounds = self._rounds  # another thread may replace it
+        if rounds is None or rounds.known is not known or rounds.pool is not pool:
+            rounds = self._rounds = preview.CascadeRounds(pool, known)
+        return rounds
+
+
+def _next_run(run: Path) -> Path:
+    """Return a free folder beside a run: NAME-refit1, NAME-refit2, ..."""
+    run = run.resolve() if run.name in ("", "..") else run
+    names = (f"{run.name.partition('-refit')[0]}-refit{number}" for number in itertools.count(1))
+    return next(path for name in names if not (path := run.with_name(name)).exists())

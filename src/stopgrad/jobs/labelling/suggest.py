@@ -1,0 +1,121 @@
+"""`stopgrad label --suggest`: ask for labels in a table instead of a page."""
+
+from pathlib import Path
+
+from torch import nn
+
+from stopgrad import jobs
+from stopgrad._utils.progress import display
+from stopgrad._utils.results import TableResult
+from stopgrad.adaptation.request import Names
+from stopgrad.classifiers import choice
+from stopgrad.classifiers.labels import CHOSEN, RANDOM
+from stopgrad.classifiers.ridge import in_turns
+from stopgrad.data.sources.settings import NONE
+from stopgrad.data.sources.storage import place_of
+from stopgrad.errors import UsageError
+from stopgrad.jobs.arguments import job
+from stopgrad.jobs.classifying import _earlier as earlier
+from stopgrad.jobs.images import Source, data_changes
+from stopgrad.jobs.labelling._new_run import new_run_for
+from stopgrad.jobs.labelling._pool import FIRST, drawable
+from stopgrad.jobs.labelling.labelling import Arguments, Labelling
+from stopgrad.jobs.tables import check_table
+from stopgrad.labels.in_memory import LabelsLike
+from stopgrad.labels.sheet import Sheet
+
+CANDIDATES, SECONDS = 3, 15.0
+"""Least number of images with a vector for each that is chosen, and the time in which more get one."""
+
+
+class Suggested(TableResult):
+    """The ids of the images to label next. The ``table`` has the columns ``id`` and ``asked``."""
+
+    chosen: list[str]
+    random: list[str]
+    ready: int
+    out: str
+
+
+@job()
+def suggest(
+    run: str | Path, count: int, out: str | Path, data: jobs.Data = None, *,
+    labels: LabelsLike = None, random: int = 0, device: str = "auto", quiet: bool = False,
+    model: nn.Module | None = None,
+    time: str | float | None = None, weights: Names = None, classifier: str | Path | None = None,
+) -> Suggested:  # fmt: skip
+    """Write the images to label next into a table, whose column ``label`` is for you to fill.
+
+    Args:
+        run: a run folder, or a folder of images, to which a run is first adapted.
+        count: number of images to choose.
+        out: a .csv file. If it has labels already, they are used and kept, and the images are added below.
+            A new file begins with the labels of your earlier table.
+        data: a folder, or images in Python; by default the run's images.
+        labels: the labels so far, as for `classify`. By default those of the table that was last written.
+        random: number of random images to add. From 20 on, `classify` gives the accuracy.
+        device: "auto", "cpu", "cuda" or "mps".
+        quiet: whether to hide the progress.
+        model: the module of a run that has trained your own, see `load_encoder`.
+        time: for a folder of images, as for `label`.
+        weights: likewise.
+        classifier: the saved classifier whose labels and classes the new ones add to, or "none". For other
+            images than the run's, the default is the run's.
+
+    Returns:
+        The ids of the ``chosen`` and of the ``random`` images. The former are chosen among the ``ready``
+        ones, which have a vector; each call adds to these.
+
+    Examples:
+        >>> asked = sg.suggest("runs/first", 10, "to_label.csv", random=20)  # doctest: +SKIP
+        >>> asked["chosen"]  # doctest: +SKIP
+    """
+    path = check_table(out, (".csv",))
+    _check(path, count, random, labels)
+    with display(not quiet):
+        if (new := new_run_for(run, data, device, time=time, weights=weights)) is not None:
+            earlier.refuse(classifier)
+            new.adapt()
+            run, data = new.out, None
+        source, record = Source.labelled(run, data, labels, device, writing=True)
+        afresh = labels is None and bool(record.read().labels.known.all())
+        before = [] if afresh else record.tables
+        record = record.continued_in(path, keep=not afresh)
+        earlier.begin(source, record, classifier, before)
+        work = Labelling(Arguments(Path(run), data_changes(data), path, device), record, source)
+        known = record.read()
+        teachers = in_turns(known.labels.index)[: choice.TEACHERS].numpy()
+        work.supply.fill(FIRST + CANDIDATES * count, teachers, SECONDS, among=known.labels.open)
+        pool = work.pool if work.pool.is_complete else work.supply.pool()
+        inside = known.take(pool.rows)
+        chosen = pool.rows[choice.choose(pool.space, inside.labels, inside.lots, count)]
+    drawn = choice.draw(known.labels, drawable(known, pool.unreadable), random + count - len(chosen))
+    rows = {CHOSEN: chosen.tolist(), RANDOM: drawn.tolist()}
+    record.ask({row: asked for asked, picked in rows.items() for row in picked})
+    about = work.described()
+    notes = [*about["notes"], *known.notes]
+    if about["ready"] < about["images"]:
+        notes.append(f"chosen among {about['ready']:,} of {about['images']:,} images; each round embeds more")
+    if new is not None:
+        notes.append(f"the run for stopgrad classify is {new.out}")
+    if afresh and not known.labels.known.all():
+        notes.append("every image has a label already; these were chosen as if none had")
+    if len(chosen) + len(drawn) < count + random:
+        notes.append(f"only {len(chosen)} chosen and {len(drawn)} random images are left")
+    ids = {asked: [record.ids[row] for row in picked] for asked, picked in rows.items()}
+    table = {"id": ids[CHOSEN] + ids[RANDOM], "asked": [CHOSEN] * len(chosen) + [RANDOM] * len(drawn)}
+    return Suggested({**about, "out": str(path), **ids, "notes": notes}, table)
+
+
+def _check(out: Path, count: int, random: int, labels: LabelsLike) -> None:
+    if min(count, random) < 0 or not count + random:
+        raise UsageError("--suggest: ask for at least one image")
+    try:
+        sheet = Sheet.read(out)
+    except UsageError as error:
+        raise UsageError(f"{out}: {error}") from error
+    if sheet is None:
+        raise UsageError(f"--out {out}: exists, and is no table with 'id' and 'label'; choose another name")
+    is_another_file = isinstance(labels, str | Path) and labels != NONE and Path(labels) != out
+    if is_another_file and not place_of(str(labels)).exists():
+        raise UsageError(f"--labels {labels!s}: no such file")

@@ -1,0 +1,47 @@
+"""What the jobs that make a run share: its folder, whether it is resumed, and its report."""
+
+import logging
+import re
+from pathlib import Path
+
+from stopgrad._utils.shell import WINDOWS
+from stopgrad.errors import MissingExtra, UsageError
+from stopgrad.runs.processes import restartable
+from stopgrad.stored.run import Run, RunFolder
+
+log = logging.getLogger(__name__)
+
+
+def resumes(asked: bool, out: str | Path | None) -> bool:
+    """Whether a run is continued if there is one; `UsageError` if its folder is not named."""
+    if out is None and (asked or restartable()):
+        what = "--resume" if asked else "a job that may be restarted"
+        raise UsageError(f"{what}: needs --out, the folder of the run to continue")
+    return asked or restartable()
+
+
+def new_folder(data: str, method: str, seed: int) -> Path:
+    """Return the first of `run_names` that is free."""
+    return next(path for path in run_names(data, method, seed) if not path.exists())
+
+
+def run_names(data: str, method: str, seed: int) -> list[Path]:
+    """Return the folders that a run without ``out`` may get, the first choice first."""
+    stem = f"{Path(data).resolve().name}-{method}-{seed}"
+    if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
+        stem = re.sub(r'[<>:"|?*]', "-", stem)
+    names = [stem, *(f"{stem}-{i}" for i in range(2, 10_000))]
+    return [Path("runs") / name for name in names]
+
+
+def write_report(folder: RunFolder) -> None:
+    """Write the ``report.html`` of a finished run, or warn that a package for it is missing."""
+    from stopgrad.postmortem.eigenvalues import eigenvalues
+
+    course = eigenvalues(Run(folder.path))
+    try:
+        from stopgrad import report
+
+        report.write_report(folder.path, course)
+    except MissingExtra as missing:
+        log.warning("no report.html: %s", missing)

@@ -1,0 +1,160 @@
+"""`stopgrad pretrain`: train an encoder without labels."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from torch import nn
+
+from stopgrad._utils.progress import display, phase
+from stopgrad._utils.resize import Fit
+from stopgrad.config import flags
+from stopgrad.config.inspection import inspect
+from stopgrad.config.parse import merge
+from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
+from stopgrad.data.sources import (
+    listed_once,
+)
+from stopgrad.data.sources.tiles.scan import scans_limited
+from stopgrad.errors import UsageError, local_output
+from stopgrad.jobs import new_runs
+from stopgrad.jobs.arguments import Data, changes_of, job
+from stopgrad.networks._given import MODULE
+from stopgrad.report.notebook import PlanSummary, Summary
+from stopgrad.runs.time_limit import seconds_of
+from stopgrad.stored.run import RunFolder
+from stopgrad.training import pretrain as training
+from stopgrad.training.given import given_settings
+
+
+@job(labels=True)
+def pretrain(
+    data: Data = None,
+    method: str | None = None,
+    out: str | Path | None = None,
+    *,
+    labels: Any = None,
+    tile: int | None = None,
+    model: str | nn.Module | None = None,
+    weights: str | Path | None = None,
+    ignore: str | Sequence[str] | None = None,
+    fit: Fit | None = None,
+    epochs: int | None = None,
+    time: str | float | None = None,
+    batch_size: int | None = None,
+    lr: float | None = None,
+    seed: int | None = None,
+    data_dir: str | Path | None = None,
+    download: bool | None = None,
+    device: flags.Device | None = None,
+    precision: flags.Precision | None = None,
+    compile: flags.Compile | None = None,
+    recipe: str | None = None,
+    on_collapse: flags.OnCollapse | None = None,
+    stop_when_flat: bool | None = None,
+    config: str | Path | None = None,
+    resume: bool = False,
+    preflight: bool = False,
+    plan: bool = False,
+    quiet: bool = False,
+    **settings: Any,
+) -> dict[str, Any]:
+    """Pretrain an encoder, evaluate it, export it, and write the report.
+
+    The arguments are the flags of `stopgrad pretrain`. Settings that you leave out are chosen to suit the
+    images.
+
+    Args:
+        data: the images, as for `adapt`; "digits" by default.
+        method: a name from the catalogue (`stopgrad methods`); by default the best one for these images.
+        out: run folder; by default a new one in ``runs/``, named after data, method and seed.
+        labels: a table of labels, as for `adapt`. They are used for evaluation only.
+        tile: the size of tiles, as for `adapt`.
+        model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
+            "convnet-s", or "timm/NAME". The default, "auto", suits the images and the device. Or your own
+            module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.
+        weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
+            run, or a file or folder of weights from elsewhere. Random by default.
+        ignore: what does not matter in the images, as for `adapt`. It is added to the usual views.
+        fit: how images become square, in the training and later: "crop", "pad" or "squeeze".
+        epochs: number of passes over all images.
+        time: time limit for everything, including evaluation and report: "90s", "20m", "2h" or a number of
+            seconds. The number of epochs is chosen to fit, and changes if the machine becomes slower or
+            faster. A resumed run keeps its number of epochs.
+        batch_size: images per training step.
+        lr: the learning rate, used exactly as given.
+        seed: random seed; another number gives another run.
+        data_dir: folder with the archive or the shards of a named data set.
+        download: whether to download that archive if it is missing.
+        device: "auto", "cpu", "cuda" or "mps".
+        precision: "auto", "fp32", "bf16" or "fp16".
+        compile: mode of `torch.compile`: "none", "default", "reduce-overhead" or "max-autotune".
+        recipe: the defaults to use: "auto", "paper", or the name of a recipe, such as "digits-smoke".
+        on_collapse: what to do when the training fails: "warn", "stop" or "rescue".
+        stop_when_flat: whether to end the training early once the encoder stops improving.
+        config: YAML file of settings, such as another run's ``config.yaml``; the other arguments override it.
+        resume: whether to continue the run in ``out`` from its last checkpoint, or start one if there is
+            none. Jobs that torchrun may restart or that SLURM has requeued always resume.
+        preflight: whether to check the model on the first batch before training. A fault stops the run;
+            warnings are logged.
+        plan: whether to only return what would be done and how long it would take.
+        quiet: whether to hide the progress.
+        settings: any other setting, nested: ``predictor={"eps": 0.2}``. `stopgrad settings` lists them all.
+
+    Returns:
+        The summary, as written to ``summary.json``, or the plan. Jupyter shows both as text.
+
+    Raises:
+        UsageError: for bad input; the message is one line.
+        Interrupted: if SIGINT or SIGTERM stopped the run; the run is saved first.
+        PeerLost: if another process of the run has ended; the last checkpoint is kept.
+
+    Examples:
+        >>> summary = sg.pretrain("digits", "byol", "runs/byol", epochs=1)  # doctest: +SKIP
+        >>> summary["verdict"]  # doctest: +SKIP
+    """
+    changes = changes_of({**locals(), "fit": None}, settings)
+    if str(model).startswith(MODULE):  # no recipe replaces its first layer
+        changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
+    if fit is not None:
+        changes = merge({"encoder": {"resize": {"fit": fit}}}, changes)
+    local_output(out)
+    resume = new_runs.resumes(resume, out)
+    seconds = None if time is None else seconds_of(time)
+    if seconds is not None and "epochs" in changes:
+        raise UsageError(
+            "--time and --epochs: remove one of them, because --time chooses the number of epochs"
+        )
+    given = given_settings(changes, config, Path(out) if out is not None and resume else None)
+
+    def again(more: Mapping[str, Any]) -> RunSettings:
+        return resolve(merge(given, more), facts)
+
+    with display(not quiet), listed_once(), scans_limited(seconds, plan):
+        with phase("Looking at the images", kept=False):
+            facts = inspect(given)
+        complete = resolve(given, facts)
+        if seconds is not None and complete.recipe == "auto":  # the slowest probe would shorten the training
+            given = merge({"evaluation": {"raw": False}}, given)
+            complete = resolve(given, facts)
+        if plan:
+            return PlanSummary(training.plan(complete, seconds, again).to_dict())
+        folder = RunFolder(
+            Path(out)
+            if out is not None
+            else new_runs.new_folder(complete.data.name, complete.method, complete.seed)
+        )
+        summary = training.run(
+            complete,
+            folder.path,
+            resume=resume,
+            show_progress=not quiet,
+            check=preflight,
+            seconds=seconds,
+            again=again,
+        )
+        if summary:
+            with phase("Writing the report"):
+                new_runs.write_report(folder)
+    return Summary(summary)

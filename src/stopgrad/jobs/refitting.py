@@ -1,0 +1,62 @@
+"""`stopgrad refit`: improve the head of an adapted run with labels."""
+
+from pathlib import Path
+from typing import Any
+
+from stopgrad._utils.progress import display, phase
+from stopgrad.adaptation import refit as refitting
+from stopgrad.data.sources import (
+    listed_once,
+)
+from stopgrad.errors import local_output
+from stopgrad.jobs import new_runs
+from stopgrad.jobs.arguments import Data, data_settings, job
+from stopgrad.labels.in_memory import LabelsLike
+from stopgrad.report.notebook import Summary
+from stopgrad.runs.loading import load_run
+from stopgrad.stored.run import RunFolder
+
+
+@job()
+def refit(
+    run: str | Path,
+    labels: LabelsLike,
+    out: str | Path,
+    data: Data = None,
+    *,
+    device: str = "auto",
+    quiet: bool = False,
+) -> dict[str, Any]:
+    """Improve the head of an adapted run with labels, and write the result as a new run.
+
+    Only labelled images of which the run has no vector are embedded. All labels are used, except those of the
+    random sample, and of a test part that the run has measured with, or that the table or the folder
+    names.
+
+    Args:
+        run: a run of `adapt` or `refit`. It is not changed.
+        labels: a table, an array, a mapping or a DataFrame, as for `classify`. They replace the run's.
+        out: folder of the new run.
+        data: the folder of the images, or a mapping with fields of `DataSettings`; by default the run's.
+        device: "auto", "cpu", "cuda" or "mps".
+        quiet: whether to hide the progress.
+
+    Returns:
+        The new summary. Its ``["adapted"]["refit"]`` has the cross-validated kNN accuracies ``with_labels``
+        and ``without_labels``, and counts the ``labels``, those ``held_out``, and the images ``embedded``.
+
+    Raises:
+        UsageError: for a run of `pretrain`, fewer than two classes, or if ``out`` is taken.
+
+    Examples:
+        >>> sg.refit("runs/first", "labels.csv", "runs/refitted")  # doctest: +SKIP
+    """
+    local_output(out)
+    refitting.check(old := RunFolder.existing(Path(run)), Path(out))
+    with display(not quiet), listed_once():
+        loaded = load_run(old.path, device, "fp32")
+        with data_settings(loaded, data, None, None) as settings:
+            summary = refitting.run(loaded, settings, labels, Path(out))
+        with phase("Writing the report"):
+            new_runs.write_report(RunFolder(Path(out)))
+    return Summary(summary)

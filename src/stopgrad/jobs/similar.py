@@ -1,0 +1,280 @@
+"""`stopgrad search` and `stopgrad duplicates`. Both only read the images."""
+
+import os
+from base64 import b64encode
+from functools import partial
+from html import escape
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any, TypeAlias
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch import Tensor, nn
+
+from stopgrad._utils.progress import display
+from stopgrad._utils.results import TableResult
+from stopgrad.classifiers._shortlist import search_candidates
+from stopgrad.classifiers.duplicates import find_groups
+from stopgrad.classifiers.labels import Ints
+from stopgrad.classifiers.neighbours import Index
+from stopgrad.data.pictures import pixels_of
+from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
+from stopgrad.data.sources.tiles.grid import parsed
+from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
+from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
+from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.errors import UsageError, local_input
+from stopgrad.exports import Transform
+from stopgrad.jobs._contents import picture, summaries
+from stopgrad.jobs.arguments import Data, job
+from stopgrad.jobs.channels import bands_like
+from stopgrad.jobs.classifying.cascade import embedded_cheaply, is_large
+from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.tables import check_table, write_result
+from stopgrad.runs.loading import LoadedRun
+
+if TYPE_CHECKING:
+    from PIL.Image import Image
+
+Picture: TypeAlias = "str | Path | Image | NDArray[Any] | Tensor"
+
+SHOWN = 50
+"""Most matches whose pictures a notebook shows."""
+FEW_MISSING = 0.04
+"""To compute this share of the full vectors takes about as long as all cheap ones."""
+
+
+class Matches(TableResult):
+    """The result of `search`. Its table has the columns ``id`` and ``similarity``.
+
+    A notebook shows the pictures of the query and of the matches.
+    """
+
+    query: str
+    exact: bool
+    matches: list[dict[str, Any]]
+    _jpegs: tuple[bytes | None, ...] = ()
+
+    def _repr_html_(self) -> str:
+        captions = [("query", self.query), *((f"{one['similarity']:.3f}", one["id"]) for one in self.matches)]
+        figures = [_figure(jpeg, *lines) for jpeg, lines in zip(self._jpegs, captions, strict=False)]
+        rest = [f"and {len(captions) - len(figures):,} more"] if len(captions) > len(figures) else []
+        remarks = "".join(f"<p>{escape(line)}</p>" for line in (*rest, *self.notes))
+        # the classes keep a notebook from reading $ in a name as a formula
+        return f'<div class="tex2jax_ignore mathjax_ignore">{"".join(figures)}{remarks}</div>'
+
+
+def _figure(jpeg: bytes | None, title: str, name: str) -> str:
+    source = f"data:image/jpeg;base64,{b64encode(jpeg or b'').decode()}"
+    style = f"display:inline-block;vertical-align:top;margin:4px;width:{SMALL}px;overflow-wrap:anywhere"
+    return (
+        f'<figure style="{style}"><img src="{source}" alt="{escape(name)}" '
+        f'style="width:{SMALL}px;height:{SMALL}px;object-fit:contain">'
+        f"<figcaption><b>{title}</b><br><small>{escape(name)}</small></figcaption></figure>"
+    )
+
+
+class Duplicates(TableResult):
+    """The result of `duplicates`. Its table has a row for each image of a group."""
+
+    out: str | None
+    groups: list[dict[str, Any]]
+
+
+@job()
+def search(
+    run: str | Path, image: Picture, data: Data = None, *,
+    count: int = 10, device: str = "auto", quiet: bool = False, exact: bool = False,
+    model: nn.Module | None = None,
+) -> Matches:  # fmt: skip
+    """Find the images that are most similar to a picture.
+
+    Args:
+        run: a run folder.
+        image: any image file, the id of one of the images or tiles, a PIL image or an array.
+        data: the folder or the images to search; by default the run's images.
+        count: number of images to return.
+        device: "auto", "cpu", "cuda" or "mps".
+        quiet: whether to hide the progress.
+        model: the module of a run that has trained your own, see `load_encoder`.
+        exact: whether to compute the full vectors of all images. By default, a large folder gets cheap
+            vectors, and only the candidates that these find get full ones.
+
+    Returns:
+        Under ``matches``, each image's ``id`` and ``similarity``, the cosine of the centred vectors.
+        ``exact`` says whether all images were compared by their full vectors.
+
+    Raises:
+        UsageError: if the run, the picture or the folder cannot be read.
+
+    Examples:
+        >>> found = sg.search("runs/first", "photos/cats/0.jpg", count=5)  # doctest: +SKIP
+        >>> found.table  # doctest: +SKIP
+    """
+    if name := str(image) if isinstance(image, str | Path) else "":
+        local_input(name)
+    if count < 1:
+        raise UsageError("count: must be at least 1")
+    with display(not quiet):
+        source = Source.find(run, data, device)
+        pixels = _pixels(source, image)
+        query = vector_of(source.loaded, pixels)
+        collection, vectors = (source.embedded(), None) if exact else _embedded(source)
+        if vectors is None:
+            found = matches(collection, Index(collection.vectors), query, count)
+        else:
+            found = _among_candidates(collection, vectors, pixels, query, count)
+        jpegs = small_jpegs(collection.part, [collection.row_of[match["id"]] for match in found[:SHOWN]])
+    columns = {key: [match[key] for match in found] for key in ("id", "similarity")}
+    about = {**collection.described(), "query": name, "exact": vectors is None}
+    if vectors is not None:
+        about["notes"].append("cheap vectors chose the candidates and may miss some; --exact checks all")
+    result = Matches({**about, "matches": found}, columns)
+    result._jpegs = (thumbnail(pixels, SMALL, "JPEG"), *jpegs)
+    return result
+
+
+def _embedded(source: Source) -> tuple[Collection, FolderVectors | None]:
+    """Embed the images. If that was done with cheap vectors, also return what computes full ones."""
+    if is_large(source):
+        vectors = FolderVectors(source.loaded, source.images.part)
+        if np.mean(~vectors.full.known) > FEW_MISSING and vectors.cheap is not None:
+            return embedded_cheaply(source, vectors.cheap), vectors
+    return source.embedded(), None
+
+
+def _among_candidates(
+    collection: Collection, vectors: FolderVectors, pixels: Tensor, query: Tensor, count: int
+) -> list[dict[str, Any]]:
+    """Do `matches` for a collection of cheap vectors. ``query`` is the full vector of ``pixels``."""
+
+    def full(candidates: Ints) -> Tensor:
+        rows = collection.rows[candidates]
+        readable = vectors.full.complete(rows, "Checking candidates")
+        found = torch.full((len(rows), len(query)), torch.nan)
+        found[np.isin(rows, readable)] = vectors.full.of(readable)
+        return found
+
+    assert vectors.cheap is not None
+    cheap_query = cheap_vector_of(collection.source.loaded, vectors.cheap.head, pixels)
+    return _named(collection, search_candidates(Index(collection.vectors), cheap_query, query, count, full))
+
+
+def _pixels(source: Source, image: Picture) -> Tensor:
+    """Read the picture to search by."""
+    if not isinstance(image, str | Path):
+        return pixels_of(image, query_reading(source))
+    if folder_of(source.settings) is None and str(image) in (ids := source.images.part.ids):
+        return source.images.part[ids.index(str(image))]
+    below = (folder_of(source.settings) or Path()) / image
+    if source.settings.tile and parsed(name := Path(image).as_posix()):
+        if name not in (ids := source.images.part.ids):
+            raise UsageError(f"{name}: no such tile, or an empty one; the first is {ids[0]}")
+        return source.images.part[ids.index(name)]
+    file = str(below) if not os.path.exists(image) and below.exists() else image
+    return pixels_of(file, query_reading(source, str(file)))
+
+
+def query_reading(source: Source, file: str | IO[bytes] | None = None) -> Reading:
+    """Return how a picture to search by is read: with the bands and the range of the folder.
+
+    The channels of its ``file`` are matched by their names, if it and the folder have any.
+    """
+    reading = source.images.part.reading or source.loaded.reading
+    if file is not None and (bands := bands_like(file, source.images.part, source.settings)):
+        return reading.but(bands=tuple(bands))
+    return reading
+
+
+@job()
+def duplicates(
+    run: str | Path, data: Data = None, *,
+    out: str | Path | None = None, device: str = "auto", quiet: bool = False,
+    model: nn.Module | None = None,
+) -> Duplicates:  # fmt: skip
+    """Find groups of copies, also resized, recompressed or slightly cropped ones.
+
+    ``out`` is a .csv or .parquet file for them, with a row for each image. The other arguments are as for
+    `search`.
+
+    Returns:
+        Under ``groups``, each group's ``ids`` (the largest image first) and ``splits``, whether it lies
+        ``across_splits``, and whether its images are ``exact`` copies. Groups across splits come first.
+        ``scores`` are the correlations of each image's edges with those of the first: 1 for the same stored
+        values, and else at most 0.999.
+
+    Examples:
+        >>> copies = sg.duplicates("runs/first").table  # doctest: +SKIP
+        >>> copies[copies["across_splits"]]  # doctest: +SKIP
+    """
+    if out is not None:
+        check_table(out)
+    with display(not quiet):
+        collection, _ = _embedded(Source.find(run, data, device))
+        groups, lost = _compare(collection, collection.source.settings.workers)
+    rows = [
+        (name, number, split, group["across_splits"], group["exact"], score)
+        for number, group in enumerate(groups, 1)
+        for name, split, score in zip(group["ids"], group["splits"], group["scores"], strict=True)
+    ]
+    names = ("id", "group", "split", "across_splits", "exact", "score")
+    columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
+    about = collection.described()
+    about["images"] -= len(lost)
+    about["skipped"] += [{"path": name, "reason": "cannot be read any more"} for name in lost]
+    if out is not None:
+        about["notes"] += write_result(Path(out), columns)
+    return Duplicates({**about, "out": out and str(out), "groups": groups}, columns)
+
+
+@torch.no_grad()
+def vector_of(loaded: LoadedRun, pixels: Tensor) -> Tensor:
+    """Return the vector (D,) of an image, uint8 (C, H, W)."""
+    encoder, facts = loaded.encoder, loaded.facts
+    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
+    vectors: Tensor = encoder(transform(pixels)[None].to(loaded.embedder.device))
+    return vectors[0].float().cpu()
+
+
+def cheap_vector_of(loaded: LoadedRun, head: CheapHead, pixels: Tensor) -> Tensor:
+    """Do `vector_of` with the run's cheap encoder."""
+    return vector_of(with_cheap_encoder(loaded, head), pixels)[: loaded.encoder.width]
+
+
+def matches(collection: Collection, index: Index, query: Tensor, count: int) -> list[dict[str, Any]]:
+    """Return the ``matches`` of `search` for a vector (D,)."""
+    return _named(collection, index.search(query, count))
+
+
+def _named(collection: Collection, found: list[tuple[int, float]]) -> list[dict[str, Any]]:
+    return [{"id": collection.ids[row], "similarity": round(cosine, 4)} for row, cosine in found]
+
+
+def groups_of(collection: Collection, workers: int | None = None) -> list[dict[str, Any]]:
+    """Return the ``groups`` of `duplicates`. ``workers`` is as in the data settings."""
+    return _compare(collection, workers)[0]
+
+
+def _compare(collection: Collection, workers: int | None) -> tuple[list[dict[str, Any]], list[str]]:
+    """Do `groups_of`. Also return the images that have a vector, but can no longer be read."""
+    part, splits, groups = collection.part, _splits(collection), list[dict[str, Any]]()
+    greys, digests, sizes = summaries(part, workers)
+    for rows, scores in find_groups(collection.vectors, greys, digests, sizes, partial(picture, part)):
+        parts = [splits[row] for row in rows]
+        about = {"across_splits": len(set(parts)) > 1, "exact": min(scores) == 1, "scores": scores}
+        groups.append({"ids": [collection.ids[row] for row in rows], "splits": parts, **about})
+    groups.sort(key=lambda group: (not group["across_splits"], -len(group["ids"])))
+    return groups, [collection.ids[row] for row in np.flatnonzero(sizes == 0)]
+
+
+def _splits(collection: Collection) -> list[str | None]:
+    """Return the splits that the user has made; or else those on which the run measured its accuracy."""
+    images = collection.source.images
+    names = [SPLIT_NAMES[number] for number in images.split[collection.rows]]
+    if images.partition is not None and (given := images.partition.given):
+        return [name if name in (*given, UNUSED) else "train" for name in names]
+    measured = images.partition is None or (collection.source.own and images.classes)
+    return [name if measured else None for name in names]

@@ -1,0 +1,88 @@
+"""Write tables whose text stays text in a spreadsheet."""
+
+import hashlib
+import io
+import os
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from stopgrad._utils.files import whole_file
+from stopgrad.data.sources.storage import Place, back_up, check_writable, open_raw, stamp_of, whole_output
+from stopgrad.errors import ReadFailure, UsageError, local_output, require
+from stopgrad.labels.sheet import as_text, csv_text
+
+
+def check_table(out: str | Path, suffixes: Sequence[str] = (".csv", ".parquet")) -> Path:
+    """Do `check_result` for a table that must be on this machine."""
+    local_output(out)
+    check_result(path := Path(out), suffixes)
+    return path
+
+
+def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet"), flag: str = "--out") -> None:
+    """Raise `UsageError` if no table can be written under this name."""
+    if path.suffix.lower() not in suffixes or path.is_dir():
+        raise UsageError(f"{flag} {path}: choose the name of a file that ends in {' or '.join(suffixes)}")
+    if path.suffix.lower() == ".parquet":
+        require("pyarrow", "data")
+    check_writable(path)
+    if isinstance(path, Path) and path.is_file() and os.access(path, os.W_OK):
+        try:
+            path.open("rb+").close()  # on Windows, Excel locks the files that it shows
+        except PermissionError as error:
+            raise UsageError(f"--out {path}: cannot be replaced; is it open in a spreadsheet?") from error
+
+
+def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[str]:
+    """Do `write_table` through `replace_result`."""
+    return replace_result(path, lambda temporary: _write_columns(temporary, columns))
+
+
+def replace_result(path: Place, write: Callable[[Path], None]) -> list[str]:
+    """Write a file. One that anything else has written or changed is kept; a note says where."""
+    notes = []
+    if path.is_file() and stamp_of(path).size and not _is_ours(path):
+        notes.append(f"{path} was written or changed by something else; it is kept as {back_up(path)}")
+    with whole_output(path) as temporary:
+        write(temporary)
+        digest = _digest(temporary)
+    with whole_output(_record_of(path)) as temporary:
+        temporary.write_bytes(digest)
+    return notes
+
+
+def remove_result(path: Place) -> None:
+    """Remove an outdated file of `replace_result`, unless anything else has changed it."""
+    with suppress(OSError, ReadFailure):  # many users of a bucket may write, but not delete
+        if path.is_file() and _is_ours(path):
+            path.unlink()
+            _record_of(path).unlink()
+
+
+def _record_of(path: Place) -> Place:
+    return path.with_name(f".{path.name}.sha256")
+
+
+def _is_ours(path: Place) -> bool:
+    return _record_of(path).is_file() and _record_of(path).read_bytes() == _digest(path)
+
+
+def _digest(path: Place) -> bytes:
+    with io.BufferedReader(open_raw(path)) as file:
+        return hashlib.file_digest(file, "sha256").hexdigest().encode()
+
+
+def write_table(path: Path, columns: Mapping[str, Sequence[object]]) -> None:
+    """Write columns to a .csv or .parquet file. None is an empty cell."""
+    with whole_file(path) as temporary:
+        _write_columns(temporary, columns)
+
+
+def _write_columns(path: Path, columns: Mapping[str, Sequence[object]]) -> None:
+    if path.suffix.lower() == ".parquet":
+        with path.open("wb") as file:
+            require("pyarrow.parquet", "data").write_table(require("pyarrow", "data").table(columns), file)
+        return
+    cells = [[as_text(cell) if isinstance(cell, str) else cell for cell in own] for own in columns.values()]
+    path.write_bytes(csv_text([list(columns), *zip(*cells, strict=True)]).encode("utf-8", "backslashreplace"))

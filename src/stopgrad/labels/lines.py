@@ -1,0 +1,250 @@
+"""What the lines of a table say, whatever its form. `placing` then finds the image of each."""
+
+import copy
+import posixpath
+import re
+import unicodedata
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from itertools import chain
+from typing import NamedTuple
+
+from stopgrad.classifiers.labels import ASKED, SKIPPED
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.finding.folder import table_of
+from stopgrad.data.sources.labels._shape_labels import POLYGON
+from stopgrad.data.sources.labels.label_table import LabelTable, one_spelling, take_measurements
+from stopgrad.data.sources.labels.spreadsheet import clean
+from stopgrad.data.sources.labels.table_columns import HEADINGS, heading, meanings, same
+from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.stores import Files
+from stopgrad.data.sources.tiles.grid import file_of
+from stopgrad.data.sources.tiles.store import Tiles
+from stopgrad.errors import UsageError
+from stopgrad.labels.content import Contents
+from stopgrad.labels.history import History
+from stopgrad.labels.sheet import Sheet, as_text
+
+_MINUS_ONE = re.compile(r"-1([.,]0*)?")
+_GRADE = re.compile(r"[-+]?\d+([.,]\d+)?")
+
+
+class Line(NamedTuple):
+    """What a table says about one image.
+
+    Attributes:
+        key: the text that names the image; "" if the line applies to whatever has this ``name``.
+        name: the id that the key stands for, which the folder may not have any more.
+        label: a class, the text of a measurement, or "".
+        value: the measurement.
+        polygon: the name of the shape that has given a tile its label.
+        at: its place among the cells of a `Sheet`.
+    """
+
+    key: str
+    name: str
+    label: str = ""
+    asked: str = ""
+    group: str = ""
+    split: str = ""
+    value: float | None = None
+    at: int | None = None
+    polygon: str = ""
+    batch: str = ""
+
+
+@dataclass
+class Lines:
+    """All lines of a table, the heading of its labels, and how many lines name nothing that is known."""
+
+    lines: list[Line]
+    question: str = "label"
+    notes: list[str] = field(default_factory=list)
+    unknown: int = 0
+
+
+def of_sheet(
+    sheet: Sheet, contents: Contents, history: History, settings: DataSettings, classes: Collection[str]
+) -> Lines:
+    """Read a table with ``id`` and ``label``. A cell that names one of ``classes`` is that class."""
+    body = sheet.body()
+    asked = {at: cells["asked"].lower() for at, cells in body.items()}
+    if wrong := [at for at in body if asked[at] not in ASKED]:
+        raise UsageError(f"line {wrong[0] + 1}: 'asked' must be empty or one of {', '.join(ASKED[1:])}")
+    kind: str = settings.label_kind
+    if kind == "auto":  # the page names classes, even if it calls one 0.5
+        kind = "classes" if history.confirmed else history.origin.kind
+    typed = {at: cells["label"] for at, cells in body.items() if cells["label"]}
+    answers = {at for at in typed if asked[at] or settings.label_kind == "classes"}
+    confirmed = (entry.label for entry in history.confirmed.values())
+    table = _labels(typed, answers, {*classes, *confirmed, *history.origin.classes}, kind)
+    groups = _column("group", group_column(sheet, settings, history), body)
+    groups = one_spelling("group", groups, table.notes)
+    batches = _column("batch", settings.batch_column and heading(settings.batch_column), body)
+    splits = _column("split", next((one for one in HEADINGS["split"] if one in sheet.headings), None), body)
+    names = _names({at: cells["id"] for at, cells in body.items()}, contents, history)
+    lines = []
+    for at, cells in body.items():
+        value = table.measurements.get(at)
+        label = table.columns["label"].get(at, "") if value is None else typed[at]
+        how = SKIPPED if asked[at] and at in typed and not label else asked[at]  # an answer such as ?
+        group, split, batch = (column.get(at, "") for column in (groups, splits, batches))
+        lines.append(Line(cells["id"], names[at], label, how, group, split, value, at, batch=batch))
+    return Lines(lines, history.origin.question or "label", table.notes)
+
+
+def of_any_table(contents: Contents, history: History, settings: DataSettings, own: bool) -> Lines:
+    """Read ``settings.labels`` as `adapt` does. It may also name images that have another name by now."""
+    part, ids = contents.part, contents.ids
+    if isinstance(tiles := part.store, Tiles):
+        table, tiles = _of_tiles(tiles, _under_former_names(tiles, contents, history), settings)
+        names = {row: tiles.name(row) for row in map(part.row, range(len(ids)))}
+        # labels in map coordinates have no keys: they hold for a place, whichever scene shows it
+        keys = {row: names[row] for row in table.keys if row in names}
+    else:
+        names = dict(enumerate([*ids, *_former_names(contents, history, own)]))
+        table = table_of(Files(contents.root, names.values()), (), list(names), settings)
+        keys = table.keys
+    columns = [table.columns.get(role, {}) for role in ("label", "asked", "group", "split", POLYGON, "batch")]
+    lines = []
+    for row in sorted(names.keys() & set(chain(*columns, table.measurements))):
+        label, asked, group, split, polygon, batch = (column.get(row, "") for column in columns)
+        if (value := table.measurements.get(row)) is not None:
+            label = repr(value)
+        asked = asked.lower() if asked.lower() in ASKED else ""
+        lines.append(
+            Line(keys.get(row, ""), names[row], label, asked, group, split, value, None, polygon, batch)
+        )
+    return Lines(lines, table.title, table.notes, table.rows_without_file)
+
+
+def group_column(sheet: Sheet, settings: DataSettings, history: History) -> str | None:
+    """Return the heading of a sheet's groups; `UsageError` if it lacks the one that the settings name."""
+    if settings.group is None:
+        return next(
+            (name for name in (history.origin.group, *HEADINGS["group"]) if name in sheet.headings), None
+        )
+    if (named := settings.group_column) is not None and heading(named) in sheet.headings:
+        return heading(named)
+    if named is not None and named not in GROUP_TAGS:
+        raise UsageError(f"has no column '{named}' (data.group); columns: {some(sheet.cells[sheet.top], 12)}")
+    return None
+
+
+def class_name(typed: str, classes: Collection[str]) -> str:
+    """Return the class that a user means; `UsageError` if a new name would not read back unchanged."""
+    name = unicodedata.normalize("NFC", " ".join(typed.split()))
+    if typed in classes:
+        return typed
+    if known := [one for one in classes if same(one) == same(name)]:
+        return known[0]
+    if any(unicodedata.category(letter) in ("Cc", "Cs") for letter in name) or "\ufeff" in name:
+        raise UsageError("The name has an invisible character; type it again.")
+    cell = clean(as_text(name))
+    back = _grade(cell, classes) or meanings("label", {cell})[cell]
+    if not name or back != name:
+        raise UsageError(f"A table would read '{name}' as {back or 'no label'}; choose another name.")
+    return name
+
+
+def _labels(typed: Mapping[int, str], answers: Collection[int], classes: set[str], kind: str) -> LabelTable:
+    """Return what cells mean. The ``answers`` were typed into empty cells, so they are no placeholders."""
+    meant = meanings("label", set(typed.values())) | {clean(as_text(name)): name for name in classes}
+    labels = {at: meant[cell] for at, cell in typed.items() if meant[cell]}
+    others = {at: cell for at, cell in typed.items() if at not in labels}
+    minus_one = [at for at, cell in others.items() if _MINUS_ONE.fullmatch(cell)]
+    table = LabelTable({"label": labels}, title="label", minus_one=minus_one)
+    if labels:
+        take_measurements(table, kind)
+    if not table.measurements:
+        scale = set(labels.values())
+        for at, cell in others.items():
+            if at in answers and (grade := _grade(cell, scale)):
+                labels[at] = grade
+        table.columns["label"] = one_spelling("label", labels, table.notes)
+    if unused := {cell for at, cell in others.items() if at not in labels and at not in table.measurements}:
+        table.notes.append(f"read as no label: {some(sorted(unused))}")
+    return table
+
+
+def _grade(cell: str, others: Collection[str]) -> str:
+    """Return the class of a cell that elsewhere marks a missing label, if it continues the others' scale."""
+    if _MINUS_ONE.fullmatch(cell) and all(map(_GRADE.fullmatch, others)):
+        return "-1"
+    return "-" if cell == "-" and any(other.endswith("+") for other in others) else ""
+
+
+def _column(role: str, name: str | None, body: Mapping[int, Mapping[str, str]]) -> dict[int, str]:
+    if name is None:
+        return {}
+    cells = {at: named.get(name, "") for at, named in body.items()}
+    meant = meanings(role, set(cells.values()))
+    if name == "split" and (wrong := [at for at, cell in cells.items() if cell not in meant]):
+        cell = some([cells[wrong[0]]])
+        raise UsageError(f"line {wrong[0] + 1}: the split '{cell}' is not train, val, test or empty")
+    return {at: meant[cell] for at, cell in cells.items() if meant.get(cell)}
+
+
+def _names(keys: Mapping[int, str], contents: Contents, history: History) -> dict[int, str]:
+    """Return the id that each key stands for. Exact and known names, which are the rule, need no search."""
+    names = dict(keys)
+    unknown = {at for at, key in keys.items() if key not in contents.row_of and key not in history.images}
+    if unknown:
+        asked = [at for at, key in keys.items() if at in unknown or key in contents.row_of]
+        rows = contents.names.rows([keys[at] for at in asked], [at + 1 for at in asked])
+        names |= {at: contents.ids[row] for at, row in zip(asked, rows, strict=True) if row >= 0}
+    return names
+
+
+class _Renamed(Files):
+    """Files, some of which go by their ``former`` names."""
+
+    def __init__(self, files: Files, former: Mapping[str, str]) -> None:
+        super().__init__(
+            files.root, (former.get(path, path) for path in files.paths), files.reading, files.listing
+        )
+        self._files = files
+
+    def open(self, row: int) -> str:
+        return self._files.open(row)
+
+    path = open
+
+
+def _of_tiles(tiles: Tiles, renamed: Tiles, settings: DataSettings) -> tuple[LabelTable, Tiles]:
+    """Read a table under the present or the former names of the scenes, whichever more rows use."""
+    scenes, readings, errors = sorted(set(tiles.scene.tolist())), [], []
+    for named in dict.fromkeys([tiles, renamed]):
+        try:
+            readings.append((table_of(named.files, (), scenes, settings, named), named))
+        except UsageError as error:
+            errors.append(error)
+    if not readings:
+        raise errors[0]
+    return min(readings, key=lambda reading: reading[0].rows_without_file)
+
+
+def _under_former_names(tiles: Tiles, contents: Contents, history: History) -> Tiles:
+    """Return tiles whose scenes are called as when the table was first read."""
+    present, scenes = set(tiles.files.paths), set(map(file_of, history.images))
+    gone = scenes - present
+    keys = [key for key in history.images if file_of(key) in gone]
+    former = {}
+    for key, rows in zip(keys, contents.search([history.images[key] for key in keys]), strict=True):
+        if rows and (scene := file_of(contents.ids[rows[0]])) not in scenes:
+            former[scene] = file_of(key)
+    renamed = copy.copy(tiles)
+    renamed.files = _Renamed(tiles.files, former)
+    return renamed if former else tiles
+
+
+def _former_names(contents: Contents, history: History, own: bool) -> list[str]:
+    """Return ids that the folder had, unless a short name in the table would then fit two images."""
+    gone = {*history.names.values(), *(contents.of_run if own else ())} - contents.row_of.keys()
+    stems = set(map(_stem, contents.ids)) if gone else set()
+    return sorted(name for name in gone if name in history.images or _stem(name) not in stems)
+
+
+def _stem(name: str) -> str:
+    return posixpath.splitext(posixpath.basename(name))[0].casefold()

@@ -1,0 +1,5 @@
+"""The papers' methods: BYOL, SimSiam, DirectPred, IsoLoss, RAFT and their relatives.
+
+``catalog.py`` has them by name. ``method.py`` computes their loss from five parts, each in a file or folder
+of its own: target, predictor, gradient, pairing and distance. ``losses.py`` has plain functions for any loop.
+"""

@@ -1,0 +1,121 @@
+"""Distances between a query and its own key only, as functions and as settings of a method."""
+
+from typing import ClassVar, Literal
+
+from pydantic import Field
+from torch import Tensor
+
+from stopgrad.diagnostics import Gradient, unit
+from stopgrad.methods.distances.distance import Distance
+from stopgrad.methods.precision import at_least_float32
+
+
+def cosine(query: Tensor, key: Tensor) -> Tensor:
+    """Negative cosine similarity, mean over the batch, in [-1, 1]; -1 means equal directions.
+
+    Source: Chen and He 2021, Eq. 1. BYOL's loss (Grill et al. 2020, Eq. 2) is 2 + 2 times this.
+
+    Examples:
+        >>> import torch
+        >>> cosine(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
+        tensor(-0.6000)
+    """
+    return -(unit(query) * unit(key)).sum(dim=-1).mean()
+
+
+def squared_l2(query: Tensor, key: Tensor) -> Tensor:
+    """Squared distance of the l2-normalised vectors, mean over the batch, in [0, 4].
+
+    Source: Grill et al. 2020, Eq. 2; Shi et al. (RAFT), section 3. Equals 2 + 2 cosine(query, key).
+
+    Examples:
+        >>> import torch
+        >>> squared_l2(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
+        tensor(0.8000)
+    """
+    return (unit(query) - unit(key)).square().sum(dim=-1).mean()
+
+
+def euclidean(query: Tensor, key: Tensor) -> Tensor:
+    """Half the squared distance of the vectors as they are, mean over the batch, >= 0.
+
+    Source: Tian et al. 2021, Eq. 1 (with the factor 1/2, which Halvagal et al. 2023 leave out).
+
+    Examples:
+        >>> import torch
+        >>> euclidean(torch.tensor([[1.0, 0.0]]), torch.tensor([[3.0, 4.0]]))
+        tensor(10.)
+    """
+    return 0.5 * (at_least_float32(query) - at_least_float32(key)).square().sum(dim=-1).mean()
+
+
+class Cosine(Distance):
+    """Compares only the directions of the vectors: their negative cosine similarity, see `cosine`."""
+
+    kind: Literal["cosine"] = "cosine"
+
+    def __call__(self, query: Tensor, key: Tensor) -> Tensor:
+        return cosine(query, key)
+
+    def formula(self) -> str:
+        return "d(q, k) = -<q, k> / (||q|| ||k||)"
+
+    def gradient_parts(self, query: Tensor, key: Tensor, basic: Tensor) -> Gradient | None:
+        """Split the l2-normalised key into ``basic``, also normalised, and the rest, the extra part (Eq. 4).
+
+        ``basic`` is the same output as the query, but of the other view.
+        """
+        return Gradient(unit(basic), unit(key) - unit(basic))
+
+
+class SquaredL2(Distance):
+    """Squared distance of the vectors after scaling them to length 1, see `squared_l2`."""
+
+    kind: Literal["squared-l2"] = "squared-l2"
+
+    def __call__(self, query: Tensor, key: Tensor) -> Tensor:
+        return squared_l2(query, key)
+
+    def formula(self) -> str:
+        return "d(q, k) = || q/||q|| - k/||k|| ||^2"
+
+
+class Euclidean(Distance):
+    """Half the squared distance of the vectors, whose lengths count too, see `euclidean`."""
+
+    kind: Literal["euclidean"] = "euclidean"
+    normalises: ClassVar[bool] = False
+
+    def __call__(self, query: Tensor, key: Tensor) -> Tensor:
+        return euclidean(query, key)
+
+    def formula(self) -> str:
+        return "d(q, k) = 1/2 ||q - k||^2"
+
+
+class CrossEntropy(Distance):
+    """Cross-entropy of two vectors that a softmax turns into probabilities, mean over the batch, >= 0.
+
+    Query and key have a temperature each.
+
+    Source: Caron et al. 2021 (DINO), Eq. 1. Without centring the teacher's vectors it collapses; the centring
+    is part of the target. In the paper the teacher's temperature rises from 0.04 to 0.07 over the first 30
+    epochs. Here it is constant, which is the default of their code.
+    """
+
+    kind: Literal["cross-entropy"] = "cross-entropy"
+    normalises: ClassVar[bool] = False
+    temperature: float = Field(0.1, gt=0)
+    """Temperature of the query's softmax. Smaller values make it sharper."""
+    teacher_temperature: float = Field(0.04, gt=0)
+    """Temperature of the key's softmax; smaller than the query's, so that the key is sharper."""
+
+    def __call__(self, query: Tensor, key: Tensor) -> Tensor:
+        wanted = (at_least_float32(key) / self.teacher_temperature).softmax(dim=-1)
+        return -(wanted * (at_least_float32(query) / self.temperature).log_softmax(dim=-1)).sum(dim=-1).mean()
+
+    def formula(self) -> str:
+        return (
+            f"d(q, k) = -sum_j softmax(k / {self.teacher_temperature:g})_j "
+            f"log softmax(q / {self.temperature:g})_j"
+        )

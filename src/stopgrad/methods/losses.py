@@ -1,0 +1,197 @@
+"""Losses for your own training loop: plain functions of tensors, each a special case of `Method.loss`.
+
+No gradient flows into the targets: t1 and t2 are detached here. All computations use at least float32, also
+inside ``torch.autocast``. Every loss is a mean over the batch, so the gradients' mean over all processes is
+the gradient on the joint batch. Distances that compare whole batches gather the rows of all ranks.
+
+Legend: B batch, D width of the projection; z1, z2 (B, D) the online projections of the two views, p1, p2 the
+predictor's outputs for them, t1, t2 the target network's projections. Pass them raw, neither normalised nor
+centred.
+"""
+
+from torch import Tensor
+
+from stopgrad.errors import UsageError
+from stopgrad.methods.distances import Distance
+from stopgrad.methods.gradient import Decomposed, StraightThrough
+from stopgrad.methods.method import Method
+from stopgrad.methods.pairing import raft_pairs
+
+Two = tuple[Tensor, Tensor]
+
+
+def byol_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, distance: Distance | str = "cosine") -> Tensor:
+    """The loss of BYOL, SimSiam and DirectPred: 1/2 d(p1, sg(t2)) + 1/2 d(p2, sg(t1)).
+
+    SimSiam has no separate target network: pass z1, z2 as t1, t2.
+
+    Source: Chen and He 2021, Eq. 4. Grill et al. 2020, section 3.1, add up `squared_l2` of both views. That
+    is 4 + 4 L, with L this loss for the default distance, so its gradient is four times as large.
+
+    Args:
+        p1, p2, t1, t2: (B, D) each.
+        distance: "cosine", "squared-l2", "euclidean" or another setting of `Method.distance`.
+
+    Returns:
+        A scalar; in [-1, 1] for the cosine, where -1 means perfect agreement.
+
+    Raises:
+        UsageError: if the tensors are not matrices of one shape.
+        pydantic.ValidationError: for an unknown distance.
+
+    Examples:
+        >>> import torch
+        >>> z1, z2 = torch.eye(3), torch.eye(3)
+        >>> float(byol_loss(2 * z1, z2, z1, z2))
+        -1.0
+    """
+    return _loss("byol_loss", Method(distance=distance), (p1, p2), (p1, p2), (t1, t2))
+
+
+def isoloss(
+    z1: Tensor,
+    z2: Tensor,
+    p1: Tensor,
+    p2: Tensor,
+    t1: Tensor | None = None,
+    t2: Tensor | None = None,
+    distance: Distance | str = "cosine",
+) -> Tensor:
+    """IsoLoss: the value of `byol_loss`, but its gradient for z is as if the predictor were the identity.
+
+    1/2 d(z1 + sg(p1 - z1), sg(t2)) + 1/2 d(z2 + sg(p2 - z2), sg(t1)). For a predictor p = W z with a
+    symmetric, positive semi-definite W, such as `DirectPred`, the gradient for z equals that of the published
+    losses. Along the m-th eigenvector of W, it is the gradient of `byol_loss` divided by the m-th eigenvalue,
+    so small eigenvalues no longer slow down their modes. No gradient reaches the predictor, so a learned
+    predictor would not train.
+
+    Source: Halvagal et al. 2023, section 4, Eqs. 15 and 17. Their Euclidean loss has no factor 1/2, so it is
+    twice ``euclidean``. Their cosine loss has another value but the same gradient.
+
+    Args:
+        z1, z2, p1, p2: (B, D) each; p is the predictor's output for z.
+        t1, t2: (B, D) each; by default the target is the online network itself, t = z.
+        distance: "cosine" or "euclidean" as published, or another setting of `Method.distance`.
+
+    Returns:
+        A scalar; in [-1, 1] for the cosine.
+
+    Raises:
+        UsageError: if the tensors are not matrices of one shape, or only one target is given.
+        pydantic.ValidationError: for an unknown distance.
+
+    Examples:
+        >>> import torch
+        >>> z1, z2 = torch.tensor([[3.0, 1.0]], requires_grad=True), torch.tensor([[1.0, 1.0]])
+        >>> weight = torch.tensor([1.0, 0.1])
+        >>> loss = isoloss(z1, z2, weight * z1, weight * z2, distance="euclidean")
+        >>> loss.backward()
+        >>> z1.grad  # (p1 - z2) / 2, where byol_loss has weight * (p1 - z2) / 2
+        tensor([[ 1.0000, -0.4500]])
+    """
+    if (t1 is None) != (t2 is None):
+        raise UsageError("isoloss: give both targets t1 and t2, or neither")
+    t = (z1, z2) if t1 is None or t2 is None else (t1, t2)
+    method = Method(gradient=StraightThrough(), distance=distance)
+    return _loss("isoloss", method, (z1, z2), (p1, p2), t)
+
+
+def raft_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1.0, b: float = 1.0) -> Tensor:
+    """RAFT: a L_align - b L_cross. Pulls the views together, and each away from the target of the same view.
+
+    L_align = E||p1 - p2||^2 and L_cross = 1/2 E(||p1 - t1||^2 + ||p2 - t2||^2) on l2-normalised rows. Both
+    predictions in L_align get gradients. With p1 and p2 negated, this is exactly `byol_prime_loss` - 4 b. A
+    predictor can negate them by the sign of its last, linear layer, so the two losses train alike. Without a
+    predictor they do not.
+
+    Source: Shi et al. (RAFT), Eq. 8.
+
+    Args:
+        p1, p2, t1, t2: (B, D) each.
+        a: weight of the alignment, > 0 in the paper.
+        b: weight of the distance to the target, > 0 in the paper.
+
+    Returns:
+        A scalar in [-4 b, 4 a].
+
+    Raises:
+        UsageError: if the tensors are not matrices of one shape.
+
+    Examples:
+        >>> import torch
+        >>> p, t = torch.tensor([[2.0, 0.0]]), torch.tensor([[0.0, 3.0]])
+        >>> float(raft_loss(p, p, t, t))
+        -2.0
+    """
+    method = Method(pairing=raft_pairs(a, b), distance="squared-l2")
+    return _loss("raft_loss", method, (p1, p2), (p1, p2), (t1, t2))
+
+
+def byol_prime_loss(p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, a: float = 1.0, b: float = 1.0) -> Tensor:
+    """BYOL': a L_align + b L_cross, see `raft_loss`. Times (1/a + 1/b), it is at least E||p1 - t2||^2.
+
+    Source: Shi et al. (RAFT), Eq. 6; the factor in their bound is misprinted.
+
+    Args:
+        p1, p2, t1, t2: (B, D) each.
+        a: weight of the alignment, > 0 in the paper.
+        b: weight of the distance to the target, > 0 in the paper.
+
+    Returns:
+        A scalar in [0, 4 (a + b)].
+
+    Raises:
+        UsageError: if the tensors are not matrices of one shape.
+
+    Examples:
+        >>> import torch
+        >>> p, t = torch.tensor([[2.0, 0.0]]), torch.tensor([[0.0, 3.0]])
+        >>> float(byol_prime_loss(p, p, t, t, b=0.5))
+        1.0
+    """
+    method = Method(pairing=raft_pairs(a, -b), distance="squared-l2")
+    return _loss("byol_prime_loss", method, (p1, p2), (p1, p2), (t1, t2))
+
+
+def decomposed_loss(
+    p1: Tensor, p2: Tensor, t1: Tensor, t2: Tensor, *, center: bool = True, residual: bool = True
+) -> Tensor:
+    """SimSiam's loss, with the centre or the residual of its extra gradient removed.
+
+    With rows of length 1, `byol_loss` pulls p1 towards t2 = p2 + G_e. The pull towards p2 alone leads to a
+    collapse. The extra gradient G_e prevents it, and has two parts: its mean over the batch o_e, and the rest
+    r_e. This loss pulls p1 towards sg(p2 + the kept parts), and p2 likewise. With both parts it is
+    `byol_loss`. Under ``torch.distributed``, o_e is the mean over all ranks.
+
+    Source: Zhang et al. 2022, section 3.3, Table 4.
+
+    Args:
+        p1, p2, t1, t2: (B, D) each. For SimSiam, pass z1, z2 as t1, t2.
+        center: keep o_e, which de-centres the vectors.
+        residual: keep r_e, which de-correlates their dimensions.
+
+    Returns:
+        A scalar. With only one part, the target is not of length 1, so the value can leave [-1, 1].
+
+    Raises:
+        UsageError: if the tensors are not matrices of one shape.
+
+    Examples:
+        >>> import torch
+        >>> p, z = torch.eye(2), torch.tensor([[0.0, 1.0], [0.0, 1.0]])
+        >>> float(decomposed_loss(p, p, z, z))
+        -0.5
+        >>> float(decomposed_loss(p, p, z, z, residual=False))
+        -1.0
+    """
+    method = Method(gradient=Decomposed(center=center, residual=residual))
+    return _loss("decomposed_loss", method, (p1, p2), (p1, p2), (t1, t2))
+
+
+def _loss(name: str, method: Method, z: Two, p: Two, t: Two) -> Tensor:
+    shapes = {tuple(x.shape) for x in (*z, *p, *t)}
+    if len(shapes) > 1 or len(z[0].shape) != 2:
+        raise UsageError(
+            f"{name}: every tensor is (B, D), all of one shape, got {' and '.join(map(str, sorted(shapes)))}"
+        )
+    return method.loss(z, p, t)

@@ -1,0 +1,399 @@
+"""The training loss of all methods. A method is a set of options.
+
+Gradients are stopped only here, and in `TeacherLoss.gate` while the encoder learns from a teacher alone.
+
+Legend: v a view (1, 2, ...), x_v (B, C, S, S) its images, z_v (B, D) the online projection g(f(x_v)),
+p_v (B, D) the predictor's output for z_v, t_v (B, D) the target's projection of x_v. h_v = f(x_v) (B, Dh) is
+the encoder's vector, and T_v the features that a teacher gives x_v.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Self
+
+import torch
+from pydantic import model_validator
+from torch import Tensor, nn
+from torch.func import functional_call
+
+from stopgrad._utils.frozen import Frozen
+from stopgrad._utils.ranks import all_gather_with_grad
+from stopgrad.methods.distances import Cosine, DistanceSettings
+from stopgrad.methods.expectations import expectations
+from stopgrad.methods.gradient import Decomposed, Exact, GradientSettings, Tangential
+from stopgrad.methods.pairing import CROSS_VIEW, Node, Pair, as_sum
+from stopgrad.methods.predictors import Identity, Mlp, Predictor, PredictorSettings
+from stopgrad.methods.target import Expectation, ExtraTeacher, Same, Target, Teacher
+from stopgrad.networks.encoders import Encoder
+from stopgrad.networks.heads import ProjectorSettings, build_projector
+
+
+class Branch(NamedTuple):
+    """The nodes of one view: h (B, Dh), z (B, D), p (B, D), t (B, D).
+
+    ``taught`` holds what an additional teacher computes from the view; without one, it is h.
+    """
+
+    h: Tensor
+    z: Tensor
+    p: Tensor
+    t: Tensor
+    taught: Tensor = torch.empty(0)
+
+
+class Nodes(NamedTuple):
+    """The results of one forward pass. The diagnostics read the same tensors as the loss.
+
+    ``indices`` holds the positions of the images in the training set, int64 (B,), if they are known.
+    """
+
+    loss: Tensor
+    h: tuple[Tensor, ...]
+    z: tuple[Tensor, ...]
+    p: tuple[Tensor, ...]
+    t: tuple[Tensor, ...]
+    indices: Tensor | None = None
+
+
+class Learner(nn.Module, ABC):
+    """Base class of the models to train: an encoder with the other networks that its method needs."""
+
+    encoder: Encoder
+    projector: nn.Module
+    predictor: nn.Module
+
+    def forward(
+        self, views: Sequence[Tensor], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
+        """Return the loss of a batch and the nodes that it was computed from.
+
+        Each view has its own forward pass, so that batch normalisation sees one view at a time, as in the
+        papers.
+
+        Args:
+            views: each (B, C, S, S).
+            labels: int64 (B,), for methods that learn from labels.
+            indices: positions in the training set, int64 (B,), for targets that store a vector per image.
+        """
+        return self.join([self.branch(x) for x in views], labels, indices)
+
+    @abstractmethod
+    def branch(self, x: Tensor) -> Branch:
+        """Compute the nodes of one view."""
+
+    @abstractmethod
+    def join(
+        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
+        """Compute the loss of a batch from the nodes of its views."""
+
+    def after_step(self, nodes: Nodes, progress: float) -> None:
+        """Update closed-form predictors and moving averages, after the optimiser's step.
+
+        Args:
+            nodes: what `forward` returned for the step; with gradient accumulation, the nodes of all parts.
+            progress: share of the run that is done, 0 to 1.
+        """
+
+    def embed(self, x: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+        """Return the features h (B, Dh), projections z (B, D) and predictions p (B, D) of images."""
+        h = self.encoder(x)
+        z = self.projector(h)
+        return h, z, self.predictor(z)
+
+
+class Method(Frozen):
+    """A method as five choices: target, predictor, gradient, pairing and distance.
+
+    Combinations that collapse are allowed, because one may want to study collapse. `notes` returns what
+    theory expects. A ``teacher`` can be added to every method.
+
+    Examples:
+        >>> simsiam = Method(predictor=Mlp(hidden=64))
+        >>> mirror = simsiam.but(pairing=(Pair(query="z1", key="p(t2)"), Pair(query="z2", key="p(t1)")))
+        >>> mirror.calls_predictor
+        True
+    """
+
+    target: Target = Same()
+    predictor: PredictorSettings = Mlp()
+    gradient: GradientSettings = Exact()
+    pairing: tuple[Pair, ...] = CROSS_VIEW
+    distance: DistanceSettings = Cosine()
+    teacher: ExtraTeacher | None = None
+
+    @model_validator(mode="after")
+    def _has_the_views(self) -> Self:
+        for text in (text for pair in self.pairing for text in (pair.query, pair.key)):
+            if Node.read(text).view > self.views:
+                raise ValueError(f"pairing: {text} is of a view beyond the {self.views} of a step")
+        return self
+
+    @model_validator(mode="after")
+    def _fits(self) -> Self:
+        gradient, distance = self.gradient, self.distance
+        if not self.pairing:
+            raise ValueError("pairing: needs at least one pair")
+        if self.teacher is not None and isinstance(self.target, Teacher):
+            raise ValueError("teacher: the target is a teacher already; remove one of them")
+        if isinstance(gradient, Tangential) and not distance.normalises:
+            raise ValueError(
+                f"gradient: 'tangential' is of distances on the sphere, not of '{distance.kind}'"
+            )
+        if isinstance(gradient, Decomposed):
+            probe = torch.ones(2, 2)
+            if distance.gradient_parts(probe, probe, probe) is None:
+                raise ValueError(f"gradient: 'decomposed' knows no extra gradient of '{distance.kind}'")
+            if gradient.predictor_loss == "shared" and not self._predictor_learns_from_queries:
+                raise ValueError(
+                    "gradient.predictor_loss: no query of the pairing passes the predictor, which would "
+                    "learn nothing; use 'separate'"
+                )
+        if "inv" in self.functions and self.predictor.closed_form:
+            raise ValueError(f"pairing: inv() needs a learned predictor, '{self.predictor.kind}' is none")
+        return self
+
+    def build(
+        self,
+        encoder: Encoder,
+        projector: ProjectorSettings,
+        images: int | None = None,
+        teacher: nn.Module | None = None,
+    ) -> "SiameseLearner":
+        """Build a learner from ``encoder`` and a new projector.
+
+        A target that stores a vector per image needs the number of training ``images``, and a method with a
+        teacher needs its network.
+
+        Raises:
+            UsageError: if ``images`` or ``teacher`` is needed and missing.
+        """
+        return SiameseLearner(self, encoder, projector, images, teacher)
+
+    def loss(
+        self,
+        z: Sequence[Tensor],
+        p: Sequence[Tensor],
+        t: Sequence[Tensor],
+        predictor: nn.Module | None = None,
+        inverse: nn.Module | None = None,
+    ) -> Tensor:
+        """Compute the scalar loss of a batch from its nodes.
+
+        Args:
+            z, p, t: the nodes, each with one tensor (B, D) per view.
+            predictor, inverse: the networks that the pairing calls as ``p()`` and ``inv()``; needed if it
+                calls them. ``predictor`` is also needed if `calls_predictor` is true.
+        """
+        if self.stops_gradient:
+            t = [tv.detach() for tv in t]
+        functions: dict[str, Callable[[Tensor], Tensor] | None] = {
+            "sg": torch.detach, "p": predictor, "inv": inverse,
+        }  # fmt: skip
+        if not self._predictor_learns_separately:
+            p = [self.gradient.prediction(zv, pv) for zv, pv in zip(z, p, strict=True)]
+            return self._sum(_Values(functions, z=z, p=p, t=t))
+        assert predictor is not None
+        fixed = _fixed(predictor)
+        constant = {"p": fixed, "inv": None if inverse is None else _fixed(inverse)}
+        encoder_loss = self._sum(_Values(functions | constant, z=z, p=[fixed(zv) for zv in z], t=t))
+        z, t = ([x.detach() for x in row] for row in (z, t))
+        own = [predictor(zv) for zv in z]
+        predictor_loss = self.but(gradient=Exact())._sum(_Values(functions, z=z, p=own, t=t))
+        return encoder_loss + predictor_loss
+
+    def _sum(self, values: "_Values") -> Tensor:
+        """Add up the weighted terms of the pairing."""
+        of_batch = self.distance.of_batch or self.gradient.of_batch
+        terms = []
+        for pair in self.pairing:
+            query, key = Node.read(pair.query), Node.read(pair.key)
+            # the basic part is used only if the gradient is decomposed
+            basic = query._replace(view=key.view) if self.gradient.of_batch else query
+            rows = [values[node] for node in (query, key, basic)]
+            rows = [all_gather_with_grad(x) for x in rows] if of_batch else rows
+            terms.append(pair.weight * self.gradient.term(self.distance, *rows))
+        return torch.stack(terms).sum()
+
+    @property
+    def _predictor_learns_from_queries(self) -> bool:
+        """Whether any query uses the predictor; also true if no predictor is learned."""
+        learned = not isinstance(self.predictor, Identity) and not self.predictor.closed_form
+        return not learned or any("p" in pair.query for pair in self.pairing)
+
+    @property
+    def views(self) -> int:
+        """Number of views of each image that a step needs."""
+        return self.target.views if isinstance(self.target, Expectation) else 2
+
+    @property
+    def stops_gradient(self) -> bool:
+        """Whether the keys are constants for the gradient."""
+        return not isinstance(self.target, Same) or self.target.stop_gradient
+
+    @property
+    def functions(self) -> set[str]:
+        """Names of the functions that the pairing applies to nodes."""
+        return {name for pair in self.pairing for text in (pair.query, pair.key)
+                for name in Node.read(text).functions}  # fmt: skip
+
+    @property
+    def calls_predictor(self) -> bool:
+        """Whether the loss runs the predictor again, beyond the p_v of each view."""
+        return self._predictor_learns_separately or bool(self.functions & {"p", "inv"})
+
+    @property
+    def _predictor_learns_separately(self) -> bool:
+        return isinstance(self.gradient, Decomposed) and self.gradient.predictor_loss == "separate"
+
+    def explain(self) -> str:
+        """The equations of the method, in one paragraph."""
+        terms = as_sum(self.pairing)
+        views = "1, 2" if self.views == 2 else f"1 to {self.views}"
+        inverse = ", inv another such network" if "inv" in self.functions else ""
+        return (
+            f"L = {terms}, where {self.distance.formula()}; z_v = g(f(x_v)) for views v = {views}; "
+            f"{self.predictor.equation()}{inverse}; {self.target.equation()}.{self.gradient.explain()}"
+            f"{self.teacher.explain() if self.teacher else ''}"
+        )
+
+    def notes(self) -> list[str]:
+        """Return what theory expects of this combination; each note names its source."""
+        return expectations(self)
+
+
+def _fixed(module: nn.Module) -> Callable[[Tensor], Tensor]:
+    """Return the module as a function whose weights get no gradient."""
+    weights = {name: weight.detach() for name, weight in module.named_parameters()}
+    return lambda x: functional_call(module, weights, (x,))
+
+
+class _Values(dict[Node, Tensor]):
+    """The values of nodes, each computed once, when it is first needed."""
+
+    def __init__(
+        self, functions: dict[str, Callable[[Tensor], Tensor] | None], **letters: Sequence[Tensor]
+    ) -> None:
+        self._functions, self._letters = functions, letters
+
+    def __missing__(self, node: Node) -> Tensor:
+        if node.functions:
+            outermost, *rest = node.functions
+            function = self._functions[outermost]
+            assert function is not None, f"{node} needs the module that {outermost}() stands for"
+            self[node] = function(self[node._replace(functions=tuple(rest))])
+        else:
+            self[node] = self._letters[node.letter][node.view - 1]
+        return self[node]
+
+
+class SiameseLearner(Learner):
+    """An encoder, projector and predictor for all views, with a target network that may be the same one."""
+
+    def __init__(
+        self,
+        method: Method,
+        encoder: Encoder,
+        projector: ProjectorSettings,
+        images: int | None = None,
+        teacher: nn.Module | None = None,
+    ):
+        super().__init__()
+        self.method = method
+        self.encoder = encoder
+        self.projector = build_projector(projector, encoder.width)
+        self.predictor: Predictor = method.predictor.build(projector.out)
+        self.inverse = method.predictor.build(projector.out) if "inv" in method.functions else None
+        self.target = method.target.build(self.online, projector.out, images, teacher)
+        extra = method.teacher
+        self.teacher = None if extra is None else extra.build_loss(encoder.width, teacher)
+
+    @property
+    def online(self) -> nn.Sequential:
+        """Encoder and projector: the part that an EMA target follows."""
+        return nn.Sequential(self.encoder, self.projector)
+
+    def forward(
+        self, views: Sequence[Tensor], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
+        """See `Learner.forward`. Views that only the target needs are computed without gradients."""
+        branches = []
+        for number, x in enumerate(views, start=1):
+            with torch.set_grad_enabled(torch.is_grad_enabled() and self.target.learns_from(number)):
+                branches.append(self.branch(x))
+        return self.join(branches, labels, indices)
+
+    def branch(self, x: Tensor) -> Branch:
+        """Run one view through the online network, and through the target network if it is another one."""
+        h = self.encoder(x)
+        z = self.projector(h if self.teacher is None else self.teacher.gate(h))
+        taught = h if self.teacher is None else self.teacher.target.branch(x, h)
+        return Branch(h, z, self.predictor(z), self.target.branch(x, z), taught)
+
+    def join(
+        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
+        """Compute the method's loss; ``labels`` are not used."""
+        h, z, p, t, taught = zip(*branches, strict=True)
+        if isinstance(self.predictor, Predictor):  # a user may have put any module in its place
+            p = self.predictor.join(z, p)
+        t = self.target.join(t, indices)
+        loss = self.method.loss(z, p, t, self.predictor, self.inverse)
+        if self.teacher is not None:
+            loss = loss + self.teacher(h, taught, indices)
+        return Nodes(loss, h, z, p, t, indices)
+
+    @torch.no_grad()
+    def after_step(self, nodes: Nodes, progress: float) -> None:
+        """Update first the closed-form predictor, then the target, as in the code of Tian et al. 2021."""
+        t = [tv.detach() for tv in nodes.t]
+        self.predictor.after_step([z.detach() for z in nodes.z], t)
+        if self.inverse is not None:
+            self.inverse.after_step(())
+        self.target.after_step(self.online, t, nodes.indices, progress)
+        if self.teacher is not None:
+            self.teacher.after_step(progress)
+
+
+class Supervised(Frozen):
+    """The supervised reference: the same encoder and views, trained on the labels with cross-entropy.
+
+    It has no projector: h, z and p are all the encoder's features.
+    """
+
+    def build(self, encoder: Encoder, classes: int) -> "SupervisedLearner":
+        """Build a learner from ``encoder`` for ``classes`` classes."""
+        return SupervisedLearner(encoder, classes)
+
+    def explain(self) -> str:
+        """The equation of the method."""
+        return "L = 1/2 CE(W f(x_1) + b, y) + 1/2 CE(W f(x_2) + b, y), CE the cross-entropy with label y."
+
+    def notes(self) -> list[str]:
+        """What to expect."""
+        return ["Uses the labels: an upper reference for the others, not a method for unlabelled images."]
+
+
+class SupervisedLearner(Learner):
+    """Encoder and linear classifier."""
+
+    def __init__(self, encoder: Encoder, classes: int):
+        super().__init__()
+        self.encoder = encoder
+        self.projector, self.predictor = nn.Identity(), nn.Identity()
+        self.classifier = nn.Linear(encoder.width, classes)
+
+    def branch(self, x: Tensor) -> Branch:
+        """Compute the encoder's features, which are used for all nodes."""
+        h = self.encoder(x)
+        return Branch(h, h, h, h, h)
+
+    def join(
+        self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
+    ) -> Nodes:
+        """Compute the mean cross-entropy over the views."""
+        if labels is None:
+            raise ValueError("supervised training needs labels")
+        h = tuple(branch.h for branch in branches)
+        losses = [nn.functional.cross_entropy(self.classifier(features), labels) for features in h]
+        return Nodes(torch.stack(losses).mean(), h, h, h, h, indices)

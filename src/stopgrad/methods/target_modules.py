@@ -1,0 +1,474 @@
+"""The modules that compute the targets, the vectors that the loss compares predictions with.
+
+Their settings are in `stopgrad.methods.target`.
+
+Legend: B batch of one process, D width of the projection, V views, M training images; x_v (B, C, S, S) the
+images of view v, z_v (B, D) their online projections g(f(x_v)), t_v (B, D) their targets.
+"""
+
+import copy
+import math
+from collections.abc import Iterable, Sequence
+from typing import Literal, Self
+
+import torch
+from torch import Tensor, nn
+
+from stopgrad._utils.devices import send
+from stopgrad._utils.ranks import all_gather_with_grad, joint_means
+from stopgrad.errors import UsageError
+from stopgrad.methods.distances.pairwise import cosine
+
+Schedule = Literal["constant", "cosine"]
+Init = Literal["copy", "independent", "zero"]
+Buffers = Literal["own", "copy", "average"]
+
+FAINT = 1e-3
+"""Lower bound of a teacher feature's standard deviation, as a fraction of the mean over all features."""
+
+
+class TargetModule(nn.Module):
+    """Computes the targets t_v. This base class returns t_v = z_v."""
+
+    @property
+    def follows(self) -> bool:
+        """Whether the targets come from a slow copy that follows the online network."""
+        return False
+
+    def learns_from(self, view: int) -> bool:
+        """Whether gradients flow from view ``view`` (counted from 1) into the online network."""
+        return True
+
+    def branch(self, x: Tensor, z: Tensor) -> Tensor:
+        """Return what `join` needs of one view, from its images (B, C, S, S) and projections (B, D)."""
+        return z
+
+    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+        """Return t_v (B, D) of each view, from the outputs of `branch` and the images' indices (B,)."""
+        return tuple(t)
+
+    def after_step(
+        self, online: nn.Module, t: Sequence[Tensor], indices: Tensor | None, progress: float
+    ) -> None:
+        """Update the target, once per training step.
+
+        Args:
+            online: encoder and projector.
+            t: the step's targets from `join`, detached, (B, D) for each of V views.
+            indices: indices of the step's images in the training part, int64 (B,).
+            progress: fraction of the run that is done, 0 to 1.
+        """
+
+
+class Centre(nn.Module):
+    """A running mean c of the target's outputs, which is subtracted from them.
+
+    c <- m c + (1 - m) mean over views, batch and ranks, from c = 0. Source: Caron et al. 2021 (DINO),
+    Eq. 4. In mixed precision it stays float32.
+
+    Args:
+        dim: D, width of the outputs.
+        momentum: m, in [0, 1).
+
+    Examples:
+        >>> centre = Centre(2, momentum=0.5)
+        >>> t = centre(torch.tensor([[2.0, 0.0], [4.0, 2.0]]))
+        >>> centre.update([t])
+        >>> centre.mean
+        tensor([1.5000, 0.5000])
+    """
+
+    mean: Tensor
+
+    def __init__(self, dim: int, momentum: float = 0.9):
+        super().__init__()
+        self.momentum = momentum
+        self.register_buffer("mean", torch.zeros(dim))
+
+    def forward(self, x: Tensor) -> Tensor:
+        """x - c, (B, D)."""
+        return x - self.mean
+
+    @torch.no_grad()
+    def update(self, centred: Sequence[Tensor]) -> None:
+        """Update c from the outputs of `forward`, once per training step.
+
+        These are x - c, so m c + (1 - m) mean(x) equals c + (1 - m) mean(centred).
+
+        Args:
+            centred: outputs of `forward` with the current c, one tensor (B, D) per view.
+        """
+        rows = torch.cat([t.to(self.mean.dtype) for t in centred])
+        self.mean += (1 - self.momentum) * joint_means({"mean": rows.sum(dim=0)}, len(rows))["mean"]
+
+
+class EmaTarget(TargetModule):
+    """A slow copy of a network that follows it by an exponential moving average.
+
+    Parameters are averaged. During a run the copy is in training mode, so its batch normalisation uses the
+    statistics of its own batches, as in BYOL. ``buffers`` sets how its running statistics and other buffers
+    are computed:
+
+    - ``own``: by the copy's own forward passes; the update does not change them.
+    - ``copy``: copied from the followed network at each update.
+    - ``average``: floating-point buffers are averaged like the parameters, others are copied.
+
+    Args:
+        network: the network to follow; it is copied, not shared.
+        tau: how much of the copy is kept at each update, in [0, 1].
+        schedule: how tau changes over the run, see `Ema`.
+        init: the copy's weights at the start, see `Ema`. ``independent`` draws from torch's global generator:
+            first by the `reset_parameters` of every module that has it, then by the `init_weights` of
+            networks that have it (timm's).
+        buffers: one of the above.
+        centre: the running mean to subtract from the copy's outputs in `join`.
+
+    Raises:
+        UsageError: if ``independent`` cannot draw new values for a parameter.
+
+    Examples:
+        >>> net = nn.Linear(2, 2)
+        >>> target = EmaTarget(net, tau=0.9)
+        >>> before = target.network.weight.clone()
+        >>> with torch.no_grad(): _ = net.weight.add_(1)
+        >>> target.update(net)
+        >>> bool(torch.allclose(target.network.weight, before + 0.1))
+        True
+    """
+
+    def __init__(
+        self,
+        network: nn.Module,
+        tau: float = 0.996,
+        schedule: Schedule = "constant",
+        *,
+        init: Init = "copy",
+        buffers: Buffers = "own",
+        centre: Centre | None = None,
+    ):
+        super().__init__()
+        self.tau, self.schedule, self.buffer_policy = tau, schedule, buffers
+        self.network = copy.deepcopy(network).requires_grad_(False)
+        if init == "independent":
+            _draw_anew(self.network)
+        elif init == "zero":
+            torch._foreach_zero_(list(self.network.parameters()))
+        self.centre = centre
+
+    @property
+    def follows(self) -> bool:
+        """True."""
+        return True
+
+    def forward(self, x: Tensor) -> Tensor:
+        """Return the copy's output for ``x``, not centred, without gradients."""
+        with torch.no_grad():
+            return self.network(x)
+
+    def branch(self, x: Tensor, z: Tensor) -> Tensor:
+        """The copy's projections (B, D) of one view's images."""
+        output: Tensor = self(x)
+        return output
+
+    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+        """The copy's projections, centred if there is a centre."""
+        return tuple(t) if self.centre is None else tuple(self.centre(tv) for tv in t)
+
+    def after_step(
+        self, online: nn.Module, t: Sequence[Tensor], indices: Tensor | None, progress: float
+    ) -> None:
+        """Update the copy with the current tau of the schedule, and the centre with the step's targets."""
+        self.update(online, self.tau_at(progress))
+        if self.centre is not None:
+            self.centre.update(t)
+
+    def tau_at(self, progress: float) -> float:
+        """Return tau when ``progress`` (0 to 1) of the run is done."""
+        if self.schedule == "constant":
+            return self.tau
+        return 1 - (1 - self.tau) * (math.cos(math.pi * progress) + 1) / 2
+
+    @torch.no_grad()
+    def update(self, source: nn.Module, tau: float | None = None) -> None:
+        """Move the copy towards ``source``: W_a <- tau W_a + (1 - tau) W. Also update its buffers.
+
+        Args:
+            source: the online network.
+            tau: replaces the module's own tau; with a schedule, pass ``tau_at(progress)``.
+        """
+        tau = self.tau if tau is None else tau
+        move(self.network.parameters(), source.parameters(), tau)
+        if self.buffer_policy == "own":
+            return
+        for own, other in zip(self.network.buffers(), source.buffers(), strict=True):
+            if self.buffer_policy == "average" and own.is_floating_point():
+                own.lerp_(other, 1 - tau)
+            else:
+                own.copy_(other)
+
+
+class MemoryTarget(TargetModule):
+    """Stores one vector for every training image; see `Memory`.
+
+    Under ``torch.distributed`` every rank stores the same vectors as a single process with the joint batch
+    would. All ranks must have batches of the same size, and an image may occur only once in a joint batch.
+    `stopgrad.data.batches.Batches` ensures both. Vectors stay float32 in mixed precision.
+
+    Args:
+        network: the online network. A frozen copy gives the first vector of each image. The copy gets its
+            weights after the first step, so pretrained weights may be loaded until then.
+        images: M, the number of training images.
+        dim: D, width of the projections.
+        momentum: m, in [0, 1).
+
+    Examples:
+        >>> memory = MemoryTarget(nn.Identity(), images=5, dim=1, momentum=0.75)
+        >>> x, image = torch.tensor([[4.0]]), torch.tensor([3])
+        >>> for z in (x, x + 4, x + 4):
+        ...     t = memory.join([memory.branch(x, z)], image)
+        ...     memory.after_step(nn.Identity(), t, image, progress=0.0)
+        ...     print(t[0].item())
+        4.0
+        5.0
+        5.75
+    """
+
+    rows: Tensor
+    seen: Tensor
+
+    def __init__(self, network: nn.Module, images: int, dim: int, momentum: float = 0.8):
+        super().__init__()
+        self.momentum = momentum
+        self.initial = copy.deepcopy(network).requires_grad_(False)
+        self.register_buffer("rows", torch.zeros(images, dim))
+        self.register_buffer("seen", torch.zeros(images, dtype=torch.bool))
+
+    @torch.no_grad()
+    def branch(self, x: Tensor, z: Tensor) -> Tensor:
+        """Return z_v and the frozen copy's projections, (B, 2, D). In the first step, both are z_v."""
+        # the copy runs in every step: asking whether an image is new would wait for the GPU
+        return torch.stack([z, torch.where(self.seen.any(), self.initial(x), z)], dim=1)
+
+    @torch.no_grad()
+    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+        """Return m eta_x + (1 - m) z_v of every view, without gradients.
+
+        Raises:
+            ValueError: if ``indices`` is None.
+        """
+        indices = _known(indices, self.rows)
+        eta, seen = self.rows[indices], self.seen[indices].unsqueeze(1)
+        pairs = (tv.to(eta.dtype).unbind(dim=1) for tv in t)
+        return tuple(z.lerp(torch.where(seen, eta, first), self.momentum) for z, first in pairs)
+
+    @torch.no_grad()
+    def after_step(
+        self, online: nn.Module, t: Sequence[Tensor], indices: Tensor | None, progress: float
+    ) -> None:
+        """Store the mean of each image's targets over the views, for the images of all ranks."""
+        started, weights = self.seen.any(), online.state_dict()
+        for name, own in self.initial.state_dict().items():
+            own.copy_(torch.where(started, own, weights[name]))
+        mean = torch.stack([tv.to(self.rows.dtype) for tv in t]).mean(dim=0)
+        numbers = all_gather_with_grad(_known(indices, self.rows))
+        self.rows[numbers] = all_gather_with_grad(mean)
+        self.seen[numbers] = True
+
+
+class ExpectationTarget(TargetModule):
+    """The mean projection of all views except the first; see `Expectation`.
+
+    Args:
+        views: N, at least 3.
+    """
+
+    def __init__(self, views: int = 10):
+        super().__init__()
+        self.views = views
+
+    def learns_from(self, view: int) -> bool:
+        """Return True for the first view only."""
+        return view == 1
+
+    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+        """Return the mean of z_2, ..., z_N, without gradients, as the target of each of the N views.
+
+        Raises:
+            ValueError: if the number of views is not N.
+        """
+        if len(t) != self.views:
+            raise ValueError(f"target: 'expectation' is of {self.views} views, got {len(t)}")
+        mean = torch.stack([z.detach() for z in t[1:]]).mean(dim=0)
+        return (mean,) * self.views
+
+
+class TeacherTarget(TargetModule):
+    """The standardised features of a network that never changes; see `Teacher`.
+
+    Until `remember` is called, the teacher processes every view.
+
+    Args:
+        network: the teacher, which maps images (B, C, S, S) to features (B, D). It is frozen, and stays in
+            evaluation mode.
+        dim: D.
+
+    Examples:
+        >>> target = TeacherTarget(nn.Flatten(), dim=2)
+        >>> features = torch.tensor([[0.0, 5.0], [2.0, 5.0], [4.0, 5.0]])
+        >>> target.standardise(features)
+        >>> target.remember(features)
+        >>> x = torch.zeros(2, 1, 1, 2)
+        >>> target.join([target.branch(x, x)], torch.tensor([2, 1]))[0]
+        tensor([[1., 0.],
+                [0., 0.]])
+    """
+
+    mean: Tensor
+    std: Tensor
+    rows: Tensor | None
+
+    def __init__(self, network: nn.Module, dim: int):
+        super().__init__()
+        self.network = network.requires_grad_(False).eval()
+        self.register_buffer("mean", torch.zeros(dim))
+        self.register_buffer("std", torch.ones(dim))
+        self.register_buffer("rows", None, persistent=False)
+
+    def train(self, mode: bool = True) -> Self:
+        """Set the mode of this module, but keep the teacher in evaluation mode."""
+        super().train(mode)
+        self.network.eval()
+        return self
+
+    @torch.no_grad()
+    def standardise(self, features: Tensor) -> None:
+        """Compute m and s from the teacher's features (N, D) of N images.
+
+        s is at least `FAINT` times its mean over the features, so that nearly constant features stay small.
+        """
+        std, mean = torch.std_mean(features, dim=0)
+        self.mean.copy_(mean)
+        self.std.copy_(std.clamp(min=FAINT * float(std.mean()) or 1.0))  # 1 if all images are equal
+
+    @torch.no_grad()
+    def remember(self, features: Tensor) -> None:
+        """Store the teacher's features of the training images, as the targets of all their views.
+
+        Args:
+            features: of all training images, (M, D). Stored in half precision, and not in checkpoints.
+        """
+        self.rows = self.standardised(features).half().to(self.mean.device)
+
+    def remembered(self, indices: Tensor) -> Tensor | None:
+        """Return the stored features (N, D) of the training images ``indices`` (N,); None if none are stored.
+
+        They are those given to `remember`, with the rounding errors of half precision.
+        """
+        return None if self.rows is None else self.rows[_known(indices, self.rows)] * self.std + self.mean
+
+    def standardised(self, features: Tensor) -> Tensor:
+        """Return the teacher's features (N, D) standardised, which are the targets."""
+        return (features - self.mean.to(features.device)) / self.std.to(features.device)
+
+    @torch.no_grad()
+    def branch(self, x: Tensor, z: Tensor) -> Tensor:
+        """Return the standardised features (B, D) of one view, or ``z`` if features are stored."""
+        return z if self.rows is not None else self.standardised(self.network(x))
+
+    def join(self, t: Sequence[Tensor], indices: Tensor | None) -> tuple[Tensor, ...]:
+        """Return the stored features of the images for all views, or ``t`` if none are stored.
+
+        Raises:
+            ValueError: if features are stored and ``indices`` is None.
+        """
+        if self.rows is None:
+            return tuple(t)
+        return (self.rows[_known(indices, self.rows)].to(self.mean.dtype),) * len(t)
+
+
+class TeacherLoss(nn.Module):
+    """The loss of the encoder's own vectors against the features of a teacher; see `ExtraTeacher`.
+
+    Args:
+        target: gives the teacher's features.
+        projector: maps the encoder's vectors (B, Dh) to the teacher's features.
+        alone: fraction of the run in which no other loss reaches the encoder, in [0, 1).
+        strength: factor of the loss after that.
+
+    Examples:
+        >>> loss = TeacherLoss(TeacherTarget(nn.Flatten(), dim=2), nn.Identity(), alone=0.5)
+        >>> h = torch.tensor([[1.0, 0.0]], requires_grad=True)
+        >>> for progress in (0.4, 0.5):
+        ...     loss.after_step(progress)
+        ...     print(torch.autograd.grad(loss.gate(h).sum(), h)[0].tolist())
+        [[0.0, 0.0]]
+        [[1.0, 1.0]]
+    """
+
+    opened: Tensor
+
+    def __init__(
+        self, target: TeacherTarget, projector: nn.Module, alone: float, strength: float = 1.0
+    ) -> None:
+        super().__init__()
+        self.target, self.projector, self.alone, self.strength = target, projector, alone, strength
+        self.register_buffer("opened", torch.tensor(float(alone == 0)))
+
+    def gate(self, h: Tensor) -> Tensor:
+        """Return ``h``. Gradients flow through it only when the teacher's time alone is over."""
+        fixed = h.detach()
+        return fixed + self.opened * (h - fixed)
+
+    def forward(self, h: Sequence[Tensor], t: Sequence[Tensor], indices: Tensor | None) -> Tensor:
+        """Return the mean over the views of the negative cosine similarity, later times ``strength``.
+
+        Args:
+            h: the encoder's vectors, (B, Dh) for each view.
+            t: the outputs of ``target.branch``, one for each view.
+            indices: indices of the images in the training part, int64 (B,), or None.
+        """
+        pairs = zip(h, self.target.join(t, indices), strict=True)
+        factor = 1 + self.opened * (self.strength - 1)
+        return factor * torch.stack([cosine(self.projector(hv), tv) for hv, tv in pairs]).mean()
+
+    def after_step(self, progress: float) -> None:
+        """Open the gate once the fraction ``progress`` of the run is large enough."""
+        self.opened.fill_(progress >= self.alone)
+
+
+def _known(indices: Tensor | None, rows: Tensor) -> Tensor:
+    """Return the images' indices on the device of ``rows``."""
+    if indices is None:
+        raise ValueError("target: needs the images' numbers, learner(views, indices=...)")
+    return send(indices, rows.device)
+
+
+def move(average: Iterable[Tensor], new: Iterable[Tensor], tau: float) -> None:
+    """In place, average <- tau average + (1 - tau) new, all tensors in one call."""
+    torch._foreach_lerp_(list(average), list(new), 1 - tau)
+
+
+def _draw_anew(network: nn.Module) -> None:
+    before = {name: weight.clone() for name, weight in network.named_parameters()}
+    for module in network.modules():
+        if callable(reset := getattr(module, "reset_parameters", None)):
+            reset()
+    _draw_as_libraries_do(network)
+    for module in network.modules():
+        if callable(adjust := getattr(module, "adjust_initial_weights", None)):  # our `Encoder`
+            adjust()
+    for name, weight in network.named_parameters():
+        # parameters that start as a constant, such as a bias of 0, are the same in every draw
+        if torch.equal(weight, before[name]) and weight.min() < weight.max():
+            raise UsageError(
+                f"target.init: 'independent' cannot draw {name} of {type(network).__name__} anew"
+            )
+
+
+def _draw_as_libraries_do(module: nn.Module) -> None:
+    """Call the outermost `init_weights`: timm's networks have it if they do not use PyTorch's defaults."""
+    if callable(draw := getattr(module, "init_weights", None)):
+        draw()
+        return
+    for child in module.children():
+        _draw_as_libraries_do(child)

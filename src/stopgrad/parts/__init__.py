@@ -1,1 +1,0 @@
-"""The axes of a method, one file each: target, predictor, gradient, pairing, distance."""

@@ -1,0 +1,409 @@
+"""Reading a run from disk: the paths and the contents of its files. This module does not need torch."""
+
+import json
+import math
+import zipfile
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any, TypeVar, cast
+
+import numpy as np
+from numpy.typing import NDArray
+
+from stopgrad._utils.files import JsonObject, json_lines
+from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
+from stopgrad.diagnostics.doctor import examine
+from stopgrad.diagnostics.rules import SETTLED_AFTER
+from stopgrad.diagnostics.series import Series, evidence_series
+from stopgrad.errors import UsageError, local_input
+from stopgrad.stored.formats import KEY, METRICS, SUMMARY, check_npz
+from stopgrad.stored.metrics import unlogged_facts
+from stopgrad.stored.settings import migrate_settings
+from stopgrad.stored.summary import RunSummary
+
+Content = TypeVar("Content")
+ADAPT = "adapt"
+"""The method in the settings of a run of `stopgrad adapt`."""
+FINAL = {"z": "z_train", "p": "p_train", "z_eval": "z", "p_eval": "p"}
+"""Maps the nodes of a reading to their names in the summary. A reading's z and p are from training mode."""
+COMPARED = ("quality", "colour_share")
+"""The measures of an epoch's row that the doctor compares with those before training."""
+
+
+class RunFolder:
+    """Paths of the files of a run."""
+
+    def __init__(self, path: Path):
+        self.path = path
+        self.config = path / "config.yaml"
+        self.metrics = path / "metrics.jsonl"
+        self.summary = path / "summary.json"
+        self.log = path / "train.log"
+        self.checkpoint = path / "checkpoints" / "last.ckpt"
+        self.healthy = path / "checkpoints" / "healthy.ckpt"
+        self.splits = path / "splits.json"
+        self.rescues = path / "rescues.json"
+        self.start = path / "start.safetensors"
+        self.best = path / "checkpoints" / "best.safetensors"
+        self.exported = path / "exported"
+        self.evaluation = path / "evaluation.npz"
+        self.features = path / "cached-features"
+        self.labelled = path / "labelled.npz"
+        self.given_labels = path / "given-labels.csv"
+        self.inherited_labels = path / "inherited-labels.json"
+        self.label_table = path / "refit-labels.jsonl"
+        self.neighbours = path / "neighbours.npz"
+        self.vectors = path / "vectors"
+        self.known_vectors = path / "known-vectors"
+        self.cheap_head = path / "cheap-head.pt"
+        self.cheap_vectors = path / "cheap-vectors"
+        self.sheet = path / "views.png"
+        self.report = path / "report.html"
+        self.tensorboard = path / "tensorboard"
+
+    @classmethod
+    def existing(cls, path: Path) -> "RunFolder":
+        """Return the folder of an existing run, from its path or that of one of its checkpoints.
+
+        Raises:
+            UsageError: if ``path`` belongs to no run.
+        """
+        local_input(path)
+        for place in (path, path.parent, path.parent.parent) if path.is_file() else (path,):
+            if (folder := cls(place)).config.is_file():
+                return folder
+        raise UsageError(f"{path}: not a run folder (no config.yaml); name the folder that --out gave")
+
+    def is_run(self) -> bool:
+        """Whether the folder holds any of the main files of a run."""
+        return any(file.is_file() for file in (self.config, self.metrics, self.summary))
+
+
+@dataclass(frozen=True)
+class Evaluation:
+    """The held-out images of `evaluation.npz`: their features h (N, D), thumbnails (N, C, s, s) and names.
+
+    C is 1 or 3. Labels (N,) are indices into ``classes``. Both are None for data without labels.
+    """
+
+    h: NDArray[np.float32]
+    thumbnails: NDArray[np.uint8]
+    ids: tuple[str, ...]
+    labels: NDArray[np.int64] | None
+    classes: tuple[str, ...] | None
+
+    def label_name(self, index: int) -> str | None:
+        """Return the class name of image `index`, or None if it is not known."""
+        label = -1 if self.labels is None else int(self.labels[index])
+        if label < 0:
+            return None
+        return self.classes[label] if self.classes and label < len(self.classes) else str(label)
+
+
+@dataclass(frozen=True)
+class SideBySide:
+    """The content of `neighbours.npz`: Q queries, each with its k nearest among ``searched`` images.
+
+    ``rows`` (2, Q, 1 + k) are rows of ``images``, the query first: for the encoder and the frozen network.
+    ``similarity`` (2, Q, k) has the cosines.
+    """
+
+    images: Evaluation
+    rows: NDArray[np.int64]
+    similarity: NDArray[np.float64]
+    searched: int
+
+
+class Run:
+    """The contents of a run's files, each read once, when first needed. The run may still be training.
+
+    Args:
+        path: the run's folder.
+
+    Raises:
+        UsageError: if ``path`` holds no run, or later, when a damaged file is read. The message is one line.
+    """
+
+    def __init__(self, path: Path):
+        self.path, self.folder = path, RunFolder(path)
+        if not self.folder.is_run():
+            raise UsageError(f"{path}: not a run folder (no metrics.jsonl in it); name the folder of a run")
+
+    @cached_property
+    def config(self) -> str:
+        """The text of `config.yaml`, empty if there is none."""
+        file = self.folder.config
+        return file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
+
+    @cached_property
+    def settings(self) -> dict[str, Any]:
+        """The settings as plain values of the current version, empty if there is no `config.yaml`."""
+        from stopgrad._utils.yaml_files import parse_yaml
+
+        content = parse_yaml(self.config, f"{self.folder.config}:")
+        return migrate_settings(content, self.folder.config) if isinstance(content, dict) else {}
+
+    @cached_property
+    def summary(self) -> RunSummary:
+        """`summary.json`, empty while the run has not ended."""
+        file = self.folder.summary
+        if not file.is_file():
+            return {}
+        try:
+            summary = json.loads(file.read_text(encoding="utf-8", errors="replace"))
+        except ValueError as error:
+            raise UsageError(f"{file}: not JSON ({error}); resume the run to write it again") from None
+        if not isinstance(summary, dict):
+            raise UsageError(f"{file}: not a JSON object; resume the run to write it again")
+        SUMMARY.check(summary.get(KEY), file)
+        return cast(RunSummary, summary)
+
+    @property
+    def adapted(self) -> bool:
+        """Whether `stopgrad adapt` made the run."""
+        return self.settings.get("method") == ADAPT
+
+    @property
+    def before(self) -> tuple[str, JsonObject]:
+        """Name and results of the baseline for the encoder; the results are empty if it was not measured.
+
+        The baseline has random weights, or the pretrained weights that the run began with.
+        """
+        if self.adapted:
+            return "frozen network alone", self.summary.get("start") or {}
+        names = {"untrained": "untrained encoder", "start": "the start"}
+        for key, name in names.items():
+            if isinstance(figures := self.summary.get(key), Mapping) and figures != self.teacher:
+                return name, figures
+        return names["untrained"], {}
+
+    @property
+    def teacher(self) -> JsonObject:
+        """The results of the teacher network, empty if there was none."""
+        return self.summary.get("teacher") or {}
+
+    @cached_property
+    def rows(self) -> tuple[JsonObject, ...]:
+        """The rows of `metrics.jsonl`, sorted by step.
+
+        A resumed run may repeat a step; then only the last row of that step is kept.
+        """
+        return self._log[0]
+
+    @property
+    def unreadable_lines(self) -> int:
+        """Number of lines of `metrics.jsonl` that are no row. A process killed while writing leaves one."""
+        return self._log[1]
+
+    @cached_property
+    def steps(self) -> tuple[JsonObject, ...]:
+        """The rows of single training steps."""
+        return self._of_kind("step")
+
+    @cached_property
+    def epochs(self) -> tuple[JsonObject, ...]:
+        """The rows written after each epoch. The first one, epoch 0, describes the untrained network."""
+        return self._of_kind("epoch")
+
+    @cached_property
+    def evaluation(self) -> Evaluation | None:
+        """The held-out images and their features; None before the run has ended."""
+        return _read_npz(self.folder.evaluation, _evaluation)
+
+    @cached_property
+    def neighbours(self) -> SideBySide | None:
+        """The same queries under the encoder and under the frozen network, if the run has compared them."""
+        return _read_npz(self.folder.neighbours, _side_by_side)
+
+    @cached_property
+    def labelled_ids(self) -> frozenset[str]:
+        """The images whose labels have shaped the encoder. No accuracy may be measured on them."""
+        return frozenset(_read_npz(self.folder.labelled, lambda arrays: arrays["ids"].tolist()) or ())
+
+    @cached_property
+    def label_matrix(self) -> NDArray[np.float32] | None:
+        """The matrix (D, D) by which these labels have changed the vectors."""
+        return _read_npz(self.folder.labelled, lambda arrays: arrays["matrix"])
+
+    @cached_property
+    def monitored(self) -> tuple[Reading, ...]:
+        """The monitor's readings of single training steps, in order, with `changes_since` at evaluations."""
+        before = next((row for row in self.epochs if row["epoch"] == 0), {})
+        warmup = self.settings.get("schedule", {}).get("warmup_epochs", 0)
+        changes = {
+            row["step"]: changes_since(before, row, row["step"], row["epoch"] > warmup) for row in self.epochs
+        }
+        return tuple(_reading(row, changes.get(row["step"], {})) for row in self.steps if "reading" in row)
+
+    @property
+    def best_epoch(self) -> JsonObject | None:
+        """The row of the best epoch on validation images; None if none was measured.
+
+        The best is judged by kNN, or by the quality if the images have no labels.
+        """
+        for key in ("knn", "quality"):
+            measured = [row for row in self.epochs if row["epoch"] > 0 and isinstance(row.get(key), float)]
+            if measured:
+                return max(measured, key=lambda row: (row[key], row["epoch"]))
+        return None
+
+    @cached_property
+    def readings(self) -> tuple[Reading, ...]:
+        """The readings for the doctor: the monitor's, and the final measures once the run has ended."""
+        return self.readings_with(self.summary)
+
+    @cached_property
+    def facts(self) -> JsonObject:
+        """Facts about the method for `stopgrad.diagnostics.examine`."""
+        starts = self._of_kind("start")
+        return {
+            **(starts[-1]["facts"] if starts else unlogged_facts(self.settings)),
+            "settings": self.settings,
+        }
+
+    @cached_property
+    def diagnosis(self) -> Diagnosis | None:
+        """What is wrong with the run, if anything; None while there are no readings."""
+        return self.examined(self.readings) if self.readings else None
+
+    def examined(self, readings: Sequence[Reading]) -> Diagnosis:
+        """Return the doctor's verdict on readings. Its causes and remedies apply only to a training."""
+        if not self.adapted:
+            return examine(readings, self.facts)
+        if self.facts.get("blank"):
+            return replace(examine(readings, {"blank": True}), first_bad_step=None)
+        found = examine(readings, {"few_images": self.facts.get("few_images")})
+        cause = "there are very few test images, or they differ in only a few ways"
+        return (
+            found
+            if found.verdict in ("healthy", "too-few-images")
+            else replace(found, first_bad_step=None, cause=cause, fixes=())
+        )
+
+    def diagnosis_at(self, step: int) -> Diagnosis | None:
+        """What was wrong with the run after ``step`` steps, if anything; None if nothing was measured by
+        then."""
+        readings = [reading for reading in self.monitored if (reading.step or 0) <= step]
+        return examine(readings, self.facts) if readings else None
+
+    @cached_property
+    def series(self) -> tuple[Series, ...]:
+        """The measures behind the diagnosis, over the steps of the run."""
+        return () if self.diagnosis is None else tuple(evidence_series(self.readings, self.diagnosis))
+
+    def readings_with(self, summary: JsonObject) -> tuple[Reading, ...]:
+        """Return the readings, completed with the final measures in ``summary``.
+
+        The final measures are taken on held-out images, with the same weights as the last reading. They
+        replace the monitor's measures there, which come from a single batch. If the run diverged, there is
+        one more reading, for the step at which it diverged.
+        """
+        readings = list(self.monitored)
+        nodes = {
+            node: _measures(summary[name])
+            for node, name in FINAL.items()
+            if isinstance(summary.get(name), Mapping)
+        }
+        diverged = summary.get("diverged_at_step")
+        if diverged is not None:
+            readings.append(Reading(diverged, readings[-1].nodes if readings else {}, math.nan))
+        elif not readings and nodes:
+            step = int(self.rows[-1]["step"]) if self.rows else 0
+            readings.append(Reading(step, {}, _loss(summary)))
+        if nodes:
+            last = readings[-1]
+            both = {name: {**last.nodes.get(name, {}), **final} for name, final in nodes.items()}
+            readings[-1] = replace(last, nodes={**last.nodes, **both}, final=True)
+        return tuple(readings)
+
+    @cached_property
+    def _log(self) -> tuple[tuple[JsonObject, ...], int]:
+        if not self.folder.metrics.is_file():
+            return (), 0
+        read, unreadable = json_lines(self.folder.metrics.read_text(encoding="utf-8", errors="replace"))
+        rows: dict[tuple[str, float], JsonObject] = {}
+        for row in read:
+            if isinstance(row, dict):
+                METRICS.check(row.get(KEY), self.folder.metrics)
+            if _is_row(row):
+                rows[row["kind"], row["step"]] = row
+            else:
+                unreadable += 1
+        return tuple(sorted(rows.values(), key=lambda row: float(row["step"]))), unreadable
+
+    def _of_kind(self, kind: str) -> tuple[JsonObject, ...]:
+        return tuple(row for row in self.rows if row["kind"] == kind)
+
+
+def changes_since(before: JsonObject, now: JsonObject, step: int, warm: bool) -> dict[str, float]:
+    """Compare an epoch's row with that before training; return the result as scalars of a reading.
+
+    ``quality_fall`` is in bits. ``colour_rise`` is the rise of ``colour_share``. What is not known is left
+    out. The result is empty if it is too early to judge: within the first `SETTLED_AFTER` steps, or before
+    the learning rate is ``warm``.
+    """
+    if not warm or step < SETTLED_AFTER:
+        return {}
+    (quality, colours), (first_quality, first_colours) = (
+        [math.nan if row.get(name) is None else row[name] for name in COMPARED] for row in (now, before)
+    )
+    found = {
+        "quality_fall": first_quality - quality,
+        "colour_share": colours,
+        "colour_rise": colours - first_colours,
+    }
+    return {name: value for name, value in found.items() if math.isfinite(value)}
+
+
+def _read_npz(file: Path, take: Callable[[Mapping[str, Any]], Content]) -> Content | None:
+    """Return what ``take`` makes of the arrays in a file; None if there is no such file."""
+    if not file.is_file():
+        return None
+    try:
+        check_npz(file)
+        with np.load(file, allow_pickle=False) as arrays:
+            return take(arrays)
+    except UsageError:
+        raise
+    except (ValueError, KeyError, OSError, EOFError, zipfile.BadZipFile) as error:
+        raise UsageError(f"{file}: cannot be read ({error}); resume the run to write it again") from error
+
+
+def _evaluation(arrays: Mapping[str, Any]) -> Evaluation:
+    classes = arrays.get("classes")
+    return Evaluation(
+        h=arrays["h"],
+        thumbnails=arrays["thumbnails"],
+        ids=tuple(map(str, arrays["ids"])),
+        labels=arrays.get("labels"),
+        classes=None if classes is None else tuple(map(str, classes)),
+    )
+
+
+def _side_by_side(arrays: Mapping[str, Any]) -> SideBySide:
+    return SideBySide(_evaluation(arrays), arrays["rows"], arrays["similarity"], int(arrays["searched"]))
+
+
+def _is_row(row: Any) -> bool:
+    return (
+        isinstance(row, dict)
+        and isinstance(row.get("kind"), str)
+        and all(isinstance(row.get(key), int | float) for key in ("step", "epoch"))
+    )
+
+
+def _reading(row: JsonObject, more: Mapping[str, float]) -> Reading:
+    return Reading(row["step"], row["reading"]["nodes"], _loss(row), {**row["reading"]["scalars"], **more})
+
+
+def _loss(row: JsonObject) -> float | None:
+    """Return the loss of a row, or None if it has none. A null in JSON is a loss that was not finite."""
+    return math.nan if row.get("loss", 0.0) is None else row.get("loss")
+
+
+def _measures(values: JsonObject) -> dict[str, Any]:
+    """Return the final measures of a node. If its spread is not finite, neither were its vectors."""
+    known = {name: math.nan if value is None else value for name, value in values.items()}
+    return known if math.isfinite(known.get("std", math.nan)) else {**known, "finite": 0.0}

@@ -1,0 +1,239 @@
+"""The server of `stopgrad label`, and the file that it writes."""
+
+import io
+import shlex
+from pathlib import Path
+
+import numpy as np
+import pytest
+import tifffile
+from PIL import Image
+from starlette.testclient import TestClient
+
+import stopgrad as sg
+from stopgrad import cli
+from stopgrad.data.sources.tiles.grid import parsed
+from stopgrad.explorer.app import create_app
+from stopgrad.explorer.labelling import LabelPage
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.stored.run import Run
+
+from .conftest import KINDS, adapt, kind, rows_of
+
+FILE = Path("labels.csv")
+
+
+def open_page(run, labels=FILE, data=None):
+    app = create_app([Path(run)], Path("store"), LabelPage(Labelling.open(run, data, labels, "cpu")).router())
+    client = TestClient(app, base_url="http://127.0.0.1:8474/api/label")
+    client.headers["x-table"] = client.get("summary").json()["table"]
+    return client
+
+
+@pytest.fixture
+def page(run):
+    return open_page(run)
+
+
+def save(page, name, label, asked="chosen", before="", **request):
+    return page.post(
+        "labels", json=[{"id": name, "label": label, "asked": asked, "before": before}], **request
+    )
+
+
+def answer(page, rounds, **query):
+    for _ in range(rounds):
+        offers = page.get("next", params=query).json()
+        page.post("labels", json=[{**one, "label": kind(one["id"])} for one in offers]).raise_for_status()
+
+
+def test_suggestions_are_right_and_never_saved(page, run, photos):
+    answer(page, 4)
+    assert all(one["suggestion"] == kind(one["id"]) for one in page.get("next").json())
+    first, *others = page.post("grid", json={"name": "red"}).json()
+    assert {kind(name) for name in others} == {"red"}
+    assert first not in page.post("grid", json={"name": "red", "refused": [first]}).json()
+    assert len(rows_of(FILE)) == 16
+    sg.embed(run, "v.npz", photos, labels=FILE)
+    assert set(np.load("v.npz")["classes"]) == set(KINDS)
+
+
+def test_a_second_tab_neither_overwrites_nor_undoes_a_label(page, run):
+    other = open_page(run)
+    save(page, "000.png", "cat")
+    assert (
+        save(other, "000.png", "dog").status_code == save(other, "000.png", "", "", "dog").status_code == 409
+    )
+    assert save(other, "001.png", " CAT").json()[0]["label"] == "cat"
+    save(page, "000.png", "", "", "cat")
+    assert FILE.read_text() == "id,label,asked\n001.png,cat,chosen\n"
+    assert page.get("summary").json()["lost"] == 0
+
+
+def test_edits_stay_and_labels_under_an_old_copy_come_back(page):
+    save(page, "000.png", "cat")
+    save(page, "001.png", "dog")
+    FILE.write_bytes("Label;ID;remark\r\nMöwe;000.png;=A1\r\nfox;gone.png;\r\n".encode("cp1252"))
+    save(page, "002.png", "owl")
+    assert page.get("summary").json()["lost"] == 2
+    assert "Möwe" in FILE.read_text("utf-8-sig")
+    page.post("lost", params={"restore": True})
+    assert FILE.read_text("utf-8-sig").splitlines() == [
+        "Label;ID;remark;asked", "cat;000.png;=A1;chosen", "fox;gone.png;", "owl;002.png;;chosen",
+        "dog;001.png;;chosen",
+    ]  # fmt: skip
+    FILE.unlink()
+    page.post("lost", params={"restore": False})
+    assert page.get("summary").json()["lost"] == 0
+
+
+@pytest.mark.parametrize("lines", ['000.png,"cat\n001.png,dog', "000.png,a\n000.png,b", "000.png,a,b"])
+def test_a_broken_file_is_left_alone(lines, page):
+    FILE.write_text(text := f"id,label\n{lines}\n")
+    assert "labels.csv: line" in save(page, "005.png", "cat").json()["detail"]
+    assert FILE.read_text() == text
+
+
+def test_names_read_back_unchanged_or_are_refused(page, run):
+    for name in ("NA", "?", "1.0", " ", "a\0b"):
+        assert save(page, "000.png", name).status_code == 422
+    names = ["@SUM(A1)", "'=1", "+", "007", "0.5", "a;b", "猫", '="x"']
+    for i, name in enumerate(names):
+        save(page, f"00{i}.png", name).raise_for_status()
+    assert not [row for row in rows_of(FILE) if row["label"][0] in "=+-@"]
+    assert [one["name"] for one in sg.classify(run, "c.csv", labels=FILE)["classes"]] == names
+
+
+def test_a_table_of_another_form_is_only_read(run):
+    FILE.write_text(text := "file,species\n000.png,cat\n")
+    save(open_page(run), "001.png", "dog")
+    assert FILE.read_text() == text
+    assert sg.classify(run, "c.csv", labels=FILE)["labels"] == 2
+
+
+def test_the_pages_table_is_the_default_but_takes_no_measurements(page, run):
+    FILE.write_text("id,label\n" + "".join(f"{i:03}.png,{i}.25\n" for i in range(25)))
+    assert "holds measurements" in save(page, "100.png", "3.3").json()["detail"]
+    FILE.unlink()
+    answer(page, 1)
+    assert sg.classify(run, "c.csv")["labels"] == 4
+
+
+def test_other_sites_cannot_write_and_other_files_are_not_given_out(page, photos, tmp_path):
+    for headers in (
+        {"origin": "http://other.example"},
+        {"origin": "null"},
+        {"host": "other.example"},
+        {"x-table": ""},
+    ):
+        assert save(page, "000.png", "cat", headers=headers).status_code == 403
+    Image.new("L", (8, 8)).save(private := tmp_path / "private.png")
+    for name in (str(private), f"../{tmp_path.name}/private.png", "private.png", str(photos / "000.png")):
+        assert (
+            page.get("image", params={"id": name}).status_code == save(page, name, "cat").status_code == 404
+        )
+    assert not FILE.exists()
+
+
+def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("tiles").mkdir()
+    tiles = np.random.default_rng(0).integers(0, 4000, (24, 6, 32, 32), np.uint16)
+    for i, tile in enumerate(tiles):
+        tifffile.imwrite(f"tiles/{i}.tif", tile, photometric="minisblack", planarconfig="separate")
+    page = open_page(adapt("tiles", "run"))
+    whole, last = (Image.open(io.BytesIO(page.get(f"image?id=3.tif&band={band}").content)) for band in (0, 6))
+    assert whole.mode == "RGB"
+    assert np.corrcoef(np.ravel(last), tiles[3, 5].ravel())[0, 1] > 0.99
+    assert page.post("search", content=Path("tiles/3.tif").read_bytes()).json()[0] == {
+        "id": "3.tif",
+        "similarity": 1,
+    }
+    assert page.post("search", content=b"no picture").status_code == 422
+
+
+def test_the_button_solves_a_head_that_never_sees_the_random_sample(page, run):
+    answer(page, 5)
+    answer(page, 5, only_random=True)
+    assert page.post("refit").json() is None
+    summary, chosen = page.get("summary").json(), {row["id"] for row in rows_of(FILE)[:20]}
+    assert (summary["run"], summary["accuracy"]["images"]) == (f"{run}-refit1", 20)
+    assert Run(Path(summary["run"])).labelled_ids == chosen
+    assert sg.classify(summary["run"], "c.csv", labels=FILE)["accuracy"] == summary["accuracy"]
+    FILE.write_bytes(FILE.read_bytes().replace(b"chosen", b"random"))
+    assert "the encoder has learned their labels: 20" in page.get("summary").json()["verdict"]
+
+
+def table():
+    return {row["id"]: (row["label"], row["asked"]) for row in rows_of(FILE)}
+
+
+def members(page, name, **wanted):
+    return page.post("members", json={"name": name, **wanted}).json()
+
+
+def test_a_review_shows_the_whole_class_with_a_wrong_label_first(page):
+    for number in range(45):
+        save(page, name := f"{number:03}.png", "red" if number == 31 else kind(name))
+    first, *others = members(page, "red")["images"]
+    assert first == {"id": "031.png", "label": "red", "asked": "chosen", "instead": KINDS[1]}
+    assert not any(one["instead"] for one in others)
+    shown = [one["id"] for one in (*others, *members(page, "red", predicted=True)["images"])]
+    assert sorted(shown) == [f"{number:03}.png" for number in range(0, 135, 3)]
+    rest = members(page, "red", shown=["031.png"], first="012.png")
+    assert (rest["total"], len(rest["images"]), rest["images"][0]["id"]) == (16, 15, "012.png")
+    page.post("refit").raise_for_status()
+    assert members(page, "red")["images"][0] == first
+
+
+def test_a_random_label_gets_no_hint_and_stays_random_when_corrected(page):
+    answer(page, 6)
+    answer(page, 5, only_random=True)
+    assert page.get("summary").json()["headline"] == "83 to 100 %"
+    name = next(name for name, entry in table().items() if entry == ("red", "random"))
+    save(page, name, KINDS[1], "confirmed", "red").raise_for_status()
+    assert table()[name][1] == "random"
+    assert page.get("summary").json()["accuracy"]["value"] == 19 / 20
+    assert not any(one["instead"] for one in members(page, KINDS[1])["images"])
+
+
+def test_classes_are_renamed_and_merged_and_a_merge_is_taken_back(page):
+    save(page, "000.png", "cat")
+    save(page, "001.png", "dog", "confirmed")
+    page.post("rename", json={"old": "cat", "new": "Cat"}).raise_for_status()
+    assert (apart := table()) == {"000.png": ("Cat", "chosen"), "001.png": ("dog", "confirmed")}
+    for old, new in (("dog", " "), ("dog", ""), ("owl", "Cat")):
+        assert page.post("rename", json={"old": old, "new": new}).status_code == 422
+    (merged,) = page.post("rename", json={"old": "dog", "new": "cat"}).json()
+    assert table() == {**apart, "001.png": ("Cat", "confirmed")}
+    save(page, merged["id"], **merged["was"], before=merged["label"])
+    assert table() == apart
+
+
+@pytest.fixture
+def tile_page(run):
+    Path("scenes").mkdir()
+    scene = np.random.default_rng(0).integers(0, 200, (96, 128, 3), np.uint8)
+    Image.fromarray(scene).save("scenes/a.png")
+    return open_page(run, data={"name": "scenes", "tile": 32, "bands": [3, 2, 1]}), scene[..., ::-1]
+
+
+def test_the_command_has_the_settings_of_the_images(tile_page):
+    page, _ = tile_page
+    for offer, name in zip(page.get("next").json(), "abab", strict=True):
+        save(page, offer["id"], name)
+    words = shlex.split(page.get("summary").json()["command"])
+    assert "data.bands=[3, 2, 1]" in words
+    cli.app(words[1:], standalone_mode=False)
+    assert sorted(row["label"] for row in rows_of("classes.csv")) == [""] * 8 + list("aabb")
+
+
+def test_a_tile_is_framed_within_its_surroundings(tile_page):
+    page, scene = tile_page
+    ids = [one["id"] for one in page.get("similar", params={"id": page.get("next").json()[0]["id"]}).json()]
+    (name,) = (name for name in ids if parsed(name)[1:3] == (32, 32))
+    shown = page.get("image", params={"id": name, "side": 96, "around": True}).content
+    expected = scene[:, :96].copy()
+    expected[30:66, 30:66], expected[31:65, 31:65] = (0, 0, 0), (255, 255, 0)
+    expected[32:64, 32:64] = scene[32:64, 32:64]
+    np.testing.assert_array_equal(Image.open(io.BytesIO(shown)), expected)

@@ -1,0 +1,111 @@
+"""The page on another day: with other images, a small folder, or an edited table."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from filelock import FileLock
+
+import stopgrad as sg
+from stopgrad.explorer._background import Background
+from stopgrad.jobs.labelling.labelling import Labelling
+
+from .conftest import kind, paint, rows_of
+from .test_page import FILE, answer, open_page, save
+from .test_shifted_folder import LABELS, of_other_camera
+
+
+def press_write(run, data=None, labels=None):
+    """Return the name of the table that the button writes, and that the page's command names."""
+    answer(page := open_page(run, labels, data), 1)
+    command = page.get("summary").json()["command"]
+    background = Background(Labelling.open(run, data, labels, "cpu"), Path("classes.csv"), own_network=True)
+    background.classify()
+    background._write_classes()
+    if background.classified is None:
+        return background.failure
+    assert command.endswith(f"--out {background.classified['out']}")
+    says_so = "classes.csv was left as it is" in str(background.classified["notes"])
+    assert says_so == (background.classified["out"] != "classes.csv")
+    return background.classified["out"]
+
+
+def test_the_page_replaces_only_its_own_table(run):
+    other_run = shutil.copytree(run, "other run")
+    assert press_write(run) == press_write(run) == "classes.csv"
+    before = Path("classes.csv").read_bytes()
+    assert press_write(run, paint(Path("lab"), range(20))) == "classes-lab.csv"  # with the same file names
+    assert press_write(run, paint(Path("lab"), range(20, 50))) == "classes-lab.csv"
+    assert len(rows_of("classes-lab.csv")) == 50
+    assert press_write(other_run, "lab") == "classes-lab-2.csv"
+    assert press_write(run, "lab", "question.csv") == "classes-lab-3.csv"
+    shutil.rmtree("lab")
+    assert press_write(run, paint(Path("lab"), range(60, 80))) == "classes-lab-4.csv"
+    for file in paint(Path("camera"), range(160, 180)).iterdir():  # its numbers start again
+        file.replace(f"lab/0{file.name[1:]}")
+    assert press_write(run, "lab") == "classes-lab-5.csv"
+    assert Path("classes.csv").read_bytes() == before
+
+
+def test_a_file_of_the_users_stays_where_it_is(run):
+    Path("classes.csv").write_bytes(b"mine \xff")
+    press_write(run)
+    assert Path("classes.csv").read_bytes() == b"mine \xff"
+    shifted = sg.classify(run, data=of_other_camera("lab", range(200, 260)))
+    assert shifted.shift["next"][0].endswith("--align --out classes-lab.csv")
+
+
+def test_a_page_waits_while_another_is_writing(run):
+    with FileLock(".classes.csv.lock"):
+        assert press_write(run) is None
+
+
+def test_a_few_labels_do_not_hide_a_shift(run):
+    sg.classify(run, labels=LABELS)
+    for make, name in ((of_other_camera, "shifted"), (paint, "alike")):
+        answer(open_page(run, None, make(Path(name), range(200, 260))), 1)
+        verdict = sg.classify(run, data=name).verdict
+        assert "unchecked" in verdict
+        assert ("These images differ" in verdict) == (name == "shifted")
+
+
+def test_a_small_folder_is_checked_by_a_sample_of_the_users_own(run):
+    sg.classify(run, labels=LABELS)
+    answer(page := open_page(run, FILE, paint(Path("small"), range(200, 250))), 4)
+    assert {row["asked"] for row in rows_of(FILE)} == {"chosen"}
+    table = sg.classify(run, data="small").table
+    drawn = table[table["label"].isna()].sample(25, random_state=0)[["id"]]
+    drawn = drawn.assign(label=drawn["id"].map(kind), asked="random")
+    drawn.to_csv(FILE, mode="a", header=False, index=False)
+    for figures in (sg.classify(run, data="small"), page.get("summary").json()):
+        assert figures["accuracy"]["images"] == 25
+        assert "unchecked" not in figures["verdict"]
+        assert "too small" not in str(figures["notes"])
+
+
+def keys(page):
+    return [one["name"] for one in page.get("summary").json()["classes"]]
+
+
+@pytest.mark.parametrize("by_hand", [True, False])
+def test_a_correction_changes_no_key(run, by_hand):
+    page = open_page(run)
+    for number, name in enumerate("cabc"):
+        save(page, f"00{number}.png", name)
+    if by_hand:
+        FILE.write_text(FILE.read_text().replace("000.png,c", "000.png,b"))
+        assert "the table is used as it is" in str(sg.classify(run).notes)
+        page.post("lost", params={"restore": False})
+    else:
+        save(page, "000.png", "b", before="c")
+    assert keys(open_page(run)) == list("cab")
+    page.post("rename", json={"old": "a", "new": "z"})
+    save(page, "009.png", "a")
+    assert keys(open_page(run)) == list("czba")
+
+
+def test_earlier_classes_keep_their_keys(run):
+    sg.classify(run, labels=LABELS)
+    before = keys(page := open_page(run, None, paint(Path("new"), range(200, 210))))
+    save(page, "200.png", before[-1])
+    assert keys(page) == before

@@ -1,0 +1,227 @@
+"""State machines: whatever a person does, in any order, no label is lost and no figure flatters."""
+
+import csv
+import itertools
+import os
+import shutil
+from pathlib import Path
+from tempfile import mkdtemp
+
+import numpy as np
+import pytest
+from hypothesis import HealthCheck, Phase, settings
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
+
+import stopgrad as sg
+from stopgrad.classifiers import choice
+from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
+from stopgrad.jobs.images import Source
+
+from .conftest import COUNT, EACH, coin, number_of, opened, paint, read, table_of, write
+
+seeds = st.integers(0, 999).map(np.random.default_rng)
+
+
+class Labelling(RuleBasedStateMachine):
+    """A person with a table of patients. ``given`` holds the answers by the number in each image."""
+
+    count, begun = 24, 3
+
+    def __init__(self, scratch):
+        super().__init__()
+        os.chdir(mkdtemp(dir=scratch))
+        paint("data", range(self.count))
+        self.given = {i: Entry(self.truth(i)) for i in range(self.begun)}
+        self.table = table_of(
+            range(self.count), lambda i: self.given.get(i, Entry()).label, patient=lambda i: f"P{i // EACH}"
+        )
+        self.files = {f"{i}.png": i for i in range(self.count)}
+        self.waiting, self.steps = {}, 0
+
+    def truth(self, number):
+        return ("-", "1+", "=Möwe")[max(number % 3, number < self.begun)]
+
+    def record(self, writing=False):
+        return opened(self.table, writing)
+
+    def suggested(self, out):
+        record = self.record(writing=True).continued_in(Path(out))
+        known = record.read()
+        chosen = np.flatnonzero(known.labels.open & (known.lots >= RESERVED))[-2:]
+        rows = dict.fromkeys(chosen, CHOSEN) | dict.fromkeys(choice.draw(known.labels, known.lots, 1), RANDOM)
+        record.ask(rows)
+        return {record.ids[row]: asked for row, asked in rows.items()}
+
+    def fresh(self, suffix):
+        self.steps += 1
+        return f"new{self.steps}{suffix}"
+
+    @rule(new_file=st.booleans())
+    def suggest(self, new_file):
+        out, before = self.fresh(".csv") if new_file else self.table, self.filled()
+        self.waiting = self.suggested(out)
+        assert self.filled() == before
+        assert self.given.keys().isdisjoint(map(self.files.get, self.waiting))
+        self.table = out
+
+    def filled(self):
+        return [
+            (row["id"], row[name])
+            for row in read(self.table)
+            for name in ("label", "patient")
+            if row.get(name)
+        ]
+
+    @rule(then_rename=st.none() | seeds)
+    def type_answers(self, then_rename):
+        if not self.waiting:
+            self.suggest(new_file=False)
+        rows = read(self.table)
+        names = [Path(row["id"]).name for row in rows if row["asked"] and not row["label"]]
+        for row in rows:
+            name = Path(row["id"]).name
+            if row["asked"] and not row["label"] and name in self.waiting and names.count(name) == 1:
+                number = number_of(Path("data", row["id"]))
+                row["label"] = self.truth(number)
+                self.given[number] = Entry(row["label"], self.waiting[name])
+        write(self.table, rows)
+        self.waiting = {}
+        if then_rename:
+            self.rename(then_rename, swap=True)
+
+    @rule(rng=seeds, old_copy_is_saved=st.booleans())
+    def answer_in_the_page(self, rng, old_copy_is_saved):
+        record, old = self.record(writing=True), Path(self.table).read_bytes()
+        known = record.read()
+        row = int(rng.choice(np.flatnonzero(known.labels.known | (known.lots >= RESERVED))))
+        number = self.files[record.ids[row]]
+        before = self.given.get(number, Entry("", CHOSEN))
+        label = self.corrected(number) if before.label else self.truth(number)
+        record.save({row: Entry(label, CHOSEN)}, {row: before.label})
+        self.given[number] = Entry(label, before.asked)
+        self.waiting.pop(record.ids[row], None)
+        if old_copy_is_saved:
+            Path(self.table).write_bytes(old)
+            self.record(writing=True).restore_lost()
+
+    def corrected(self, number):
+        return "2+"
+
+    @rule(
+        rng=seeds,
+        separator=st.sampled_from(",;"),
+        quoting=st.sampled_from([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]),
+    )
+    def save_as_a_spreadsheet(self, rng, separator, quoting):
+        rows = [row | {"label": row["label"].lstrip("'"), "remark": ""} for row in read(self.table)]
+        rng.shuffle(rows)
+        write(self.table, rows, "utf-8-sig", delimiter=separator, quoting=quoting)
+
+    @rule()
+    def add_images(self):
+        """A camera takes the first free names, also those of renamed images. Each is a new patient."""
+        for _ in range(4):
+            free = next(i for i in range(9999) if f"{i}.png" not in self.files)
+            self.files[f"{free}.png"] = number = EACH * len(self.files)
+            paint("data", [number], first=free)
+
+    @rule(rng=seeds, swap=st.booleans())
+    def rename(self, rng, swap):
+        labelled = [name for name, number in self.files.items() if number in self.given]
+        old = list(dict.fromkeys(map(str, [rng.choice(labelled), *rng.choice(list(self.files), 3)])))
+        new = [self.fresh(".png") for _ in old]
+        moves = [*zip(old, new, strict=True), *(zip(new, [*old[1:], old[0]], strict=True) if swap else ())]
+        for before, after in moves:
+            os.rename(f"data/{before}", f"data/{after}")
+            self.files[after] = self.files.pop(before)
+            self.waiting.pop(before, None)
+
+    @invariant()
+    def each_label_is_on_its_image_with_its_group(self):
+        record = self.record()
+        known, numbers = record.read(), [self.files[name] for name in record.ids]
+        assert {numbers[row]: entry for row, entry in known.labels.entries().items()} == self.given
+        pairs = {
+            (number // EACH, group) for number, group in zip(numbers, known.groups.tolist(), strict=True)
+        }
+        assert len(pairs) == len(dict(pairs)) == len(known.groups.unique())
+        assert record.lost() == {}
+
+
+class CoinFlips(Labelling):
+    """The same through the commands, with a coin for so many images at a time."""
+
+    count, begun = COUNT, 48
+
+    def __init__(self, scratch, study, at_a_time, toss, scored):
+        self.at_a_time, self.toss, self.scored = at_a_time, toss, scored
+        super().__init__(scratch)
+        self.run = shutil.copytree(study / "run", "run")
+
+    def truth(self, number):
+        return coin(1000 * self.toss + number // self.at_a_time)
+
+    corrected = truth
+
+    def record(self, writing=False):
+        return Source.labelled(self.run, "data", self.table, "cpu", writing=writing)[1]
+
+    def suggested(self, out):
+        result = sg.suggest(self.run, 4, out, "data", labels=self.table, random=20)
+        return {name: asked for asked in (CHOSEN, RANDOM) for name in result[asked]}
+
+    @rule()
+    def refit(self):
+        sg.refit(self.run, self.table, out := self.fresh(""), "data")
+        self.run = out
+
+    @initialize(data=st.data())
+    def take_every_step_once(self, data):
+        """Hypothesis switches rules off at random, so a few short examples would leave some out."""
+        rng = np.random.default_rng(self.toss)
+        steps = {
+            "type": lambda: self.type_answers(then_rename=None),
+            "page": lambda: self.answer_in_the_page(rng, old_copy_is_saved=False),
+            "suggest": lambda: self.suggest(new_file=True),
+            "refit": self.refit,
+            "save": lambda: self.save_as_a_spreadsheet(rng, ";", csv.QUOTE_ALL),
+            "rename": lambda: self.rename(rng, swap=True),
+            "add": self.add_images,
+        }
+        for name in data.draw(st.permutations(list(steps))):
+            steps[name]()
+            self.each_label_is_on_its_image_with_its_group()
+            self.classify_claims_no_skill()
+
+    @invariant()
+    def classify_claims_no_skill(self):
+        result, rows = sg.classify(self.run, "c.csv", "data"), read("c.csv")
+        labels = {self.files[row["id"]]: row["label"] for row in rows if row["label"]}
+        assert labels == {number: entry.label for number, entry in self.given.items()}
+        for figure in ("cross_validated", "new_groups", *["accuracy"] * (self.at_a_time == 1)):
+            if result[figure]:
+                self.scored.add(figure)
+                assert result[figure]["low"] <= 0.5
+        tossed = {number // self.at_a_time for number in self.given}
+        new = [row for row in rows if self.files[row["id"]] // self.at_a_time not in tossed]
+        assert np.mean([float(row["confidence"]) for row in new]) < 0.7
+
+
+def explore(machine, examples, steps):
+    quick = {"suppress_health_check": list(HealthCheck), "phases": [Phase.generate]}
+    run_state_machine_as_test(
+        machine, settings=settings(max_examples=examples, stateful_step_count=steps, **quick)
+    )
+
+
+def test_no_order_of_steps_loses_a_label(tmp_path):
+    explore(lambda: Labelling(tmp_path), 20, 15)
+
+
+@pytest.mark.parametrize(("examples", "steps"), [(2, 3), pytest.param(5, 8, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("at_a_time", [EACH, 1], ids=["a coin for each patient", "for each image"])
+def test_no_order_of_commands_claims_a_skill(at_a_time, examples, steps, tmp_path, study):
+    scored, tosses = set(), itertools.count()
+    explore(lambda: CoinFlips(tmp_path, study, at_a_time, next(tosses), scored), examples, steps)
+    assert scored >= {"cross_validated", "new_groups"}

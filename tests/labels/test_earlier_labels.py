@@ -1,0 +1,63 @@
+"""Tables, confirmed labels and classifiers that 07ae715b wrote, see ``make_archive.py``."""
+
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+
+import stopgrad as sg
+from stopgrad.jobs.images import Source
+
+from .conftest import labels_of, read, write
+
+
+@pytest.fixture(autouse=True)
+def unpacked(in_scratch):
+    with tarfile.open(Path(__file__).with_name("07ae715b.tar.xz")) as archive:
+        archive.extractall(filter="data")
+
+
+def assert_same(table, earlier, numbers):
+    for now, then in zip(read(table), read(earlier), strict=True):
+        assert [now.get(key) for key in ("id", "class", "label")] == [
+            then.get(key) for key in ("id", "class", "label")
+        ]
+        for key in then.keys() & numbers:
+            assert float(now[key]) == pytest.approx(float(then[key]), abs=2e-3)
+
+
+@pytest.mark.parametrize("name", ["todo", "page", "kinds", "age"])
+def test_tables_and_classifiers_give_the_same_classes(name, monkeypatch):
+    sg.classify("run", "c.csv", "data", classifier=f"{name}.safetensors")
+    assert_same("c.csv", f"{name}-applied.csv", {"confidence", "value", "low", "high"})
+    monkeypatch.setattr(
+        "stopgrad.classifiers.held_out.BALANCE", 0.0
+    )  # that release fitted without class weights
+    monkeypatch.setattr("stopgrad.classifiers.space.ISLAND", float("inf"))  # kept the islands
+    monkeypatch.setattr(
+        "stopgrad.classifiers.trust._mutual_errors", lambda *_: 1
+    )  # and had narrower intervals
+    before = Path(f"{name}.csv").read_bytes()
+    result = sg.classify("run", "c.csv", "data", labels=f"{name}.csv")
+    assert_same("c.csv", f"{name}-classes.csv", {"value"})
+    accuracy = json.loads(Path(f"{name}.json").read_bytes()) or {}
+    assert {key: result["accuracy"][key] for key in accuracy} == pytest.approx(accuracy)
+    assert Path(f"{name}.csv").read_bytes() == before
+    assert Path(result["replaced"]).read_bytes() == Path("kinds.safetensors").read_bytes()
+
+
+def test_confirmed_labels_come_back_even_to_a_renamed_image():
+    wanted = {row["id"]: row["label"].lstrip("'") for row in read("page.csv")}
+    write("page.csv", read("page.csv")[:5])
+    for name in ("001.png", "007.png"):
+        Path("data", name).rename(f"data/new{name}")
+        wanted[f"new{name}"] = wanted.pop(name)
+    _, record = Source.labelled("run", "data", "page.csv", "cpu", writing=True)
+    assert len(record.lost()) == 7
+    record.restore_lost()
+    assert (labels_of(record), record.lost()) == (wanted, {})
+
+
+def test_the_table_in_the_run_is_still_the_default():
+    assert len(labels_of(Source.labelled("run", "data", None, "cpu")[1])) == 12
