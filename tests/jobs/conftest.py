@@ -8,7 +8,7 @@ import pytest
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.labels.sheet import csv_text
+from stopgrad.data.sources.labels.sheet import csv_text
 
 KINDS = ("red", "=1+1", '<b>grün</b>, "x"')
 

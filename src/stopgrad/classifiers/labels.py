@@ -8,20 +8,19 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from stopgrad.stored.answers import ASKED as ASKED
+from stopgrad.stored.answers import CHOSEN as CHOSEN
+from stopgrad.stored.answers import CONFIRMED as CONFIRMED
+from stopgrad.stored.answers import GIVEN as GIVEN
+from stopgrad.stored.answers import RANDOM as RANDOM
+from stopgrad.stored.answers import SKIPPED as SKIPPED
+from stopgrad.stored.answers import Entry as Entry
+
 Ints = NDArray[np.int64]
 Mask = NDArray[np.bool_]
 
-GIVEN, CHOSEN, RANDOM, CONFIRMED, SKIPPED = ASKED = ("", "chosen", "random", "confirmed", "skipped")
-"""How an image was asked for. `GIVEN` labels come from elsewhere, `CONFIRMED` ones from a grid."""
 RESERVED = 0.2
 """Share of a folder that is kept for the random sample."""
-
-
-class Entry(NamedTuple):
-    """An image's label, "" for none, and one of `ASKED`."""
-
-    label: str = ""
-    asked: str = GIVEN
 
 
 class Earlier(NamedTuple):

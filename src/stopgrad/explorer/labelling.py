@@ -19,6 +19,7 @@ from stopgrad.classifiers.labels import RESERVED, Entry
 from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.tiles._surroundings import surroundings
+from stopgrad.data.sources.tracking.table import Conflict
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.errors import UsageError
 from stopgrad.explorer._background import PAUSE, Background
@@ -26,7 +27,6 @@ from stopgrad.explorer._framed import framed
 from stopgrad.jobs.classifying._own_tables import CLASSES
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.similar import cheap_vector_of, groups_of, query_reading, vector_of
-from stopgrad.labels.table import Conflict
 
 GRID = 24
 """Number of images that are shown together."""

@@ -8,9 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from stopgrad._utils.files import whole_file
+from stopgrad.data.sources.labels.sheet import as_text, csv_text
 from stopgrad.data.sources.storage import Place, back_up, check_writable, open_raw, stamp_of, whole_output
 from stopgrad.errors import ReadFailure, UsageError, local_output, require
-from stopgrad.labels.sheet import as_text, csv_text
 
 
 def check_table(out: str | Path, suffixes: Sequence[str] = (".csv", ".parquet")) -> Path:

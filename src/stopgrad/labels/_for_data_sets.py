@@ -12,10 +12,10 @@ from stopgrad.data.sources.labels.label_table import LabelTable
 from stopgrad.data.sources.splits.splits_file import followed, following
 from stopgrad.data.sources.storage import Place, place_of
 from stopgrad.data.sources.stores import Store
-from stopgrad.labels.content import Contents
+from stopgrad.data.sources.tracking.content import Contents
+from stopgrad.data.sources.tracking.history import files_in, folder_beside
+from stopgrad.data.sources.tracking.table import Said, Scope, Table
 from stopgrad.labels.folder import Folder
-from stopgrad.labels.history import files_in, folder_beside
-from stopgrad.labels.table import Said, Scope, Table
 from stopgrad.stored.run import RunFolder
 
 

@@ -16,9 +16,9 @@ from stopgrad.data.sources.objects import names_objects
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.splits.scenes import with_scenes
 from stopgrad.data.sources.tiles.grid import file_of
+from stopgrad.data.sources.tracking.lines import Line
 from stopgrad.embedding.images import Images
 from stopgrad.errors import ReadFailure, UsageError
-from stopgrad.labels.lines import Line
 
 
 @dataclass(frozen=True, eq=False)

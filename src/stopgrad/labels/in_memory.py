@@ -8,8 +8,8 @@ from typing import Any, TypeAlias
 import numpy as np
 from numpy.typing import ArrayLike
 
+from stopgrad.data.sources.labels.sheet import as_text, csv_text
 from stopgrad.errors import UsageError
-from stopgrad.labels.sheet import as_text, csv_text
 
 LabelsLike: TypeAlias = str | Path | Mapping[Any, Any] | ArrayLike | None
 """The path of a table, a label for each image in their order, labels by id, or a DataFrame."""

@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.labels.sheet import is_new
 from stopgrad.data.sources.labels.table_columns import same
 from stopgrad.data.sources.settings import NONE, RULES
 from stopgrad.data.sources.storage import Place, exists, place_of
+from stopgrad.data.sources.tracking.history import History, Origin, folder_beside
+from stopgrad.data.sources.tracking.table import Scope, Table, about_replaced
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.folder import Folder, without_columns
-from stopgrad.labels.history import History, Origin, folder_beside
 from stopgrad.labels.places import Places, followed, link_to
-from stopgrad.labels.sheet import is_new
-from stopgrad.labels.table import Scope, Table, about_replaced
 
 _COLUMNS = ("image", "label", "group", "label_kind")
 """The settings that belong to one table."""

@@ -12,11 +12,11 @@ from numpy.typing import NDArray
 
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import Mask, lots_of
+from stopgrad.data.sources.tracking.content import Contents
+from stopgrad.data.sources.tracking.history import LOTS
 from stopgrad.errors import UsageError
-from stopgrad.labels.content import Contents
 from stopgrad.stored.formats import check_npz, stamp_npz
 
-FILE = "lots.npz"
 MOVES = 10
 """Most changes of path that are tried on the images without a label."""
 
@@ -31,7 +31,7 @@ class Draw(NamedTuple):
     def read(cls, folder: Path | None, contents: Contents, renamed: Mapping[str, str]) -> "Draw":
         """Read a table's hidden folder. ``renamed`` maps old ids of its images to new ones."""
         names = lots_of(contents.ids)
-        if folder is None or not (file := folder / FILE).is_file():
+        if folder is None or not (file := folder / LOTS).is_file():
             return cls(names, np.zeros(len(names), bool))
         try:
             check_npz(file)
@@ -53,7 +53,7 @@ class Draw(NamedTuple):
 
     def save(self, folder: Path, contents: Contents) -> None:
         """Write the lots with hashes of the images' names and of their files' identities."""
-        with whole_file(folder / FILE) as temporary:
+        with whole_file(folder / LOTS) as temporary:
             names, files = lots_of(contents.ids), _files(contents)
             np.savez(temporary, names=names, files=files, lots=self.lots, later=self.later)
             stamp_npz(temporary)

@@ -10,7 +10,7 @@ from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding.data_names import folder_of, is_own
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.storage import Place, exists, place_of, resolved
-from stopgrad.labels.history import History, folder_beside
+from stopgrad.data.sources.tracking.history import History, folder_beside
 from stopgrad.runs.loading import LoadedRun
 
 

@@ -20,18 +20,17 @@ from stopgrad.data.sources.labels.table_columns import same
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place
+from stopgrad.data.sources.tracking.content import Contents
+from stopgrad.data.sources.tracking.history import LOTS, Origin
+from stopgrad.data.sources.tracking.lines import Line, class_name
+from stopgrad.data.sources.tracking.table import Conflict, Said, Scope, Table
 from stopgrad.errors import ReadFailure, UsageError
-from stopgrad.labels.content import Contents
 from stopgrad.labels.folder import Folder
-from stopgrad.labels.history import Origin
 from stopgrad.labels.in_memory import LabelsLike, is_in_memory, table_text
 from stopgrad.labels.known import Known, joined
 from stopgrad.labels.layers import Finder, Layers, columns_of
-from stopgrad.labels.lines import Line, class_name
-from stopgrad.labels.lots import FILE as LOTS
 from stopgrad.labels.lots import Draw
 from stopgrad.labels.places import Places, are_own, link_to, suffix_of
-from stopgrad.labels.table import Conflict, Said, Scope, Table
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.stored.run import Run, RunFolder

@@ -17,12 +17,12 @@ from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place
+from stopgrad.data.sources.tracking.history import folder_beside
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.model_files import FILE, Saved, encoder_digest, save_model
 from stopgrad.jobs.classifying.purpose import Purpose, table_digest
 from stopgrad.jobs.images import Source
-from stopgrad.labels.history import folder_beside
 from stopgrad.labels.places import Places
 from stopgrad.labels.record import Record
 

@@ -13,13 +13,13 @@ from pathlib import Path
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.labels.sheet import as_text
 from stopgrad.data.sources.parts import Part
 from stopgrad.errors import ReadFailure
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.images import Source
 from stopgrad.labels.places import suffix_of
 from stopgrad.labels.record import Record
-from stopgrad.labels.sheet import as_text
 
 CLASSES = Path("classes.csv")
 

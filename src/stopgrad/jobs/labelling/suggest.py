@@ -11,6 +11,7 @@ from stopgrad.adaptation.request import Names
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.labels import CHOSEN, RANDOM
 from stopgrad.classifiers.ridge import in_turns
+from stopgrad.data.sources.labels.sheet import Sheet
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import place_of
 from stopgrad.errors import UsageError
@@ -22,7 +23,6 @@ from stopgrad.jobs.labelling._pool import FIRST, drawable
 from stopgrad.jobs.labelling.labelling import Arguments, Labelling
 from stopgrad.jobs.tables import check_table
 from stopgrad.labels.in_memory import LabelsLike
-from stopgrad.labels.sheet import Sheet
 
 CANDIDATES, SECONDS = 3, 15.0
 """Least number of images with a vector for each that is chosen, and the time in which more get one."""

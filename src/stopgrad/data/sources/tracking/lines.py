@@ -9,22 +9,22 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import NamedTuple
 
-from stopgrad.classifiers.labels import ASKED, SKIPPED
-from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding.folder import table_of
 from stopgrad.data.sources.labels._shape_labels import POLYGON
 from stopgrad.data.sources.labels.label_table import LabelTable, one_spelling, take_measurements
+from stopgrad.data.sources.labels.sheet import Sheet, as_text
 from stopgrad.data.sources.labels.spreadsheet import clean
 from stopgrad.data.sources.labels.table_columns import HEADINGS, heading, meanings, same
 from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.data.sources.tiles.store import Tiles
+from stopgrad.data.sources.tracking.content import Contents
+from stopgrad.data.sources.tracking.history import History
 from stopgrad.errors import UsageError
-from stopgrad.labels.content import Contents
-from stopgrad.labels.history import History
-from stopgrad.labels.sheet import Sheet, as_text
+from stopgrad.stored.answers import ASKED, SKIPPED
 
 _MINUS_ONE = re.compile(r"-1([.,]0*)?")
 _GRADE = re.compile(r"[-+]?\d+([.,]\d+)?")

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 
 from stopgrad.data.sources.labels.table_columns import same
 from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.tracking.content import Contents, Fingerprint
+from stopgrad.data.sources.tracking.history import History
+from stopgrad.data.sources.tracking.lines import Line
 from stopgrad.errors import UsageError
-from stopgrad.labels.content import Contents, Fingerprint
-from stopgrad.labels.history import History
-from stopgrad.labels.lines import Line
 
 DECODED = 1000
 """Most images of a table whose pixels are hashed, besides their files."""

@@ -14,12 +14,14 @@ from typing import Any
 from filelock import FileLock
 
 from stopgrad._utils.files import write_text
-from stopgrad.classifiers.labels import Entry
+from stopgrad.data.sources.tracking.content import Fingerprint, Status
 from stopgrad.errors import UsageError
-from stopgrad.labels.content import Fingerprint, Status
+from stopgrad.stored.answers import Entry
 from stopgrad.stored.formats import CONFIRMED, KEY, RECORD, Format
 
 _RECORD, _CONFIRMED = "record.json", "confirmed.json"
+LOTS = "lots.npz"
+"""The file of the table's random sample."""
 
 
 @dataclass

@@ -13,20 +13,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from stopgrad._utils.files import write_text
-from stopgrad.classifiers.labels import Entry
-from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.labels.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
 from stopgrad.data.sources.labels.spreadsheet import clean
 from stopgrad.data.sources.labels.table_columns import heading, same
 from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.storage import Place, Stamp, exists, is_folder, resolved, stamp_of
 from stopgrad.data.sources.tiles.grid import parsed
+from stopgrad.data.sources.tracking.content import Contents
+from stopgrad.data.sources.tracking.history import LOTS, History, Origin, files_in, folder_beside, locked
+from stopgrad.data.sources.tracking.lines import Line, Lines, group_column, of_any_table, of_sheet
+from stopgrad.data.sources.tracking.placing import DECODED, Placed, Placer
 from stopgrad.errors import ReadFailure, UsageError, first_line
-from stopgrad.labels.content import Contents
-from stopgrad.labels.history import History, Origin, files_in, folder_beside, locked
-from stopgrad.labels.lines import Line, Lines, group_column, of_any_table, of_sheet
-from stopgrad.labels.lots import FILE as LOTS
-from stopgrad.labels.placing import DECODED, Placed, Placer
-from stopgrad.labels.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
+from stopgrad.stored.answers import Entry
 from stopgrad.stored.run import RunFolder
 
 BEFORE_LABELLING = 500

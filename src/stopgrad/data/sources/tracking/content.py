@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from stopgrad.data.sources import Part
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.labels.match_files import FileNames
+from stopgrad.data.sources.parts import Part
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.storage import Place, in_bucket, open_raw, stamp_of
 from stopgrad.data.sources.stores import checksum_of
