@@ -1,8 +1,7 @@
 """The keys of a vector: numbers that change whenever its image, or the way to embed it, changes.
 
-The *key* of a file comes from its path, size and times, so it is known without reading the file. If no vector
-has that key, the file is read, and its *content key* may still find one. Images that share a file get
-these keys from the methods ``stamp`` and ``content`` of their store.
+The *key* comes from the stamp of an image, so it is known without reading a file. If no vector has that key,
+the file is read, and its *content key* may still find one. `stopgrad.data.sources.identity` gives both.
 
 Copies on several nodes have different times. A file that another node looks at next time is therefore read
 again, but not embedded again.
@@ -10,8 +9,6 @@ again, but not embedded again.
 
 import hashlib
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 
 import numpy as np
@@ -19,10 +16,8 @@ import torch
 
 from stopgrad.data.sources import DataSettings, Part
 from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable
-from stopgrad.data.sources.decoding.failures import raise_if_machine
-from stopgrad.data.sources.decoding.formats.raster import Raster
-from stopgrad.data.sources.storage import absolute, open_file, stamp_of
+from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.identity import image_content, image_stamp
 from stopgrad.networks._given import MODULE
 from stopgrad.runs.loading import Layer, LoadedRun
 
@@ -71,60 +66,17 @@ def keys_of(part: Part, how: bytes) -> Ints:
 
 
 def content_key(part: Part, i: int, how: bytes) -> int:
-    """Return the content key of an image. Suffixes of files count, as they choose the decoder."""
-    if part.store.stamp(row := part.row(i)):
-        return _number(how + part.store.content(row))
-    described, files = how, part.files(i)
-    for path in files:
-        digest = hashlib.sha256()  # hashlib.file_digest clears a buffer that is larger than most tiles
-        with denied_as_unreadable(part.store), _reading(path), open_file(path) as file:
-            while block := file.read(2**16):
-                digest.update(block)
-        described += digest.digest() + os.fsencode(os.path.splitext(path)[1])
-    return _number(described) if files else NO_CONTENT
-
-
-def stamps(files: list[str]) -> bytes:
-    """Return the paths, sizes and times of files."""
-    found = []
-    for path in files:
-        with _reading(path):
-            stamp = stamp_of(path)
-        # Archives and `cp -p` set the time of modification, but they cannot set ctime.
-        whole = os.fsencode(absolute(path))
-        found.append(b"%d %d %d %s" % (*stamp, whole))
-    return b"\0".join(found)
+    """Return the content key of an image."""
+    content = image_content(part, i)
+    return NO_CONTENT if content is None else _number(how + content)
 
 
 def _key(part: Part, how: bytes, i: int) -> int:
-    return _number(how + _state(part, i))
-
-
-def _state(part: Part, i: int) -> bytes:
-    """Return the stamp of an image, or its content if it has none."""
-    if part.images is not None:
-        return part[i].numpy().tobytes()
-    if stamp := part.store.stamp(part.row(i)):
-        return stamp
-    if files := part.files(i):
-        return stamps(files)
     try:
-        with _reading(part.store.place):
-            source = part.store.open(part.row(i))
-            assert not isinstance(source, Raster)  # a tile has a stamp
-            return stamps([source]) if isinstance(source, str) else source.read()
+        return _number(how + image_stamp(part, i))
     except UnreadableImage:  # it gets no vector
-        return os.urandom(16)
+        return _number(os.urandom(16))
 
 
 def _number(described: bytes) -> int:
     return int.from_bytes(hashlib.sha256(described).digest()[:8], signed=True)
-
-
-@contextmanager
-def _reading(path: str) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise_if_machine(error, path)
-        raise

@@ -13,7 +13,7 @@ from torch import Tensor
 
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.decoding.decode import UnreadableImage
-from stopgrad.data.sources.storage import in_bucket, stamp_of
+from stopgrad.data.sources.storage import in_bucket, last_touched, stamp_of
 from stopgrad.embedding.keys import NO_CONTENT, content_key, fingerprint, keys_of
 from stopgrad.embedding.squares import loss_of
 from stopgrad.embedding.vector_store import RECORD, Records, VectorStore
@@ -99,7 +99,8 @@ def _is_unchanged(part: Part, i: int, since: float) -> bool:
         return all(stamp_of(file).modified // 10**9 + 1 <= since for file in files)
     with suppress(FileNotFoundError):
         states = [stat(file) for file in files for stat in (os.stat, os.lstat)]
-        return all(max(state.st_mtime, state.st_ctime) < since for state in states)
+        times = [max(state.st_mtime, state.st_ctime) for state in states]
+        return all(time < since for time in (*times, *(last_touched(file) / 1e9 for file in files)))
     return False
 
 

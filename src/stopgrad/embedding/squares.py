@@ -18,7 +18,8 @@ from stopgrad.data.loaders import read_once
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.decoding.decode import Pixels, UnreadableImage, shrink_to
-from stopgrad.embedding.keys import NO_CONTENT, content_key, stamps
+from stopgrad.data.sources.identity import stamps
+from stopgrad.embedding.keys import NO_CONTENT, content_key
 from stopgrad.errors import ReadFailure
 
 IN_MEMORY = 64

@@ -17,18 +17,17 @@ from torch import Tensor
 
 from stopgrad._utils.files import write_text
 from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
-from stopgrad.data.sources.decoding.decode import UnreadableImage, open_raster
-from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import folder_of, is_own
+from stopgrad.data.sources.identity import checksum_of_values
 from stopgrad.data.sources.labels._other_folders import may_be_copies
 from stopgrad.data.sources.labels.usual_names import composed, counted
 from stopgrad.data.sources.objects import PYTHON
-from stopgrad.data.sources.objects.store import OF_PIXELS, Objects, pixel_checksum
+from stopgrad.data.sources.objects.store import OF_PIXELS, Objects
 from stopgrad.data.sources.splits.holdout import TRAIN
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.storage import place_of
-from stopgrad.data.sources.stores import Files, Store
+from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles.grid import file_of, parsed
 from stopgrad.errors import UsageError
 from stopgrad.runs.loading import LoadedRun
@@ -166,7 +165,7 @@ class _Search:
         self._loaded, self._settings, self._part = loaded, settings, part
         self._read = np.zeros(len(part), bool)
         self._named: dict[int, Mask] = {}
-        self._of_row = cache(partial(_pixel_checksum, self._store, settings.reading))
+        self._of_row = cache(partial(checksum_of_values, self._store, settings.reading))
 
     def find(self, lessons: Sequence[Lesson], checked: Mask) -> Mask:
         """Return the images of the lessons. Only the ``checked`` ones and those with new names are read."""
@@ -214,7 +213,7 @@ class _Search:
         files = Files(place_of(lesson.data), lesson.checksums)
         known = []
         for row in range(len(files)):
-            if not (checksum := _pixel_checksum(files, self._settings.reading, row)):
+            if not (checksum := checksum_of_values(files, self._settings.reading, row)):
                 return np.ones(len(self._part), bool)
             known.append(checksum)
         return np.isin(self._checksums, known)
@@ -258,15 +257,6 @@ class _Search:
 
 def _is_of_objects(lesson: Lesson) -> bool:
     return lesson.data.startswith(f"{PYTHON}:") and max(lesson.checksums.values()) >= OF_PIXELS
-
-
-def _pixel_checksum(store: Store, reading: Reading, row: int) -> int:
-    """Return 0 if the image cannot be read."""
-    try:
-        with open_raster(store.open(row), reading) as raster:
-            return pixel_checksum(raster)
-    except (UnreadableImage, UsageError):
-        return 0
 
 
 def _stem(name: str) -> str:

@@ -4,18 +4,23 @@ Stores name their files by strings. For these, an object is what the store's lis
 the server is asked.
 """
 
+import hashlib
 import io
 import itertools
 import os
 import re
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, NamedTuple, cast
 
+from stopgrad._utils import windows
 from stopgrad._utils.files import new_name, whole_file
+from stopgrad._utils.shell import WINDOWS
 from stopgrad.data.sources.buckets.clients import LIBRARIES, Object
 from stopgrad.data.sources.buckets.listing import listed
 from stopgrad.data.sources.buckets.reading import ObjectFile
@@ -24,14 +29,24 @@ from stopgrad.errors import ReadFailure, UsageError, is_url, refuse_credentials
 
 Place = Path | Url
 _STARTS = tuple(f"{scheme}://" for scheme in LIBRARIES)
+SETTLED = 2 * 10**9
+"""Nanoseconds within which a file may change twice and keep its times, since clocks of disks are coarse."""
 
 
 class Stamp(NamedTuple):
-    """Size in bytes, and times of modification and change in nanoseconds; see also `Object.version`."""
+    """Size in bytes, and times of modification and change in nanoseconds; see also `Object.version`.
+
+    Archives and copies set the time of modification, but not that of change. That is 0 if a disk keeps none.
+    """
 
     size: int
     modified: int
     changed: int
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether any further change of the file will give it another stamp."""
+        return 0 < self.changed < time.time_ns() - SETTLED
 
 
 def place_of(given: str | Place) -> Place:
@@ -89,7 +104,43 @@ def stamp_of(path: str | Place) -> Stamp:
         found = _object(path)
         return Stamp(found.size, found.version, found.version)
     info = os.stat(str(path))
-    return Stamp(info.st_size, info.st_mtime_ns, info.st_ctime_ns)
+    changed = windows.change_time(str(path)) if WINDOWS else info.st_ctime_ns  # there, it is the creation
+    return Stamp(info.st_size, info.st_mtime_ns, changed)
+
+
+def exact_stamp(path: str | Place) -> Stamp:
+    """Do `stamp_of`. If the disk keeps no time of change, the file is read, and a hash takes its place."""
+    stamp = stamp_of(path)
+    if stamp.changed or in_bucket(path):
+        return stamp
+    return stamp._replace(changed=int.from_bytes(file_digest(path)[:7]))
+
+
+def last_touched(path: str) -> int:
+    """Return when a file on a disk got its present name or content, in nanoseconds."""
+    # on Windows, a copy is newly created, but may have the original's time of change
+    return max(os.stat(path).st_ctime_ns, windows.change_time(path) if WINDOWS else 0)
+
+
+def file_digest(path: str | Place) -> bytes:
+    """Return the SHA-256 of a file. It is remembered for as long as the stamp stays the same."""
+    if isinstance(path, Url):
+        return _digest(path)
+    stamp = stamp_of(path)
+    return _remembered_digest(absolute(path), stamp) if stamp.is_settled or in_bucket(path) else _digest(path)
+
+
+@lru_cache(maxsize=2**16)
+def _remembered_digest(path: str, _stamp: Stamp) -> bytes:
+    return _digest(path)
+
+
+def _digest(path: str | Place) -> bytes:
+    digest = hashlib.sha256()  # hashlib.file_digest clears a buffer that is larger than most images
+    with open_file(path) as file:
+        while block := file.read(2**16):
+            digest.update(block)
+    return digest.digest()
 
 
 def open_raw(path: str | Place) -> io.RawIOBase:

@@ -162,7 +162,10 @@ class Files(Store):
 
 def _of_row(store: Files, row: int) -> int:
     if (checksum := checksum_of(store.open(row), store.reading)) < 0:
-        raise ReadFailure(f"cannot read {store.open(row)} any more; has it been moved?")
+        files = [file for file, _, _ in store.extents(row)]
+        if all(map(os.path.exists, files)):  # Windows denies a file that another program has locked
+            raise ReadFailure(f"cannot read {files[0]}; close it in other programs, or allow reading it")
+        raise ReadFailure(f"cannot read {files[0]} any more; has it been moved?")
     return checksum
 
 

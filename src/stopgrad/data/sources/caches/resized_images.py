@@ -31,7 +31,7 @@ from stopgrad.data.sources.caches.space import LIMIT, SPARE, cache_folder, limit
 from stopgrad.data.sources.decoding.formats.raster import Pixels
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parallel import processors
-from stopgrad.data.sources.storage import absolute, resolved, stamp_of
+from stopgrad.data.sources.storage import absolute, exact_stamp, resolved, stamp_of
 from stopgrad.data.sources.stores import Store
 
 log = logging.getLogger(__name__)
@@ -179,7 +179,7 @@ def _key(location: tuple[str, int] | None, reading: Reading) -> int:
     about = f"{absolute(path)}\0{offset}"
     with suppress(OSError):
         # copying can keep the time of modification, but not that of change
-        for stamp in map(stamp_of, reading.files_of(path)):
+        for stamp in map(stamp_of if offset else exact_stamp, reading.files_of(path)):
             about += f" {stamp.size} {stamp.modified} {stamp.changed}"
     return int.from_bytes(hashlib.blake2b(os.fsencode(about), digest_size=_KEY).digest(), signed=True)
 

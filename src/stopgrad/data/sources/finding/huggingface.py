@@ -36,6 +36,7 @@ from stopgrad.data.sources.decoding.failures import (
 from stopgrad.data.sources.parts import FilePart, held_out_count
 from stopgrad.data.sources.settings import DataSettings, fit_of
 from stopgrad.data.sources.skipped import Skipped
+from stopgrad.data.sources.storage import exact_stamp
 from stopgrad.data.sources.stores import Held, Store
 from stopgrad.errors import UsageError, require, unknown
 
@@ -196,8 +197,8 @@ def _stamp_of(splits: list[Any], column: str) -> bytes | None:
         if not data.cache_files or not types.is_binary(cells.type) or cells.null_count:
             return None
         for file in data.cache_files:
-            info = os.stat(path := os.path.abspath(file["filename"]))
-            states.append((data._fingerprint, path, info.st_size, info.st_mtime_ns, info.st_ctime_ns))
+            path = os.path.abspath(file["filename"])
+            states.append((data._fingerprint, path, *exact_stamp(path)))
     return hashlib.sha256(repr(states).encode()).digest()
 
 

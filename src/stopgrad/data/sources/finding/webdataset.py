@@ -42,7 +42,7 @@ from stopgrad.data.sources.finding.bucket_shards import find_bucket_shards
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.skipped import Skipped
-from stopgrad.data.sources.storage import Url, absolute, open_file, place_of, resolved, stamp_of
+from stopgrad.data.sources.storage import Url, absolute, exact_stamp, open_file, place_of, resolved
 from stopgrad.data.sources.stores import Store
 from stopgrad.errors import FileForbidden, FileGone, ReadFailure, UsageError, require
 
@@ -220,7 +220,7 @@ def _tell_of_unlabelled(store: Shards, rows: Ints, images: int, label: str | Non
 
 def _shard(path: str, settings: DataSettings, listing: Listing | None) -> _Shard:
     """Return the samples of a shard, from the cache if the shard has not changed."""
-    info = stamp_of(path)
+    info = exact_stamp(path)
     key = "\0".join([str(resolved(path)), settings.image or "", settings.label or "", str(settings.rules)])
     stamp = np.array([info.size, info.modified])
     known = read_cache("shard", key)

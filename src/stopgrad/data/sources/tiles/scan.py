@@ -19,7 +19,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unr
 from stopgrad.data.sources.decoding.formats.raster import TRANSPARENT, Raster, Values, with_gaps
 from stopgrad.data.sources.parallel import own_processors
 from stopgrad.data.sources.sharing import shared_map
-from stopgrad.data.sources.storage import exists, resolved
+from stopgrad.data.sources.storage import exists, file_digest, resolved, stamp_of
 from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles._blank import glass_share, missing_shares
 from stopgrad.data.sources.tiles._ground import Ground
@@ -163,7 +163,9 @@ def _within_limit(scene: Scene) -> Scene:
 
 
 def _key(paths: Sequence[str], size: int, ground: Ground, nodata: float | None) -> str:
-    return f"{' '.join(str(resolved(path)) for path in paths)} {size} {nodata} {ground.is_mapped}"
+    names = [str(resolved(path)) for path in paths]
+    names += [file_digest(path).hex() for path in paths if not stamp_of(path).changed]  # see `exact_stamp`
+    return f"{' '.join(names)} {size} {nodata} {ground.is_mapped}"
 
 
 def _cached(key: str) -> Scan | None:

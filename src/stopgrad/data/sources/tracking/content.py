@@ -1,7 +1,5 @@
 """Recognise images by their content. Only those are read that have a label, or may be one that had."""
 
-import hashlib
-import io
 import os
 from collections import defaultdict
 from collections.abc import Sequence
@@ -13,10 +11,11 @@ import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.sources.identity import pixel_digest
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.parts import Part
 from stopgrad.data.sources.splits.splits_file import Kept
-from stopgrad.data.sources.storage import Place, in_bucket, open_raw, stamp_of
+from stopgrad.data.sources.storage import Place, file_digest, in_bucket, last_touched, stamp_of
 from stopgrad.data.sources.stores import checksum_of
 from stopgrad.errors import FileForbidden, FileGone
 
@@ -64,7 +63,6 @@ class Contents:
         self.part, self.root, self._splits = part, root, splits
         self.ids = list(part.ids)
         self.row_of = {name: row for row, name in enumerate(self.ids)}
-        self._digests: dict[tuple[int, Status], str] = {}
         self._checksums: dict[int, int] = {}
 
     @cached_property
@@ -84,13 +82,20 @@ class Contents:
         if (path := self._path(row)) is None:
             return Status()
         try:
+            stamp = stamp_of(path)
             if in_bucket(path):
-                stamp = stamp_of(path)
                 return Status(stamp.size, stamp.modified)
-            info = os.stat(path)
+            return Status(stamp.size, stamp.modified, os.stat(path).st_ino, stamp.changed)
         except _GONE:
             return Status()
-        return Status(info.st_size, info.st_mtime_ns, info.st_ino, info.st_ctime_ns)
+
+    def touched(self, row: int) -> int:
+        """Return when an image's file on a disk got its name or its content, in nanoseconds; else 0."""
+        path = self._path(row)
+        try:
+            return 0 if path is None or in_bucket(path) else last_touched(path)
+        except _GONE:
+            return 0
 
     def fingerprint(self, row: int, decoded: bool = True) -> Fingerprint | None:
         """Describe an image, and its pixels if ``decoded``. None for those of fixed data sets."""
@@ -102,8 +107,10 @@ class Contents:
         return Fingerprint(self.ids[row], status, digest, pixels) if digest else None
 
     def is_unchanged(self, row: int, earlier: Fingerprint) -> bool:
-        """Whether an image has kept its name and its file, as far as that shows without reading it."""
-        return bool(earlier.digest) and (self.ids[row], self.status(row)) == (earlier.name, earlier.status)
+        """Whether an image has kept its name and its file. Only without a time of change is that read."""
+        if not earlier.digest or (self.ids[row], self.status(row)) != (earlier.name, earlier.status):
+            return False
+        return bool(earlier.status.changed) or in_bucket(self.root) or self._digest(row) == earlier.digest
 
     def is_same(self, row: int, earlier: Fingerprint) -> bool:
         """Whether an image has the content of a fingerprint."""
@@ -144,7 +151,7 @@ class Contents:
 
     def _is_new(self, row: int) -> bool:
         """Whether a file has got its name or its content since the run began."""
-        return self.ids[row] not in self.of_run or self._statuses[row].changed >= self._began
+        return self.ids[row] not in self.of_run or self.touched(row) >= self._began
 
     @cached_property
     def _began(self) -> int:
@@ -160,13 +167,10 @@ class Contents:
     def _digest(self, row: int) -> str:
         if (path := self._path(row)) is None:
             return ""
-        if (key := (row, self.status(row))) not in self._digests:
-            try:
-                with io.BufferedReader(open_raw(path)) as file:
-                    self._digests[key] = hashlib.file_digest(file, "sha256").hexdigest()[:32]
-            except _GONE:
-                return ""
-        return self._digests[key]
+        try:
+            return file_digest(path).hex()[:32]
+        except _GONE:
+            return ""
 
     def _checksum(self, row: int) -> int:
         store = self.part.store
@@ -179,9 +183,7 @@ class Contents:
 
     def _pixels(self, row: int) -> str:
         try:
-            pixels = self.part.decode(row)
+            digest = pixel_digest(self.part, row)
         except (UnreadableImage, *_GONE):
             return ""
-        if pixels.min() == pixels.max():  # such as the empty middle slice of any volume
-            return ""
-        return hashlib.sha256(pixels.tobytes()).hexdigest()[:32]
+        return "" if digest.is_blank else digest.text[:32]  # blank, such as the middle slice of any volume

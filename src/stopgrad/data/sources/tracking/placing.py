@@ -69,7 +69,7 @@ class Placer:
             if line.key and line.key not in history.images and line.name in contents.of_run:
                 if (row := contents.row_of.get(line.name)) is None:
                     gone.append(line)
-                elif contents.status(row).changed > written:
+                elif contents.touched(row) > written:
                     newer[row] = line
 
         def of_run(line: Line) -> Fingerprint:
@@ -122,7 +122,7 @@ class Placer:
         for line in placed.moved:
             is_new = bool(line.label) and same(line.label) != same(history.labels.get(line.key, ""))
             named = self._named(line, history)
-            if is_new and named is not None and 0 < self._contents.status(named).changed < written:
+            if is_new and named is not None and 0 < self._contents.touched(named) < written:
                 keys.add(line.key)
         return keys
 
