@@ -7,7 +7,6 @@ import torch
 import stopgrad as sg
 from stopgrad.classifiers import trust
 from stopgrad.classifiers._joined_groups import joined_groups, joined_like
-from stopgrad.classifiers.calibration import is_untested
 from stopgrad.classifiers.cascade import Pairs, fit_cascade, fit_gate
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.regression import fit_assessed
@@ -252,4 +251,5 @@ def test_an_untested_classifier_stays_so_when_it_is_aligned():
         before, after = first.predict_proba(old), classifier.predict_proba(new + 2 * NEW[2])
         assert after.max(1).mean() < before.max(1).mean() + 0.005
         assert classifier._is_aligned
-        assert is_untested(classifier._model.calibration, 2) == untested
+        assert trust.is_untested(classifier._model) == untested
+        assert (after.max() < 0.6) == untested

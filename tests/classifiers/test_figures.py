@@ -1,5 +1,7 @@
 """No figure flatters: the random sample, shares, recall, and the confidence after the encoder has learned."""
 
+import pickle
+
 import numpy as np
 import pytest
 import torch
@@ -9,7 +11,7 @@ from stopgrad.classifiers import choice, trust
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.held_out import Stretched, hold_out
 from stopgrad.classifiers.labels import CHOSEN, CONFIRMED, GIVEN, RANDOM, SKIPPED, Entry, Labels
-from stopgrad.classifiers.model import lead
+from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_values
 from stopgrad.classifiers.space import Space
 
@@ -205,3 +207,24 @@ def test_a_patient_of_whom_the_encoder_has_learned_one_image_is_not_new():
     figures = trust.assess(labels_of(COINS, given=range(144)), COINS, unseen, by_groups)
     assert figures["cross_validated"] is None
     assert fit_values(Space(LOOKS), COINS.astype(float), PATIENT, unseen)[1] is None
+
+
+@pytest.mark.parametrize(
+    ("unseen", "said"), [(0, "no label"), (1, "only 1 label "), (19, "only 19"), (20, None)]
+)
+def test_a_classifier_knows_how_many_labels_tested_it(unseen, said):
+    labels = labels_of(np.arange(100) % 2, given=range(60))
+    model = fit_classes(Space(noise(100)), labels, np.arange(100) < unseen).model
+    assert model.tested == unseen
+    assert trust.is_untested(model) == (said is not None)
+    assert said is None or trust.untested_note(model).startswith(said)
+
+    earlier = None if unseen else 0
+    assert Model(model.classes, **model.state_dict()).tested == earlier
+    del model.tested
+    assert pickle.loads(pickle.dumps(model)).tested == earlier
+
+
+def test_the_only_label_of_a_class_tests_nothing():
+    labels = labels_of(np.minimum(np.arange(100), 30), given=range(35))
+    assert fit_classes(Space(noise(100)), labels).model.tested == 5

@@ -9,6 +9,7 @@ import stopgrad as sg
 from stopgrad.classifiers.labels import Entry
 from stopgrad.cli.classified import lines_of
 from stopgrad.errors import UsageError
+from stopgrad.jobs.classifying.model_files import Saved
 from stopgrad.jobs.labelling.labelling import Labelling
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
@@ -49,6 +50,8 @@ def test_patients_who_are_filed_twice_are_counted_once(run, label, patients, not
     assert (result.classes is not None) == has_classes
     again = sg.classify(run, data="twice", classifier=result["classifier"])
     assert ("no label could test" in " ".join(again.notes)) == (has_classes and patients == 1)
+    if has_classes:
+        assert Saved.read(Path(result["classifier"])).model.tested == (24 if patients > 1 else 0)
 
 
 def test_the_page_says_that_copies_connect_most_groups(run):

@@ -19,7 +19,6 @@ from scipy.optimize import brentq
 from torch import Tensor
 from torch.nn.functional import normalize, one_hot
 
-from stopgrad.classifiers.calibration import is_untested
 from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.neighbours import nearest
 from stopgrad.classifiers.ridge import SUPPORT, solve
@@ -136,15 +135,8 @@ def aligned(model: Model, space: Space, shift: Shift) -> Model:
     known_modes, new_modes = _shared(_whitened(known), _whitened(new))
     both = _scores(known, classes, new), _scores(known_modes, classes, new_modes)
     scores = both[0] / both[0].std() + both[1] / both[1].std()
-    result = Model.of(space, solve(space, rows, scores, SMOOTHING), model.classes, (1, 0))
-    leads = lead(result.scores(space.vectors[rows]))
-    if is_untested(model.calibration, len(model.classes)):
-        # the curve marks the model as untested, so it stays and the scores are scaled to fit it
-        scale = lead(_own_scores(model, model.anchors)).mean() / leads.mean().clamp(min=1e-6)
-        result.weights, result.spread = scale * result.weights, scale * result.spread
-        result.calibration = model.calibration
-    else:
-        result.calibration = _curve(model, leads, shift)
+    result = Model.of(space, solve(space, rows, scores, SMOOTHING), model.classes, (1, 0), model.tested)
+    result.calibration = _curve(model, lead(result.scores(space.vectors[rows])), shift)
     return result
 
 
@@ -197,12 +189,13 @@ def _scores(known: Tensor, classes: Tensor, new: Tensor) -> Tensor:
 def _curve(model: Model, leads: Tensor, shift: Shift) -> Tensor:
     """Return a calibration whose mean is the model's usual confidence, less a share for the shift.
 
-    No label can calibrate it, so this is a rule of thumb.
+    No label can calibrate it, so this is a rule of thumb. A flat curve, as of an untested model, stays flat.
     """
-    usual = float(model.confidence(lead(_own_scores(model, model.anchors))).mean())
+    own_leads = lead(_own_scores(model, model.anchors))
+    usual = float(model.confidence(own_leads).mean())
     lost = min(shift.distance, 0.9)
     wanted = (1 - lost) * usual + lost / len(model.classes)
-    slope = 1 / float(leads.mean().clamp(min=1e-6))
+    slope = min(1, float(model.calibration[0] * own_leads.mean())) / float(leads.mean().clamp(min=1e-6))
 
     def excess(intercept: float) -> float:
         return float(torch.sigmoid(slope * leads + intercept).mean()) - wanted

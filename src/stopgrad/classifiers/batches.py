@@ -13,6 +13,7 @@ from scipy.special import bdtrc, fdtrc
 from torch import Tensor
 
 from stopgrad.classifiers._copies import one_of_each
+from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers._joined_groups import are_most_joined, joined_groups
 from stopgrad.classifiers.held_out import in_unseen_groups, solve_classes, space_for
 from stopgrad.classifiers.labels import GIVEN, RANDOM, Ints, Labels, Mask
@@ -184,13 +185,18 @@ class _Scores(NamedTuple):
         if self.examples.values is not None or not len(rows):
             return None
         right = predicted[rows] == self.examples.labels.index[rows]
-        return share_right(right, None if groups is None else groups[rows])
+        return share_right(right, self._weights(rows), None if groups is None else groups[rows])
 
     def errors(self) -> dict[str, float] | None:
         if (values := self.examples.values) is None or not self.scored.any():
             return None
         both = {"left_out": self.left_out, "mixed": self.mixed}
-        return {name: float(np.abs(one - values)[self.scored].mean()) for name, one in both.items()}
+        rows = np.flatnonzero(self.scored)
+        errors = {name: torch.from_numpy(np.abs(one - values)[rows]) for name, one in both.items()}
+        return {name: weighted_mean(one, self._weights(rows)) for name, one in errors.items()}
+
+    def _weights(self, rows: Ints) -> Tensor:
+        return group_weights(self.examples.groups, torch.from_numpy(rows))
 
 
 def _cross_validated(examples: Examples, fold: Ints, tested: Mask, groups: Ints) -> Floats:

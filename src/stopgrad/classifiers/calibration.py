@@ -36,12 +36,18 @@ def unnamed_share(sizes: Tensor, chosen: float) -> float:
     return float(alone ** (1 + chosen))
 
 
-def fit_curve(leads: Tensor, right: Tensor, prior: tuple[float, float]) -> Tensor:
-    """Return slope and intercept (2,) of the log-odds, from held-out leads (L,) and which were ``right``."""
+def fit_curve(
+    leads: Tensor, right: Tensor, prior: tuple[float, float], counts: Tensor | None = None
+) -> Tensor:
+    """Return slope and intercept (2,) of the log-odds, from held-out leads (L,) and which were ``right``.
+
+    ``counts`` (L,) says how much each of them counts; by default 1.
+    """
+    counts = torch.ones(len(leads)) if counts is None else counts
     values = np.concatenate([leads.numpy(), PRIOR_LEADS])
     inputs = np.stack([values, np.ones_like(values)], axis=1)
     outcomes = np.concatenate([right.numpy(), prior])
-    weights = np.concatenate([np.ones(len(leads)), np.full(len(prior), PRIOR_LABELS)])
+    weights = np.concatenate([counts.numpy(), np.full(len(prior), PRIOR_LABELS)])
 
     def loss_and_gradient(curve: NDArray[np.float64]) -> tuple[float, NDArray[np.float64]]:
         odds = inputs @ curve
@@ -57,11 +63,13 @@ def guessing_prior(classes: int) -> tuple[float, float]:
     return 1 / classes, 1 / classes
 
 
-def is_untested(curve: Tensor, classes: int) -> bool:
-    """Return whether a curve is that of the `guessing_prior` alone, which says nothing about the accuracy."""
+def tested_by_curve(curve: Tensor, classes: int) -> int | None:
+    """Return `Model.tested` for a model that was stored without it: 0 for the `guessing_prior` alone."""
+    if not classes:
+        return None
     no_labels = torch.empty(0)
     untested = fit_curve(no_labels, no_labels, guessing_prior(classes))
-    return torch.allclose(curve.float(), untested, atol=1e-4)
+    return 0 if torch.allclose(curve.float(), untested, atol=1e-4) else None
 
 
 def shrunk(curve: Tensor, hits: float, count: float, guessing: float) -> Tensor:

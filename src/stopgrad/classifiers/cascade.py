@@ -19,13 +19,13 @@ from torch.nn.functional import normalize
 
 from stopgrad.classifiers._joined_groups import joined_like
 from stopgrad.classifiers._student import Student, predict
-from stopgrad.classifiers.calibration import is_untested
 from stopgrad.classifiers.choice import Lots
 from stopgrad.classifiers.classifier import Fit, fit_from
 from stopgrad.classifiers.held_out import HeldOut, Stretched, hold_out
 from stopgrad.classifiers.labels import Ints, Labels, Mask
 from stopgrad.classifiers.model import BATCH, Model, lead
 from stopgrad.classifiers.space import Space
+from stopgrad.classifiers.trust import is_untested
 
 DISAGREEMENT, CONFIDENCE = (0.015, 0.005), (0.9, 1.0)
 """Share of a class that cheap vectors may give to others, for a classifier with this mean confidence.
@@ -186,7 +186,7 @@ def _taught(model: Model, pairs: Pairs, support: Tensor | None = None) -> tuple[
 def _gate(model: Model, pairs: Pairs, student: Student, seen: _Seen) -> Gate | None:
     weights = student.weights(model.scores(pairs.full[student.rows]))
     confidence = float(model.confidence(lead(seen.full)).mean())
-    if is_untested(model.calibration, len(model.classes)):
+    if is_untested(model):
         confidence = 1.0  # the model may be far better than it says
     allowed = float(np.interp(confidence, CONFIDENCE, DISAGREEMENT))
     margins, alarm = margins_for(seen.cheap, seen.full, allowed), _alarm(seen.signs, seen.excess)

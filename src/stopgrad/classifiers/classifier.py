@@ -10,6 +10,7 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers.calibration import (
     TYPICAL_LEAD,
     fit_curve,
@@ -89,8 +90,9 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
         curve = _curve(labels, tested.rows, tested.by_groups, fair, tested.groups)
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
     doubt, against = _doubts(labels, witnesses)
+    testable = _testable(torch.from_numpy(labels.index)[tested.rows], fair)
     return Fit(
-        model=Model.of(held.space, held.solution, labels.classes, curve.tolist()),
+        model=Model.of(held.space, held.solution, labels.classes, curve.tolist(), int(testable.sum())),
         left_out=_of_all(labels, rows, held.scores.argmax(1), -1),
         doubt=_of_all(labels, rows, doubt, 0.0),
         against=_of_all(labels, rows, against, 0.0),
@@ -106,6 +108,11 @@ def _can_calibrate(fair: Tensor) -> bool:
     return bool(fair.all() or fair.sum() >= FEWEST)
 
 
+def _testable(truth: Tensor, fair: Tensor) -> Tensor:
+    """Return the ``fair`` ones (L,) of the labels that are not alone in their class."""
+    return fair & (truth.bincount()[truth] > 1)
+
+
 def _curve(
     labels: Labels, rows: Tensor, scores: Tensor, fair: Tensor, groups: Tensor | None = None
 ) -> Tensor:
@@ -117,18 +124,23 @@ def _curve(
     truth, classes = torch.from_numpy(labels.index)[rows], len(labels.classes)
     leads, right, sizes = lead(scores), scores.argmax(1) == truth, truth.bincount()
     if not _can_calibrate(fair):
-        return fit_curve(leads[fair], right[fair], guessing_prior(classes))
+        return fit_curve(leads[fair], right[fair], guessing_prior(classes), group_weights(groups, rows[fair]))
     chosen = torch.from_numpy(labels.labelled_as(CHOSEN))[rows].float()
     leads, unnamed = leads + TYPICAL_LEAD * chosen, unnamed_share(sizes, float(chosen.mean()))
     if labels.labelled_as(GIVEN).sum() == len(rows) == classes:  # one example of each class, on purpose
         fair, unnamed = torch.zeros_like(fair), 0
-    curve = fit_curve(leads[fair], right[fair], usual_prior(classes, unnamed))
-    testable = fair & (sizes[truth] > 1)
+    curve = fit_curve(
+        leads[fair], right[fair], usual_prior(classes, unnamed), group_weights(groups, rows[fair])
+    )
+    testable = _testable(truth, fair)
     if testable.sum() < FEWEST:
         return curve
     weight = 1 if groups is None else image_weight(right[testable], groups[rows[testable]])
-    guessing = float((sizes.double() / len(rows)).square().sum())
-    return shrunk(curve, weight * int(right[testable].sum()), weight * int(testable.sum()), guessing)
+    independent = weight * int(testable.sum())
+    accuracy = weighted_mean(right[testable], group_weights(groups, rows[testable]))
+    counts = truth.bincount(group_weights(groups, rows))
+    guessing = float((counts / counts.sum()).square().sum())
+    return shrunk(curve, accuracy * independent, independent, guessing)
 
 
 def _doubts(labels: Labels, held: HeldOut) -> tuple[Tensor, Tensor]:

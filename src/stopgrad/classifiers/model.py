@@ -4,11 +4,13 @@ Shapes: N images, D width of their vectors, S supporting images, A anchors, T cl
 """
 
 from collections.abc import Sequence
+from typing import Any
 
 import torch
 from torch import Tensor, nn
 from torch.nn.functional import normalize
 
+from stopgrad.classifiers.calibration import tested_by_curve
 from stopgrad.classifiers.ridge import Solution
 from stopgrad.classifiers.space import ATTACHED, Space, attachment, closeness
 
@@ -34,18 +36,27 @@ class Model(nn.Module):
     familiar: Tensor
     """Distances to the nearest labelled image, above which an image is unfamiliar: of the vectors, and of
     their directions. Then the least distance from the mean, where a solved head puts what it cannot see."""
+    tested: int | None
+    """Number of held-out labels that a classifier's calibration rests on. None if that is not known."""
     TENSORS = ("mean", "support", "weights", "anchors", "spread", "calibration", "familiar")
 
-    def __init__(self, classes: Sequence[str], **tensors: Tensor) -> None:
+    def __init__(self, classes: Sequence[str], tested: int | None = None, **tensors: Tensor) -> None:
         super().__init__()
         self.classes = list(classes)
         for name in self.TENSORS:
             self.register_buffer(name, tensors[name])
+        self.tested = tested_by_curve(self.calibration, len(classes)) if tested is None else tested
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        super().__setstate__(state)
+        if "tested" not in state:
+            self.tested = tested_by_curve(self.calibration, len(self.classes))
 
     @classmethod
     def of(
-        cls, space: Space, solution: Solution, classes: Sequence[str], calibration: Sequence[float]
-    ) -> "Model":
+        cls, space: Space, solution: Solution, classes: Sequence[str], calibration: Sequence[float],
+        tested: int | None = None,
+    ) -> "Model":  # fmt: skip
         """Keep what a solution needs of its space."""
         support, anchors = (
             space.vectors[rows] - space.index.mean for rows in (solution.support, space.anchors)
@@ -60,6 +71,7 @@ class Model(nn.Module):
             support, weights = torch.cat([support, prior.support]), torch.cat([weights, prior.weights])
         return cls(
             classes,
+            tested,
             mean=space.index.mean,
             support=support,
             weights=weights,

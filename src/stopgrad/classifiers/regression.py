@@ -10,6 +10,7 @@ from sklearn.metrics import r2_score
 from torch import Tensor
 
 from stopgrad.classifiers._copies import merged, one_of_each
+from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, joined_groups
 from stopgrad.classifiers.held_out import in_unseen_groups
 from stopgrad.classifiers.labels import Mask
@@ -36,9 +37,10 @@ def fit_assessed(
     """Fit ``values`` (N,), NaN where there is none; also return the leave-one-out error with a verdict.
 
     The model's intervals hold 95 % of these errors. Below `FEWEST` images there are neither.
-    With ``groups`` (N,), such as scenes or patients, whole groups are left out. Only images that are
-    ``unseen`` (N,) by the encoder are scored, since a class that it has learned may give the value away.
-    Copies of an image are left out together. If their values agree, only one of them is scored.
+    With ``groups`` (N,), such as scenes or patients, whole groups are left out, and count by their
+    `group_weights`. Only images that are ``unseen`` (N,) by the encoder are scored, since a class that it has
+    learned may give the value away. Copies of an image are left out together. If their values agree, only one
+    of them is scored.
     """
     all_rows = in_turns(np.where(np.isfinite(values), 0, -1))
     known = torch.from_numpy(values)[all_rows]
@@ -66,12 +68,32 @@ def fit_assessed(
     fair_images = fair[firsts].numpy()
     if fair_images.sum() < FEWEST:
         return Model.of(space, solution, (), (scale, mean, math.inf)), assess_values(None, fair_images)
-    predicted = (solution if len(rows) == len(all_rows) else solve(space, rows, targets, ridge)).left_out
-    if groups is not None and (fold := group_folds(torch.zeros_like(rows), groups[rows])) is not None:
-        predicted = from_other_folds(space, rows, targets, ridge, fold)
-    predicted = predicted[image]
-    errors = (predicted - truth)[fair, 0].abs()
-    half = scale * float(errors.kthvalue(math.ceil(0.95 * (len(errors) + 1))).values)
-    r2 = float(r2_score(truth[fair].numpy(), predicted[fair].numpy()))
-    error = {"mean_absolute": scale * float(errors.mean()), "r2": r2}
+    predicted = _held_out(space, rows, targets, ridge, groups)[image]
+    errors, weights = (predicted - truth)[fair, 0].abs(), group_weights(groups, scored[fair])
+    r2 = float(r2_score(truth[fair].numpy(), predicted[fair].numpy(), sample_weight=weights.numpy()))
+    error = {"mean_absolute": scale * weighted_mean(errors, weights), "r2": r2}
+    half = scale * _covering(errors, weights)
     return Model.of(space, solution, (), (scale, mean, half)), assess_values(error, fair_images)
+
+
+def _held_out(space: Space, rows: Tensor, targets: Tensor, ridge: float, groups: Tensor | None) -> Tensor:
+    """Predict each target (L, 1) without its group, whose values must not reach it through the mean either.
+
+    The solution is linear in the targets, so that for a column of ones tells what another mean changes.
+    """
+    with_ones = torch.cat([targets, torch.ones_like(targets)], dim=1)
+    fold = None if groups is None else group_folds(torch.zeros_like(rows), groups[rows])
+    if fold is None:
+        fold, predicted = rows, solve(space, rows, with_ones, ridge).left_out
+    else:
+        predicted = from_other_folds(space, rows, with_ones, ridge, fold)
+    _, fold, sizes = fold.unique(return_inverse=True, return_counts=True)
+    mean_of_others = (targets.sum() - fold.bincount(targets[:, 0])) / (len(rows) - sizes)
+    return predicted[:, :1] + mean_of_others[fold, None] * (1 - predicted[:, 1:])
+
+
+def _covering(errors: Tensor, weights: Tensor) -> float:
+    """Return the error that a new one stays below with a chance of 95 % (split conformal prediction)."""
+    errors, order = errors.sort()
+    too_small = weights[order].cumsum(0) < 0.95 * (weights.sum() + 1)
+    return float(errors[min(int(too_small.sum()), len(errors) - 1)])

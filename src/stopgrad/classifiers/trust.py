@@ -14,8 +14,10 @@ from numpy.typing import NDArray
 from scipy.special import betaincinv
 from torch import Tensor
 
+from stopgrad.classifiers._group_weights import group_weights, weighted_mean
 from stopgrad.classifiers.held_out import in_unseen_groups
 from stopgrad.classifiers.labels import GIVEN, Ints, Labels, Mask
+from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.classifiers.shares import estimate_shares
 from stopgrad.data.sources.labels.usual_names import counted
@@ -66,6 +68,17 @@ class ByGroups(NamedTuple):
 
     predicted: Ints
     groups: Tensor | None
+
+
+def is_untested(model: Model) -> bool:
+    """Return whether too few labels have tested a classifier for its confidence to tell its accuracy."""
+    return model.tested is not None and model.tested < FEWEST
+
+
+def untested_note(model: Model) -> str:
+    """Say what `is_untested` means for the user."""
+    labels = f"only {counted(model.tested, 'label')}" if model.tested else "no label"
+    return f"{labels} could test this classifier, so its confidence may be far from its accuracy"
 
 
 def proportion(hits: float, count: float) -> Interval:
@@ -157,7 +170,7 @@ class _Test(NamedTuple):
 
     def with_baseline(self) -> Estimate | None:
         if (accuracy := self.accuracy()) is not None:
-            sizes = np.bincount(self.labels.index[self.images])
+            sizes = np.bincount(self.labels.index[self.images], self._weights(self.images).numpy())
             accuracy["baseline"] = float(sizes.max() / sizes.sum())
         return accuracy
 
@@ -179,22 +192,29 @@ class _Test(NamedTuple):
             return None
         groups = None if self.groups is None else self.groups[torch.from_numpy(images)]
         of_labels = float(images.sum() / self.labels.known.sum())
-        return share_right(
-            self.predicted[images] == self.labels.index[images], groups, self.sample, of_labels
-        )
+        right = self.predicted[images] == self.labels.index[images]
+        return share_right(right, self._weights(images), groups, self.sample, of_labels)
+
+    def _weights(self, images: Mask) -> Tensor:
+        return group_weights(self.groups, torch.from_numpy(np.flatnonzero(images)))
 
 
 def share_right(
-    right: Mask, groups: Tensor | None, sample: RandomSample | None = None, of_labels: float = 0
+    right: Mask,
+    weights: Tensor,
+    groups: Tensor | None,
+    sample: RandomSample | None = None,
+    of_labels: float = 0,
 ) -> Estimate:
     """Return an accuracy. Its interval allows for the images' groups, and for the gaps of their sample.
 
-    ``of_labels`` is their share of the labels from which they were predicted.
+    ``weights`` are their `group_weights`, and ``of_labels`` their share of the labels that predicted them.
     """
     weight = 1.0 if groups is None else image_weight(torch.from_numpy(right), groups)
-    weight /= _mutual_errors(float(right.mean()), of_labels)
-    _, low, high = proportion(weight * int(right.sum()), weight * len(right))
-    interval = Interval(float(right.mean()), low, high)
+    accuracy = weighted_mean(torch.from_numpy(right), weights)
+    independent = len(right) * weight / _mutual_errors(accuracy, of_labels)
+    _, low, high = proportion(accuracy * independent, independent)
+    interval = Interval(accuracy, low, high)
     return {**_estimate(sample.widened(interval) if sample else interval), "images": len(right)}
 
 

@@ -10,7 +10,7 @@ from torch import nn
 
 from stopgrad._utils.progress import display, phase
 from stopgrad._utils.shell import quote
-from stopgrad.classifiers.calibration import is_untested
+from stopgrad.classifiers.trust import is_untested, untested_note
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place, check_writable, place_of, resolved
 from stopgrad.errors import UsageError, local_input, local_output, require
@@ -272,8 +272,8 @@ def _from_saved(
         source = Source.unlabelled(run, {**data, "bands": bands}, device)
     if not saved.model.classes and purpose.question:
         notes.append(f"the column 'value' predicts '{purpose.question}'")
-    if saved.model.classes and is_untested(saved.model.calibration, len(saved.model.classes)):
-        notes.append("no label could test this classifier, so its confidence is kept near that of guessing")
+    if is_untested(saved.model):
+        notes.append(untested_note(saved.model))
     _check_maps(source, outputs)
     wants_gate = not saved.exact and bool(saved.model.classes) and is_large(source)
     images = NewImages(source, in_cascade=not exact and (saved.gate is not None or wants_gate))

@@ -51,9 +51,9 @@ class Saved(NamedTuple):
             with safe_open(path, "pt") as file:
                 about = json.loads(file.metadata()["stopgrad"])
                 CLASSIFIER.check(about[KEY], path)
-                model = Model(
-                    about["classes"], **{name: file.get_tensor(name).clone() for name in Model.TENSORS}
-                )
+                tensors = {name: file.get_tensor(name).clone() for name in Model.TENSORS}
+                tested = about.get("tested")
+                model = Model(about["classes"], None if tested is None else int(tested), **tensors)
                 gate = None
                 if about.get("cascade"):
                     gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
@@ -88,6 +88,7 @@ def save_model(
     """Write a model. Return the copy of another one that it has replaced."""
     about: dict[str, object] = {
         "classes": model.classes,
+        "tested": model.tested,
         "encoder": encoder_digest(loaded),
         "run": str(loaded.folder.path),
         "examples": examples or {},
