@@ -19,7 +19,6 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.data.sources.objects import ImagesLike, as_data, is_object, labels_in_order
 from stopgrad.errors import UsageError, names_checked
-from stopgrad.labels._for_data_sets import labels_by_content
 from stopgrad.networks._given import as_model
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import LoadedRun
@@ -47,7 +46,7 @@ def job(labels: bool = False) -> Callable[[Callable[P, R]], Callable[P, R]]:
         def with_names(*args: P.args, **kwargs: P.kwargs) -> R:
             call = signature.bind(*args, **kwargs)
             given = call.arguments
-            with names_checked(), state_kept(), labels_by_content(), ExitStack() as names:
+            with names_checked(), state_kept(), ExitStack() as names:
                 if isinstance(given.get("model"), nn.Module):
                     given["model"] = names.enter_context(as_model(given["model"]))
                 elif given.get("model") is not None and given.keys() & {"run", "path"}:

@@ -28,7 +28,6 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import NOT_FEW, probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.arguments import Data, data_settings, job
-from stopgrad.labels._for_data_sets import labels_by_content
 from stopgrad.runs.images import what_was_read
 from stopgrad.runs.loading import Layer, LoadedRun, load_run
 from stopgrad.runs.processes import connect, has_peers
@@ -71,11 +70,7 @@ def probe(
         >>> sg.probe("runs/first", "photos")["knn"]  # doctest: +SKIP
     """
     loaded = load_run(Path(run), device)
-    with (
-        listed_once(),
-        labels_by_content(loaded.folder),
-        data_settings(loaded, data, data_dir, labels) as settings,
-    ):
+    with listed_once(), data_settings(loaded, data, data_dir, labels) as settings:
         dataset = load_dataset(settings).with_labelled(loaded.settings.evaluation.labelled)
     read, skipped = what_was_read(dataset), [asdict(file) for file in dataset.skipped]
     if dataset.probe.labels is None or dataset.test.labels is None:

@@ -11,7 +11,7 @@ from stopgrad.data.sources import AllImages, DataSettings, load_all
 from stopgrad.data.sources.assemble import grouped
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.finding.folder import without_label_rasters
+from stopgrad.data.sources.labels.folder_tables import without_label_rasters
 from stopgrad.data.sources.objects import names_objects
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.splits.scenes import with_scenes

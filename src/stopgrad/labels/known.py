@@ -12,7 +12,7 @@ from torch import Tensor
 
 from stopgrad.classifiers.earlier import added_to
 from stopgrad.classifiers.labels import Earlier, Ints, Labels, Mask
-from stopgrad.data.sources.labels.table_columns import meanings, same
+from stopgrad.data.sources.labels.interpreter import meanings, same
 
 
 @dataclass(frozen=True, eq=False)

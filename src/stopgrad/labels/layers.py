@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.labels.interpreter import same
 from stopgrad.data.sources.labels.sheet import is_new
-from stopgrad.data.sources.labels.table_columns import same
 from stopgrad.data.sources.settings import NONE, RULES
 from stopgrad.data.sources.storage import Place, exists, place_of
 from stopgrad.data.sources.tracking.history import History, Origin, folder_beside

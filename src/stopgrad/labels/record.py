@@ -14,9 +14,8 @@ import torch
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Earlier, Entry, Labels, Mask
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.finding.folder import without_label_rasters
-from stopgrad.data.sources.labels.label_table import one_spelling
-from stopgrad.data.sources.labels.table_columns import same
+from stopgrad.data.sources.labels.folder_tables import without_label_rasters
+from stopgrad.data.sources.labels.interpreter import one_spelling, same
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place

@@ -11,9 +11,12 @@ from numpy.typing import NDArray
 from stopgrad.data.sources.caches.file_checks import Checks, Ints
 from stopgrad.data.sources.caches.resized_images import Shrunk, limit
 from stopgrad.data.sources.decoding.choose_reading import Contents, settle
+from stopgrad.data.sources.labels._shape_labels import POLYGON
+from stopgrad.data.sources.labels.interpreter import LabelTable
 from stopgrad.data.sources.parts import FilePart, Part, loaded_side
 from stopgrad.data.sources.settings import DataSettings, fit_of
 from stopgrad.data.sources.skipped import Skipped, summarise
+from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.data.sources.stores import Store
 from stopgrad.data.sources.tiles.recent import readers
 from stopgrad.data.sources.tiles.store import Tiles
@@ -32,6 +35,8 @@ TILES_MEMORY = 2**28
 LARGE = 10**6
 
 Classes = tuple[str, ...] | None
+Column = list[str | None]
+"""A value, or none, for each row of a store."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -58,6 +63,54 @@ class Found:
     polygons: Mapping[int, str] = field(default_factory=dict)
     """For each tile that a polygon has labelled, a name that it shares with the others of that polygon."""
     batches: Mapping[int, str] = field(default_factory=dict)
+
+    @classmethod
+    def unlabelled(
+        cls, store: Store, checks: Checks, rows: Ints, skipped: tuple[Skipped, ...] = (),
+        notes: tuple[str, ...] = (),
+    ) -> "Found":  # fmt: skip
+        """Return the images ``rows`` of a store, about which nothing is known yet."""
+        parts = {name: rows if name == "train" else rows[:0] for name in PARTS}
+        return cls(store, checks, parts, np.full(len(store), -1), (), skipped, notes=notes)
+
+    def labelled(self, table: LabelTable, of_paths: Mapping[str, Column] | None = None) -> "Found":
+        """Attach a table to `unlabelled` images.
+
+        ``of_paths`` has what their paths say. A table's column of labels or groups replaces that whole. An
+        image without a split gets that of its group.
+        """
+
+        def column(role: str) -> Column:
+            values: Column = [None] * len(self.store)
+            if of_paths is not None and (role == "split" or role not in table.columns):
+                values = of_paths[role]
+            for row, value in table.columns.get(role, {}).items():
+                values[row] = value
+            return values
+
+        rows, groups, splits = self.rows["train"], column("group"), column("split")
+        of_group = {group: split for group, split in zip(groups, splits, strict=True) if group and split}
+        own = (splits[row] or of_group.get(groups[row] or "", "train") for row in rows.tolist())
+        part = np.fromiter(map(PARTS.index, own), np.int8)
+        label, names = grouped(column("label"), numbers="label" in table.columns)
+        group, group_names = grouped(groups)
+        measurements = None
+        if table.measurements:
+            measurements = np.full(len(self.store), np.nan)
+            measurements[list(table.measurements)] = list(table.measurements.values())
+        return replace(
+            self,
+            rows={name: rows[part == number] for number, name in enumerate(PARTS)},
+            label=label,
+            names=names,
+            group=group if group_names else None,
+            group_names=group_names,
+            rows_without_file=table.rows_without_file,
+            notes=(*self.notes, *table.notes),
+            measurements=measurements,
+            polygons=table.columns.get(POLYGON, {}),
+            batches=table.columns.get("batch", {}),
+        )
 
     @property
     def units(self) -> Ints:

@@ -10,7 +10,7 @@ from scipy.sparse.csgraph import connected_components
 
 from stopgrad.data.sources.labels._overlay import Cover, covers_of, leading_class
 from stopgrad.data.sources.labels._positions import ANY_SCENE, Shape
-from stopgrad.data.sources.labels.label_table import LabelTable
+from stopgrad.data.sources.labels.interpreter import LabelTable
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError

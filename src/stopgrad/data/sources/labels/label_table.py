@@ -1,27 +1,24 @@
-"""Tables that give images a label, and perhaps a split and a group."""
+"""Turn files of labels into `Rows`: find their columns, and the image that each row is about."""
 
 import sys
 from array import array
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 from pathlib import Path
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.decode import SUFFIXES, printable
-from stopgrad.data.sources.labels._positions import ANY_SCENE, MICRONS, PIXELS, Positions, Shape, read_shapes
+from stopgrad.data.sources.labels._positions import ANY_SCENE, MICRONS, PIXELS, Positions, read_shapes
 from stopgrad.data.sources.labels._scene_files import SUFFIXES as OF_SCENES
 from stopgrad.data.sources.labels._scene_files import NoSuchScene, scene_of
 from stopgrad.data.sources.labels._vector_files import is_vector_file, read_layer
+from stopgrad.data.sources.labels.interpreter import LabelTable, Rows, plural
 from stopgrad.data.sources.labels.label_kinds import (
-    are_many_numbers,
     are_measurements,
-    labels_in,
-    measured,
-    reach_minus_one,
 )
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
 from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, rows_of
@@ -30,8 +27,6 @@ from stopgrad.data.sources.labels.table_columns import (
     Unusable,
     find_columns,
     find_header,
-    meanings,
-    same,
 )
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.labels.workbook import read_sheets
@@ -44,33 +39,6 @@ from stopgrad.errors import ReadFailure, UsageError
 FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
 FIRST_SHAPE = 1 << 40
 """Points and polygons are numbered from here, so that their cells are treated like those of images."""
-FEW_LISTS = 0.1
-"""Up to this share of the images may have several labels. The labels of the others are then classes."""
-
-
-@dataclass
-class LabelTable:
-    """What tables say.
-
-    Attributes:
-        columns: for "label", "split", "group", "batch" and "asked", if present, the value by image.
-        rows_without_file: how many rows name no image.
-        notes: what was guessed or left out.
-        measurements: the value by image, if the labels are measurements. Their column is empty then.
-        title: the heading of the labels.
-        minus_one: the images with the label -1, which is no class, but may be a measurement.
-        keys: the text by which a row names each image. None are given for rows that name folders.
-        shapes: the rows that are places in a scene, by their numbers.
-    """
-
-    columns: dict[str, dict[int, str]] = field(default_factory=dict)
-    rows_without_file: int = 0
-    notes: list[str] = field(default_factory=list)
-    measurements: dict[int, float] = field(default_factory=dict)
-    title: str = ""
-    minus_one: list[int] = field(default_factory=list)
-    keys: dict[int, str] = field(default_factory=dict)
-    shapes: dict[int, Shape] = field(default_factory=dict)
 
 
 def read_tables(
@@ -106,17 +74,12 @@ def read_tables(
     for role in ("label", "group", "batch"):
         if table.columns.get(role) == {}:
             del table.columns[role]
-            table.notes.append(f"the table's column of {_plural(role)} is empty")
-        elif role in table.columns:
-            table.columns[role] = one_spelling(role, table.columns[role], table.notes)
-    if "label" in table.columns and (settings.options.label_kinds or settings.label_kind != "auto"):
-        try:
-            take_measurements(table, settings.label_kind)
-        except UsageError as error:
-            raise UsageError(f"{some(map(str, files))}: {error}") from error
-        _resolve_lists(table, as_classes=settings.label_kind == "classes")
-    if table.minus_one:
-        table.notes.append("read as no label: -1")
+            table.notes.append(f"the table's column of {plural(role)} is empty")
+    knows_kinds = settings.options.label_kinds or settings.label_kind != "auto"
+    try:
+        table.finish(settings.label_kind if knows_kinds else None)
+    except UsageError as error:
+        raise UsageError(f"{some(map(str, files))}: {error}") from error
     return table
 
 
@@ -213,11 +176,8 @@ class _Reader:
         if self.settings.group is None and "group" not in own.columns and not renames_classes:
             own.columns["group"] = {at: printable(folders[at]) for at in (*labels, *own.minus_one)}
             notes.append("each of these folders stays in one split (see data.group)")
-        for role, column in own.columns.items():
-            table.columns[role] = {
-                image: column[at] for at in sorted(column) for image in members[folders[at]]
-            }
-        table.minus_one = [image for at in own.minus_one for image in members[folders[at]]]
+        own = own.moved([(at, image) for at, folder in enumerate(folders) for image in members[folder]])
+        table.columns, table.blank = own.columns, own.blank
         table.title, table.rows_without_file = own.title, own.rows_without_file
         return notes
 
@@ -276,27 +236,8 @@ def _add(
         table.rows_without_file += len(lost)
         notes.append(f"{counted(len(lost), 'row')} without a file: {some(lost)}")
     table.keys.update((row, name) for row, name in zip(images, names, strict=True) if row != MISSING)
-    for role, cells in values.items():
-        column, meant = table.columns.setdefault(role, {}), meanings(role, set(cells))
-        for row, name, line, cell in zip(images, names, lines, cells, strict=True):
-            if row == MISSING or (value := meant.get(cell)) == "":
-                continue
-            if value is None:
-                raise UsageError(f"line {line}: the split '{some([cell])}' is not train, val, test or empty")
-            if same(column.setdefault(row, value)) != same(value) and role != "asked":
-                raise UsageError(
-                    f"line {line}: {some([name])} has the {role} '{some([value])}', but "
-                    f"'{some([column[row]])}' in an earlier row; keep one row for each image"
-                )
-        if role == "label":
-            blank = {cell for cell, value in meant.items() if cell and not value}
-            numbers = {cell for cell in blank if cell.startswith("-1")}
-            table.minus_one += [
-                row for row, cell in zip(images, cells, strict=True) if cell in numbers and row != MISSING
-            ]
-            table.title = columns.titles[columns.places[role]] if role in columns.places else "category"
-            if blank - numbers:
-                notes.append(f"read as no label: {some(sorted(blank - numbers))}")
+    title = columns.titles[columns.places["label"]] if "label" in columns.places else "category"
+    table.add(Rows(images, values, title, names=names, lines=lines))
     return notes
 
 
@@ -320,63 +261,3 @@ def _take_shapes(
         images[at] = FIRST_SHAPE + len(table.shapes)
         table.shapes[images[at]] = shape
     return [] if "wkt" in cells and positions.system else [note]
-
-
-def take_measurements(table: LabelTable, kind: str) -> None:
-    """Move the labels to ``table.measurements``, if that is what they are."""
-    labels, title = table.columns["label"], some([table.title])
-    if kind == "measurements" or (kind == "auto" and are_measurements(labels.values(), table.title)):
-        value = measured(labels.values())
-        table.measurements = {row: value[cell] for row, cell in labels.items()}
-        if reach_minus_one(value.values()):
-            table.measurements = dict.fromkeys(table.minus_one, -1.0) | table.measurements
-            table.minus_one = []
-        table.columns["label"] = {}
-        low, high = min(table.measurements.values()), max(table.measurements.values())
-        table.notes.append(
-            f"the column '{title}' holds measurements from {low:g} to {high:g}, not classes (see "
-            "data.label_kind); `stopgrad classify` fits a regression"
-        )
-    elif kind == "auto" and are_many_numbers(labels.values()):
-        table.notes.append(f"the numbers in the column '{title}' are read as classes (see data.label_kind)")
-
-
-def _resolve_lists(table: LabelTable, as_classes: bool) -> None:
-    """Leave out the cells with several labels, or make each combination a class, whatever its order."""
-    labels = table.columns["label"]
-    if not (lists := labels_in(labels.values())):
-        return
-    several = [row for row, cell in labels.items() if len(lists.get(cell, ())) > 1]
-    if several and not as_classes:
-        few = len(several) <= FEW_LISTS * len(labels)
-        table.notes.append(
-            f"{counted(len(several))} with several labels, such as {some([labels[several[0]]])}; an image "
-            f"can have only one, so {'these count as unlabelled' if few else 'no labels are used'}; --set "
-            "data.label_kind=classes makes each combination a class"
-        )
-        for row in several if few else list(labels):
-            del labels[row]
-    names = {cell: "|".join(own) for cell, own in lists.items()}
-    table.columns["label"] = {row: name for row, cell in labels.items() if (name := names.get(cell, cell))}
-
-
-def _plural(role: str) -> str:
-    return "batches" if role == "batch" else f"{role}s"
-
-
-def one_spelling(role: str, column: dict[int, str], notes: list[str]) -> dict[int, str]:
-    """Give the values that differ only in letter case their most common spelling, and numbers their zeros."""
-
-    def key(value: str) -> str:
-        return same(value if role == "label" else value.casefold())
-
-    def preference(value: str) -> tuple[int, str]:
-        return len(value) if value.isdecimal() else counts[value], value
-
-    counts = Counter(column.values())
-    usual = {key(value): value for value in sorted(counts, key=preference)}
-    if merged := [f"'{value}' as '{usual[key(value)]}'" for value in counts if usual[key(value)] != value]:
-        notes.append(
-            f"{_plural(role)} that differ only in letter case or leading zeros are one: read {some(merged)}"
-        )
-    return {row: usual[key(value)] for row, value in column.items()}

@@ -1,4 +1,4 @@
-"""Find the headings of a table, what each column is for, and what its cells mean."""
+"""Find the headings of a table, and what each column is for."""
 
 import re
 from dataclasses import dataclass, field
@@ -7,9 +7,10 @@ from itertools import chain
 
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.labels._positions import Positions, find_positions, is_number
+from stopgrad.data.sources.labels.interpreter import EMPTY, meanings, plain
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.spreadsheet import Row
-from stopgrad.data.sources.labels.usual_names import GROUPS, SPLITS, UNLABELLED, some, splits_among
+from stopgrad.data.sources.labels.usual_names import GROUPS, SPLITS, some, splits_among
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.errors import UsageError
@@ -29,8 +30,6 @@ HEADINGS = {
     "group": tuple(name + end for name in ("group", *GROUPS) for end in ("", "s", "id", "name", "number")),
 }  # fmt: skip
 """The usual headings of each column, the most certain first, without case, spaces and punctuation."""
-EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—"}
-"""Cells that stand for no value. "none" and "unknown" are often classes."""
 _FOLDERS = {"folder", "foldername", "subfolder", "dir", "directory", "relativepath", "path", "pathname"}
 _BOOKKEEPING = {"asked", "annotationid", "annotator", "createdat", "updatedat", "leadtime"}
 """Columns that `stopgrad label` and Label Studio add."""
@@ -272,7 +271,7 @@ class _Search(Columns):
         cells = self.cells[at]
         found, usual = set(filter(self.files.knows, cells)), at in self.free("image")
         suffixed = any(map(_SUFFIX.search, cells if usual else found))
-        worded = sum(any(map(str.isalpha, cell)) for cell in map(_plain, found))
+        worded = sum(any(map(str.isalpha, cell)) for cell in map(plain, found))
         return suffixed or 2 * worded > len(cells), usual, len(found)
 
     def find_by_heading(self, role: str) -> None:
@@ -377,32 +376,3 @@ class _Search(Columns):
 def heading(cell: str) -> str:
     """Return a heading without case, spaces and punctuation."""
     return re.sub(r"[\W_]", "", cell.casefold())
-
-
-def meanings(role: str, cells: set[str]) -> dict[str, str]:
-    """Return the value that each cell stands for, "" for none. Cells that are no split are left out."""
-    if role == "split":
-        return splits_among(cells) | {cell: "" for cell in cells if cell.casefold() in EMPTY}
-    meant = {cell: _plain(cell) for cell in cells}
-    empty = set(EMPTY) - ({"-"} if "+" in cells else set())
-    if (
-        role == "label"
-        and set(map(str.casefold, meant.values())) - empty != {"-1", "1"}
-        and "+1" not in cells
-    ):
-        empty.add("-1")
-    return {cell: "" if value.casefold() in empty else value for cell, value in meant.items()}
-
-
-def _plain(cell: str) -> str:
-    """Return a cell with single spaces, and a whole number without the decimals that programs add."""
-    if re.fullmatch(r"-?\d{1,15}([.,]00?|\.\d+[eE]\+\d\d)", cell) or (len(cell) == 1 and cell.isdecimal()):
-        return f"{float(cell.replace(',', '.')):.15g}"
-    return " ".join(cell.split())
-
-
-def same(value: str) -> str:
-    """Return what all spellings of a value share. Single letters keep their case, as in handwriting."""
-    if value.isdecimal():  # a spreadsheet saves 01 as 1
-        return value.lstrip("0") or "0"
-    return value.casefold() if len(value) > 1 else value

@@ -11,7 +11,8 @@ from stopgrad.data.sources.labels._overlay import leading_class
 from stopgrad.data.sources.labels._positions import MICRONS, PIXELS
 from stopgrad.data.sources.labels._scene_files import NoSuchScene, label_files, scene_of
 from stopgrad.data.sources.labels._shape_labels import POLYGON, cover_notes, label_by_shapes
-from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, LabelTable, read_tables
+from stopgrad.data.sources.labels.interpreter import LabelTable
+from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, read_tables
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.settings import DataSettings

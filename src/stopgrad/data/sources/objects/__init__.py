@@ -14,17 +14,17 @@ from typing import Any, TypeAlias
 
 import numpy as np
 
-from stopgrad.data.sources.assemble import Found, grouped
+from stopgrad.data.sources.assemble import Found
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.labels._batches import batches_in_paths
-from stopgrad.data.sources.labels.label_table import LabelTable, read_tables
+from stopgrad.data.sources.labels.interpreter import LabelTable
+from stopgrad.data.sources.labels.label_table import read_tables
 from stopgrad.data.sources.objects.axes import checked
 from stopgrad.data.sources.objects.items import columns_of, items_of
 from stopgrad.data.sources.objects.labels import Cell, as_table, by_position, names_images
 from stopgrad.data.sources.objects.store import Listed, Objects
 from stopgrad.data.sources.settings import NONE, DataSettings
-from stopgrad.data.sources.splits.partition import PARTS
 from stopgrad.data.sources.storage import Url, place_of
 from stopgrad.errors import UsageError
 
@@ -197,20 +197,12 @@ def find_objects(settings: DataSettings) -> Found:
     if refused := [name for name in settings.for_folders if name not in allowed]:
         raise UsageError(f"data.{refused[0]}: needs a folder of images, not a Python object")
     store = opened.store.for_range(settings.range) if isinstance(opened.store, Objects) else opened.store
-    table, rows = _labels(opened, settings), range(len(store))
-    labels, groups, splits = (table.columns.get(role, {}) for role in ("label", "group", "split"))
-    of_group = {groups[row]: split for row, split in splits.items() if row in groups}
-    part = np.array([splits.get(row) or of_group.get(groups.get(row, ""), "train") for row in rows])
-    label, names = grouped(map(labels.get, rows), numbers=True)
-    group, group_names = grouped(map(groups.get, rows))
-    measured = np.array([table.measurements.get(row, np.nan) for row in rows]) if table.measurements else None
+    rows = np.arange(len(store))
+    found = Found.unlabelled(store, store.checks, rows).labelled(_labels(opened, settings))
     batches = {row: str(name) for row, name in enumerate(opened.batches) if name is not None}
-    return Found(
-        store, store.checks, {name: np.flatnonzero(part == name) for name in PARTS}, label, names,
-        group=group if group_names else None, group_names=group_names,
-        rows_without_file=table.rows_without_file, notes=tuple(table.notes), measurements=measured,
-        batches=batches or table.columns.get("batch") or batches_in_paths(store, rows, settings),
-    )  # fmt: skip
+    return replace(
+        found, batches=batches or found.batches or batches_in_paths(store, rows.tolist(), settings)
+    )
 
 
 def _labels(opened: _Opened, settings: DataSettings) -> LabelTable:

@@ -43,6 +43,7 @@ class Kept:
     labelled: bool
     given: list[str]
     notes: list[str]
+    file: Path
 
     @classmethod
     def read(cls, path: Path) -> "Kept | None":
@@ -57,7 +58,7 @@ class Kept:
                 raise ValueError("columns of different lengths")
             split = np.fromiter(map(SPLIT_NAMES.index, splits), np.int8)
             about = {key: content[key] for key in ("labelled", "given", "notes")}
-            return cls(ids, split, labels, np.array(sums, np.int64), **about)
+            return cls(ids, split, labels, np.array(sums, np.int64), **about, file=path)
         except UsageError:
             raise
         except (ValueError, KeyError, TypeError, AttributeError) as error:

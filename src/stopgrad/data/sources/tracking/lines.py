@@ -2,20 +2,18 @@
 
 import copy
 import posixpath
-import re
 import unicodedata
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
 from itertools import chain
 from typing import NamedTuple
 
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
-from stopgrad.data.sources.finding.folder import table_of
 from stopgrad.data.sources.labels._shape_labels import POLYGON
-from stopgrad.data.sources.labels.label_table import LabelTable, one_spelling, take_measurements
+from stopgrad.data.sources.labels.folder_tables import table_of
+from stopgrad.data.sources.labels.interpreter import LabelTable, Rows, grade_of, interpret, meanings, same
 from stopgrad.data.sources.labels.sheet import Sheet, as_text
 from stopgrad.data.sources.labels.spreadsheet import clean
-from stopgrad.data.sources.labels.table_columns import HEADINGS, heading, meanings, same
+from stopgrad.data.sources.labels.table_columns import HEADINGS, heading
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.stores import Files
@@ -25,9 +23,6 @@ from stopgrad.data.sources.tracking.content import Contents
 from stopgrad.data.sources.tracking.history import History
 from stopgrad.errors import UsageError
 from stopgrad.stored.answers import ASKED, SKIPPED
-
-_MINUS_ONE = re.compile(r"-1([.,]0*)?")
-_GRADE = re.compile(r"[-+]?\d+([.,]\d+)?")
 
 
 class Line(NamedTuple):
@@ -40,6 +35,7 @@ class Line(NamedTuple):
         value: the measurement.
         polygon: the name of the shape that has given a tile its label.
         at: its place among the cells of a `Sheet`.
+        row: its place in the `LabelTable` that it is from.
     """
 
     key: str
@@ -52,16 +48,14 @@ class Line(NamedTuple):
     at: int | None = None
     polygon: str = ""
     batch: str = ""
+    row: int = -1
 
 
-@dataclass
-class Lines:
-    """All lines of a table, the heading of its labels, and how many lines name nothing that is known."""
+class Lines(NamedTuple):
+    """What a table means, and a line for each of its rows."""
 
+    table: LabelTable
     lines: list[Line]
-    question: str = "label"
-    notes: list[str] = field(default_factory=list)
-    unknown: int = 0
 
 
 def of_sheet(
@@ -75,23 +69,33 @@ def of_sheet(
     kind: str = settings.label_kind
     if kind == "auto":  # the page names classes, even if it calls one 0.5
         kind = "classes" if history.confirmed else history.origin.kind
-    typed = {at: cells["label"] for at, cells in body.items() if cells["label"]}
-    answers = {at for at in typed if asked[at] or settings.label_kind == "classes"}
-    confirmed = (entry.label for entry in history.confirmed.values())
-    table = _labels(typed, answers, {*classes, *confirmed, *history.origin.classes}, kind)
-    groups = _column("group", group_column(sheet, settings, history), body)
-    groups = one_spelling("group", groups, table.notes)
-    batches = _column("batch", settings.batch_column and heading(settings.batch_column), body)
-    splits = _column("split", next((one for one in HEADINGS["split"] if one in sheet.headings), None), body)
-    names = _names({at: cells["id"] for at, cells in body.items()}, contents, history)
-    lines = []
-    for at, cells in body.items():
-        value = table.measurements.get(at)
-        label = table.columns["label"].get(at, "") if value is None else typed[at]
-        how = SKIPPED if asked[at] and at in typed and not label else asked[at]  # an answer such as ?
-        group, split, batch = (column.get(at, "") for column in (groups, splits, batches))
-        lines.append(Line(cells["id"], names[at], label, how, group, split, value, at, batch=batch))
-    return Lines(lines, history.origin.question or "label", table.notes)
+    headings = {
+        "label": "label",
+        "group": group_column(sheet, settings, history),
+        "batch": settings.batch_column and heading(settings.batch_column),
+        "split": next((one for one in HEADINGS["split"] if one in sheet.headings), None),
+    }
+    cells = {role: [own.get(name, "") for own in body.values()] for role, name in headings.items() if name}
+    if headings["split"] not in (None, "split"):  # a column such as "set" may hold anything
+        splits = meanings("split", set(cells["split"]))
+        cells["split"] = [cell if cell in splits else "" for cell in cells["split"]]
+    known = {*classes, *(entry.label for entry in history.confirmed.values()), *history.origin.classes}
+    rows = Rows(
+        list(body),
+        cells,
+        classes={clean(as_text(name)): name for name in known},
+        answers={at for at in body if asked[at] or settings.label_kind == "classes"},
+        lines=[at + 1 for at in body],
+    )
+    table = interpret(rows, kind, lists=False)
+    table.title = history.origin.question or "label"
+    names, lines = _names({at: own["id"] for at, own in body.items()}, contents, history), []
+    for at, own in body.items():
+        line = _line(table, at, own["id"], names[at])
+        label = line.label if line.value is None else own["label"]
+        how = SKIPPED if asked[at] and own["label"] and not label else asked[at]  # an answer such as ?
+        lines.append(line._replace(label=label, asked=how, at=at))
+    return Lines(table, lines)
 
 
 def of_any_table(contents: Contents, history: History, settings: DataSettings, own: bool) -> Lines:
@@ -106,17 +110,17 @@ def of_any_table(contents: Contents, history: History, settings: DataSettings, o
         names = dict(enumerate([*ids, *_former_names(contents, history, own)]))
         table = table_of(Files(contents.root, names.values()), (), list(names), settings)
         keys = table.keys
-    columns = [table.columns.get(role, {}) for role in ("label", "asked", "group", "split", POLYGON, "batch")]
-    lines = []
-    for row in sorted(names.keys() & set(chain(*columns, table.measurements))):
-        label, asked, group, split, polygon, batch = (column.get(row, "") for column in columns)
-        if (value := table.measurements.get(row)) is not None:
-            label = repr(value)
-        asked = asked.lower() if asked.lower() in ASKED else ""
-        lines.append(
-            Line(keys.get(row, ""), names[row], label, asked, group, split, value, None, polygon, batch)
-        )
-    return Lines(lines, table.title, table.notes, table.rows_without_file)
+    rows = sorted(names.keys() & set(chain(*table.columns.values(), table.measurements)))
+    return Lines(table, [_line(table, row, keys.get(row, ""), names[row]) for row in rows])
+
+
+def _line(table: LabelTable, row: int, key: str, name: str) -> Line:
+    roles = ("label", "asked", "group", "split", POLYGON, "batch")
+    label, asked, group, split, polygon, batch = (table.columns.get(role, {}).get(row, "") for role in roles)
+    if (value := table.measurements.get(row)) is not None:
+        label = repr(value)
+    asked = asked.lower() if asked.lower() in ASKED else ""
+    return Line(key, name, label, asked, group, split, value, None, polygon, batch, row)
 
 
 def group_column(sheet: Sheet, settings: DataSettings, history: History) -> str | None:
@@ -142,48 +146,10 @@ def class_name(typed: str, classes: Collection[str]) -> str:
     if any(unicodedata.category(letter) in ("Cc", "Cs") for letter in name) or "\ufeff" in name:
         raise UsageError("The name has an invisible character; type it again.")
     cell = clean(as_text(name))
-    back = _grade(cell, classes) or meanings("label", {cell})[cell]
+    back = grade_of(cell, classes) or meanings("label", {cell})[cell]
     if not name or back != name:
         raise UsageError(f"A table would read '{name}' as {back or 'no label'}; choose another name.")
     return name
-
-
-def _labels(typed: Mapping[int, str], answers: Collection[int], classes: set[str], kind: str) -> LabelTable:
-    """Return what cells mean. The ``answers`` were typed into empty cells, so they are no placeholders."""
-    meant = meanings("label", set(typed.values())) | {clean(as_text(name)): name for name in classes}
-    labels = {at: meant[cell] for at, cell in typed.items() if meant[cell]}
-    others = {at: cell for at, cell in typed.items() if at not in labels}
-    minus_one = [at for at, cell in others.items() if _MINUS_ONE.fullmatch(cell)]
-    table = LabelTable({"label": labels}, title="label", minus_one=minus_one)
-    if labels:
-        take_measurements(table, kind)
-    if not table.measurements:
-        scale = set(labels.values())
-        for at, cell in others.items():
-            if at in answers and (grade := _grade(cell, scale)):
-                labels[at] = grade
-        table.columns["label"] = one_spelling("label", labels, table.notes)
-    if unused := {cell for at, cell in others.items() if at not in labels and at not in table.measurements}:
-        table.notes.append(f"read as no label: {some(sorted(unused))}")
-    return table
-
-
-def _grade(cell: str, others: Collection[str]) -> str:
-    """Return the class of a cell that elsewhere marks a missing label, if it continues the others' scale."""
-    if _MINUS_ONE.fullmatch(cell) and all(map(_GRADE.fullmatch, others)):
-        return "-1"
-    return "-" if cell == "-" and any(other.endswith("+") for other in others) else ""
-
-
-def _column(role: str, name: str | None, body: Mapping[int, Mapping[str, str]]) -> dict[int, str]:
-    if name is None:
-        return {}
-    cells = {at: named.get(name, "") for at, named in body.items()}
-    meant = meanings(role, set(cells.values()))
-    if name == "split" and (wrong := [at for at, cell in cells.items() if cell not in meant]):
-        cell = some([cells[wrong[0]]])
-        raise UsageError(f"line {wrong[0] + 1}: the split '{cell}' is not train, val, test or empty")
-    return {at: meant[cell] for at, cell in cells.items() if meant.get(cell)}
 
 
 def _names(keys: Mapping[int, str], contents: Contents, history: History) -> dict[int, str]:

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from stopgrad.data.sources.labels.table_columns import same
+from stopgrad.data.sources.labels.interpreter import same
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.tracking.content import Contents, Fingerprint
 from stopgrad.data.sources.tracking.history import History

@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from stopgrad._utils.files import write_text
+from stopgrad.data.sources.labels.interpreter import LabelTable, same
 from stopgrad.data.sources.labels.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
 from stopgrad.data.sources.labels.spreadsheet import clean
-from stopgrad.data.sources.labels.table_columns import heading, same
+from stopgrad.data.sources.labels.table_columns import heading
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.storage import Place, Stamp, exists, is_folder, resolved, stamp_of
@@ -59,12 +60,17 @@ class Said:
 
     lines: dict[int, Line]
     lost: dict[int, Line]
-    question: str
+    table: LabelTable
     notes: list[str]
     without_file: int
     placed: Placed
     history: History
     sheet: Sheet | None
+
+    @property
+    def question(self) -> str:
+        """The heading of the labels."""
+        return self.table.title
 
     @property
     def classes(self) -> set[str]:
@@ -231,9 +237,9 @@ class Table:
             for row, (*_, line) in saved.lines.items()
             if row not in lines or same(lines[row].label) != same(line.label)
         }
-        notes = [*found.notes, *self._notes(placed, history)]
-        unknown = found.unknown + len(placed.missing) + len(placed.replaced)
-        return Said(lines, lost, found.question, notes, unknown, placed, history, sheet)
+        notes = [*found.table.notes, *self._notes(placed, history)]
+        unknown = found.table.rows_without_file + len(placed.missing) + len(placed.replaced)
+        return Said(lines, lost, found.table, notes, unknown, placed, history, sheet)
 
     def _bytes_of(self, file: Place) -> bytes:
         """Return what shows whether a file must be parsed again before writing. Its time is too coarse."""
@@ -295,7 +301,7 @@ class Table:
                 classes = {cells["label"] for cells in sheet.body().values()}
                 settings = settings.but(label_kind="classes")
             found = of_sheet(sheet, scope.contents, history, settings, classes)
-        found.notes = [f"{self.place.name}: {note}" for note in found.notes]
+        found.table.notes = [f"{self.place.name}: {note}" for note in found.table.notes]
         return found
 
     def _keep(self, said: Said) -> None:
