@@ -13,6 +13,7 @@ class Options:
     patients: bool = True  # DICOM's PatientID is a group without being asked for
     label_kinds: bool = True  # a table may hold measurements, or several labels in a cell
     more_columns: bool = True  # a table may have one-hot labels, flags for splits, and folders
+    one_meaning: bool = True  # labels mean the same in Python objects, data sets and tables
     legacy_suffixes: tuple[str, ...] = ()  # if any, `legacy_rules` finds these files and divides them
     decodes_first: bool = False  # damaged images are left out before the others are divided
     capped_holdout: bool = True  # see `held_out_count`
@@ -21,13 +22,14 @@ class Options:
 
 
 _SUFFIXES = (".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp")
-_THIRD = Options(
-    added_formats=False, output_masks=False, volumes=False, patients=False, label_kinds=False,
-    more_columns=False,
+_FOURTH = Options(one_meaning=False)
+_THIRD = replace(
+    _FOURTH, added_formats=False, output_masks=False, volumes=False, patients=False,
+    label_kinds=False, more_columns=False,
 )  # fmt: skip
 _SECOND = replace(_THIRD, legacy_suffixes=(*_SUFFIXES, ".avif", ".gif", ".heic", ".heif", ".hif"))
 _FIRST = replace(
     _THIRD, legacy_suffixes=_SUFFIXES, decodes_first=True, capped_holdout=False, legacy_resize=True,
     less_memory=True,
 )  # fmt: skip
-OPTIONS = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: Options()}
+OPTIONS = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: Options()}

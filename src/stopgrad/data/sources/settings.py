@@ -12,7 +12,7 @@ from stopgrad.data.sources._versions import OPTIONS, Options
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import refuse_credentials
 
-RULES = 4
+RULES = 5
 TABLE_RULES = 3
 """The first rules that know tables, layouts and groups."""
 NONE = "none"
@@ -65,8 +65,8 @@ class DataSettings(Reading):
     held_out: float | None = Field(default=None, gt=0, le=0.35)
     """Share of the training images that is set aside for a missing validation or test part, each. With
     labels, only labelled images count. null is a tenth, or about 2,500 images if that is fewer."""
-    rules: Literal[1, 2, 3, 4] = 4
-    """Version of the rules that find labels and splits. Runs of releases 0.1 to 0.3 have 1 to 3, so that
+    rules: Literal[1, 2, 3, 4, 5] = 5
+    """Version of the rules that find labels and splits. Runs of releases 0.1 to 0.4 have 1 to 4, so that
     they keep theirs. Any of the five settings above brings at least 3."""
     split: str = "train"
     """Hugging Face: the split to train on."""
