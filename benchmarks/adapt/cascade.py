@@ -29,6 +29,7 @@ from stopgrad.classifiers.space import Space
 from stopgrad.embedding.cheap import CheapHead, CheapNetwork, EarlyLayers, sources_of, with_cheap_encoder
 from stopgrad.embedding.on_demand import FullVectors, VectorCache
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
 ROUNDS = 3
 RARE = 0.01
@@ -172,7 +173,7 @@ def main() -> None:
     for run in given.runs:
         name = run.resolve().parent.name if run.name == "run" else run.name
         with TemporaryDirectory() as scratch:
-            source = Source.find(shutil.copytree(run, Path(scratch, "run")), None, "cpu")
+            source = Source.find(Inputs.open(shutil.copytree(run, Path(scratch, "run")), None, device="cpu"))
             if (head := CheapHead.read(source.loaded.folder)) is None:
                 parser.error(f"{run} has no cheap head")
             if given.speed:

@@ -65,7 +65,7 @@ def saved_start(file: Path) -> Start:
     return Start(str(file), _part(weights, "encoder.body"), _part(weights, "projector"), says)
 
 
-def read_start(settings: RunSettings) -> Start | None:
+def read_start(settings: RunSettings, module: nn.Module | None = None) -> Start | None:
     """Load the weights named in the settings and check that they fit the networks; None if none are named.
 
     Raises:
@@ -75,7 +75,7 @@ def read_start(settings: RunSettings) -> Start | None:
     source = settings.encoder.weights
     if source is None:
         return None
-    encoder = build_encoder(settings.encoder, settings.data.channels or 3, settings.view_size)
+    encoder = build_encoder(settings.encoder, settings.data.channels or 3, settings.view_size, module)
     start = read_into(encoder, source, settings.drop_registers)
     name, data = settings.encoder.name, settings.data
     if (

@@ -55,13 +55,12 @@ def test_adapting_gains_over_the_frozen_network(connection, tmp_path):
     """Real weights, and scikit-learn's handwritten digits. Their labels are used only for the scores."""
     digits = load_digits()
     images, labels = (15 * digits.images[::11]).astype("uint8"), torch.tensor(digits.target[::11])
-    with as_data(images) as name:
-        settings = AdaptSettings(
-            data={"name": name}, sources=[{"weights": f"hf:{MODEL}", "size": 128}],
-            published_size=224, images=len(images), views=1,
-        )  # fmt: skip
-        features, traits = opened(settings, tmp_path)
-        pool = fit(features, traits).pool
+    settings = AdaptSettings(
+        data=as_data(images), sources=[{"weights": f"hf:{MODEL}", "size": 128}],
+        published_size=224, images=len(images), views=1,
+    )  # fmt: skip
+    features, traits = opened(settings, tmp_path)
+    pool = fit(features, traits).pool
     labels = labels[[int(position) for position in pool.images.ids]]
     adapted, frozen = (float(cross_validated(one, labels).mean()) for one in (pool.adapted, pool.unchanged))
     assert frozen > 0.7  # measured: 0.77, 0.83 with the frozen vector refined, and 0.93 adapted

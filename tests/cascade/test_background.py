@@ -27,6 +27,7 @@ from stopgrad.explorer._background import Background
 from stopgrad.explorer._process import Job
 from stopgrad.explorer.labelling import LabelPage
 from stopgrad.jobs.classifying.model_files import Saved
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
 from stopgrad.jobs.labelling._preview import CascadeRounds
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -76,7 +77,7 @@ def settled(state):
 
 
 def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(cheap_run):
-    work = Labelling.open(cheap_run, None, None, "cpu")
+    work = Labelling.open(Inputs.open(cheap_run, None, None, "cpu"))
     assert not work.supply.full.computed.any()
     assert not work.supply.cheap.computed.any()
     drawn = []
@@ -96,7 +97,7 @@ def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(ch
     assert not work.pool.exact.all()
     members = work.members("b", predicted=False) + work.members("b", predicted=True)
     assert sorted(member.row for member in members) == list(range(1, 150, 3))
-    assert Labelling.open(cheap_run, None, None, "cpu").described()["reused"] == 150
+    assert Labelling.open(Inputs.open(cheap_run, None, None, "cpu")).described()["reused"] == 150
 
 
 def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypatch):
@@ -106,7 +107,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypa
 
     of_page = []
     monkeypatch.setattr("stopgrad.jobs.labelling._preview.fit_cascade", fit_and_keep)
-    work = Labelling.open(cheap_run, None, None, "cpu")
+    work = Labelling.open(Inputs.open(cheap_run, None, None, "cpu"))
     for only_random in [False] * 5 + [True] * 6:
         for row, asked, _ in work.offers(only_random):
             work.record.save({row: Entry(kind(work.record.ids[row]) if row % 5 else "a", asked)}, {})
@@ -133,9 +134,10 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypa
 
 
 @pytest.fixture
-def idle(cheap_run):
+def idle(cheap_run, monkeypatch):
     """A page with two labels, whose background has no thread and nothing left to do."""
-    page = LabelPage(Labelling.open(cheap_run, None, None, "cpu"), own_network=True)
+    monkeypatch.setattr(Inputs, "has_objects", True)  # no process is started
+    page = LabelPage(Labelling.open(Inputs.open(cheap_run, None, None, "cpu")))
     page.work.record.save({0: Entry("a", "chosen"), 1: Entry("b", "chosen")}, {})
     catch_up(page.background)
     return page
@@ -190,7 +192,7 @@ def test_an_upload_finds_its_copy_whichever_vector_that_has(idle, waves):
 
 
 def test_a_failure_is_reported_and_the_work_can_be_repeated(cheap_run, waves):
-    work = Labelling.open(cheap_run, shutil.copytree(waves, "copy"), None, "cpu")
+    work = Labelling.open(Inputs.open(cheap_run, shutil.copytree(waves, "copy"), None, "cpu"))
     gone = work.record.ids[np.flatnonzero(~work.supply.ready)[0]]
     Path("copy").rename("away")
     background = Background(work, Path("classes.csv"))

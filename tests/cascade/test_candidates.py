@@ -11,6 +11,7 @@ from stopgrad.classifiers._shortlist import search_candidates
 from stopgrad.classifiers.neighbours import Index
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
 
 @pytest.fixture(autouse=True)
@@ -19,7 +20,7 @@ def _large(monkeypatch):
 
 
 def full_vectors(run, folder):
-    source = Source.find(run, folder, "cpu")
+    source = Source.find(Inputs.open(run, folder, device="cpu"))
     return FolderVectors(source.loaded, source.images.part).full.known.sum()
 
 

@@ -15,6 +15,7 @@ from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying import cascade
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.stored.run import RunFolder
 
 LABELS = {f"{i:03}.png": "abc"[i % 3] for i in range(24)}
@@ -28,7 +29,7 @@ def _small_folders_are_large(monkeypatch):
 
 
 def vectors_of(run):
-    source = Source.find(run, None, "cpu")
+    source = Source.find(Inputs.open(run, None, device="cpu"))
     return FolderVectors(source.loaded, source.images.part)
 
 

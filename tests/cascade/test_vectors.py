@@ -15,12 +15,13 @@ from stopgrad.embedding import compute
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.embedding.output_cache import OutputCache
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
 ALL = np.arange(150)
 
 
 def vectors_of(run, data=None):
-    source = Source.find(run, data, "cpu")
+    source = Source.find(Inputs.open(run, data, device="cpu"))
     return FolderVectors(source.loaded, source.images.part)
 
 
@@ -46,7 +47,7 @@ def test_cheap_vectors_predict_the_full_ones_of_new_images(cheap_run):
 
 def test_full_vectors_are_those_of_embed_and_are_shared_with_it(cheap_run, waves, tmp_path):
     other = shutil.copytree(cheap_run, tmp_path / "other")
-    expected = Source.find(other, None, "cpu").embedded().vectors
+    expected = Source.find(Inputs.open(other, None, device="cpu")).embedded().vectors
     assert torch.equal(vectors_of(other).full.of(ALL), expected)
     full = vectors_of(cheap_run).full
     torch.testing.assert_close(full.of(full.complete(ALL[::-1])), expected.flip(0), atol=1e-3, rtol=1e-3)

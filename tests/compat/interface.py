@@ -185,6 +185,8 @@ def settings(hint=None, path="", above=()):
         yield f"{path}=N"
     elif inspect.isclass(hint) and issubclass(hint, BaseModel):
         for name, field in () if hint in above else hint.model_fields.items():
+            if field.exclude:
+                continue
             yield (key := f"{path}.{name}".lstrip("."))
             yield from settings(field.annotation, key, (*above, hint))
     else:

@@ -37,8 +37,7 @@ def paths(tmp_path):
 
 
 def found(images, **settings):
-    with as_data({"name": images, **settings}) as data:
-        return load_all(DataSettings(**data))
+    return load_all(DataSettings(**as_data({"name": images, **settings})))
 
 
 def pixels(images, **settings):
@@ -172,10 +171,8 @@ def test_random_transforms_and_later_changes_are_refused(paths):
 def test_one_other_value_gives_another_name_and_key():
     other = PIXELS.copy()
     other[17, 9, 11, 2] ^= 1
-    names = []
-    for images in (PIXELS, FIRST, other, PIXELS.reshape(24, 12, 10, 3), PIXELS.view(np.int8), PIXELS[::-1]):
-        with as_data(images) as name:
-            names.append(name)
+    arrays = PIXELS, FIRST, other, PIXELS.reshape(24, 12, 10, 3), PIXELS.view(np.int8), PIXELS[::-1]
+    names = [as_data(images)["name"] for images in arrays]
     assert names[0] == names[1]
     assert len(set(names)) == 5
     first, second = found(PIXELS).images, found(other).images

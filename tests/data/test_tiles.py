@@ -14,8 +14,9 @@ import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all, load_dataset
 from stopgrad.data.sources.decoding.decode import read_image
 from stopgrad.data.sources.decoding.formats import raster, tiff
+from stopgrad.data.sources.settings import Opened
 from stopgrad.data.sources.skipped import summarise
-from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
+from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
 from stopgrad.data.sources.tiles import cutting, recent, scan, scene, windows
 from stopgrad.data.sources.tiles.grid import file_of, parsed
 from stopgrad.errors import ReadFailure, UsageError
@@ -241,12 +242,12 @@ def test_a_pass_in_order_decodes_each_strip_once(folder, monkeypatch):
 def test_resuming_names_a_changed_tile(folder, tmp_path):
     tifffile.imwrite(folder / "a.tif", values := noise(H, W))
     keep_splits(tmp_path / "splits.json", (before := tiles(folder)).partition)
-    with following(Kept.read(tmp_path / "splits.json"), exactly=True):
-        assert tiles(folder).split.tolist() == before.split.tolist()
-        values[30, 5] = 0
-        tifffile.imwrite(folder / "a.tif", values)
-        with pytest.raises(UsageError, match=r"1 image with other content \(a.tif/x0_y24_s24"):
-            tiles(folder)
+    resumed = Opened(splits=Kept.read(tmp_path / "splits.json"), exactly=True)
+    assert tiles(folder, opened=resumed).split.tolist() == before.split.tolist()
+    values[30, 5] = 0
+    tifffile.imwrite(folder / "a.tif", values)
+    with pytest.raises(UsageError, match=r"1 image with other content \(a.tif/x0_y24_s24"):
+        tiles(folder, opened=resumed)
 
 
 def test_only_recent_values_are_kept(monkeypatch):

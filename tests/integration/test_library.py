@@ -155,8 +155,7 @@ def test_learned_images_are_recognised_in_files_and_objects_alike(adapted, of_fo
     for run, ids in ((adapted, ["3", "7"]), (of_folder, ["03.png", "07.png"])):
         loaded = load_run(run)
         for images, rows in ((folder, [3, 7]), (DATASET, [3, 7]), (PIXELS[::-1], [40, 44]), (~PIXELS, [])):
-            with as_data(images) as data:
-                settings, found = all_images(loaded, data)
+            settings, found = all_images(loaded, as_data(images))
             seen = _Search(loaded, settings, found.part).find([_lesson(Run(run), ids)], np.ones(48, bool))
             assert np.flatnonzero(seen).tolist() == rows
 

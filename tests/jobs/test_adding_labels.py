@@ -9,6 +9,7 @@ import stopgrad as sg
 from stopgrad.jobs.classifying.model_files import Saved, save_model
 from stopgrad.jobs.classifying.purpose import Purpose
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 from .test_page import open_page, save
@@ -81,6 +82,11 @@ def test_a_smaller_table_does_not_replace_the_classifier_of_an_earlier_release(r
     ids = "000.png", "001.png", "002.png"
     write_rows(run / "labels.csv", [("id", "label"), *zip(ids, in_table, strict=False)])
     file = Path(sg.classify(run, labels=dict(zip(ids, "xyz", strict=True))).classifier)
-    save_model(Saved.read(file).model, Purpose(), file, Source.labelled(run, None, None, "cpu")[0].loaded)
+    save_model(
+        Saved.read(file).model,
+        Purpose(),
+        file,
+        Source.labelled(Inputs.open(run, None, None, "cpu"))[0].loaded,
+    )
     summary = open_page(run, None, str(paint(Path("new"), range(200, 206)))).get("summary").json()
     assert {one["name"] for one in summary["classes"]} == set(expected)

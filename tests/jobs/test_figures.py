@@ -10,6 +10,7 @@ from stopgrad.classifiers.labels import Entry
 from stopgrad.cli.classified import lines_of
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying.model_files import Saved
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
@@ -61,7 +62,7 @@ def test_the_page_says_that_copies_connect_most_groups(run):
         rows += [(f"{place}/{i:03}.png", KINDS[i % 3] if i < 6 else "", place) for i in range(90)]
     write_rows(Path("l.csv"), [("id", "label", "patient"), *rows])
     sg.classify(run, data="twice", labels="l.csv")
-    work = Labelling.open(run, "twice", "l.csv", "cpu")
+    work = Labelling.open(Inputs.open(run, "twice", "l.csv", "cpu"))
     for _ in range(6):
         for row, asked, _ in work.offers(True):
             work.record.save({row: Entry(kind(work.record.ids[row]), asked)}, {})

@@ -17,6 +17,7 @@ import stopgrad as sg
 from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
 from ..data.test_ground import APERIO, NORTH_UP, ROTATED, UTM, geotiff, layer, letters, noise, tiles
 
@@ -139,13 +140,13 @@ def test_from_polygons_to_a_map_and_on_to_a_finer_scene(run, photos):
         layer("l.shp", columns, ROTATED, "EPSG:4326"),
         {"name": "scenes", "tile": 40, "pixel_size": 10},
     )
-    groups = Source.labelled(run, data, labels, "cpu")[1].read().groups.reshape(6, 9)[:4, :6]
+    groups = Source.labelled(Inputs.open(run, data, labels, "cpu"))[1].read().groups.reshape(6, 9)[:4, :6]
     assert (groups == groups[0]).all()
     assert len(groups.unique()) >= 3
     assert sg.classify(run, "a.tif", data, labels=labels, quiet=True)["labels"] == 24
     for name in ("a.geojson", "a.csv"):
         sg.classify(run, name, data, labels=labels, quiet=True)
-        groups = Source.labelled(run, data, name, "cpu")[1].read().groups.reshape(6, 9)[:4, :6]
+        groups = Source.labelled(Inputs.open(run, data, name, "cpu"))[1].read().groups.reshape(6, 9)[:4, :6]
         assert (groups == groups[0]).all()
         assert len(groups.unique()) >= 3
     geotiff("finer/b.tif", values.repeat(2, 1).repeat(2, 2), ROTATED @ ROTATED.scale(0.5))

@@ -15,6 +15,7 @@ from stopgrad import cli
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.explorer.app import create_app
 from stopgrad.explorer.labelling import LabelPage
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.stored.run import Run
 
@@ -24,7 +25,9 @@ FILE = Path("labels.csv")
 
 
 def open_page(run, labels=FILE, data=None):
-    app = create_app([Path(run)], Path("store"), LabelPage(Labelling.open(run, data, labels, "cpu")).router())
+    app = create_app(
+        [Path(run)], Path("store"), LabelPage(Labelling.open(Inputs.open(run, data, labels, "cpu"))).router()
+    )
     client = TestClient(app, base_url="http://127.0.0.1:8474/api/label")
     client.headers["x-table"] = client.get("summary").json()["table"]
     return client

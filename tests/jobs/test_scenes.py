@@ -17,6 +17,7 @@ import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.sources.tiles.scene import Scene
 from stopgrad.errors import UsageError
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.labelling.suggest import suggest
 from stopgrad.stored.run import Run
@@ -103,13 +104,13 @@ def test_label_only_reads_a_table_of_pixels(run, scenes):
     rows = [("north.tif", *corner(number), KINDS[number % 3]) for number in range(9)]
     write_rows(path := Path("points.csv"), [("id", "x", "y", "label"), *rows])
     before, data = path.read_bytes(), {"name": str(scenes), "tile": SIDE}
-    work = Labelling.open(run, data, path, "cpu")
+    work = Labelling.open(Inputs.open(run, data, path, "cpu"))
     assert np.flatnonzero(work.record.read().labels.known).tolist() == list(range(9))
     assert work.record.path != path
     with pytest.raises(UsageError, match="name scenes"):
         suggest(run, 2, path, data, labels=path, quiet=True)
     assert path.read_bytes() == before
-    assert Labelling.open(run, data, table(KINDS), "cpu").record.path == Path("labels.csv")
+    assert Labelling.open(Inputs.open(run, data, table(KINDS), "cpu")).record.path == Path("labels.csv")
 
 
 def painted(picture):

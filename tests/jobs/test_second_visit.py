@@ -2,12 +2,14 @@
 
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from filelock import FileLock
 
 import stopgrad as sg
 from stopgrad.explorer._background import Background
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 
 from .conftest import kind, paint, rows_of
@@ -19,9 +21,10 @@ def press_write(run, data=None, labels=None):
     """Return the name of the table that the button writes, and that the page's command names."""
     answer(page := open_page(run, labels, data), 1)
     command = page.get("summary").json()["command"]
-    background = Background(Labelling.open(run, data, labels, "cpu"), Path("classes.csv"), own_network=True)
+    background = Background(Labelling.open(Inputs.open(run, data, labels, "cpu")), Path("classes.csv"))
     background.classify()
-    background._write_classes()
+    with mock.patch.object(Inputs, "has_objects", True):  # no process is started
+        background._write_classes()
     if background.classified is None:
         return background.failure
     assert command.endswith(f"--out {background.classified['out']}")

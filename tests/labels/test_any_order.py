@@ -17,6 +17,7 @@ import stopgrad as sg
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
 from .conftest import COUNT, EACH, coin, number_of, opened, paint, read, table_of, write
 
@@ -165,7 +166,7 @@ class CoinFlips(Labelling):
     corrected = truth
 
     def record(self, writing=False):
-        return Source.labelled(self.run, "data", self.table, "cpu", writing=writing)[1]
+        return Source.labelled(Inputs.open(self.run, "data", self.table, "cpu"), writing=writing)[1]
 
     def suggested(self, out):
         result = sg.suggest(self.run, 4, out, "data", labels=self.table, random=20)

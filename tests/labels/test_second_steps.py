@@ -13,6 +13,7 @@ from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import _names_in
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.stored.run import Run
 
 from ..layouts.test_table_kinds import workbook
@@ -24,7 +25,7 @@ def column(name, table="c.csv"):
 
 
 def learned(run, data, labels):
-    _, record = Source.labelled(run, data, labels, "cpu")
+    _, record = Source.labelled(Inputs.open(run, data, labels, "cpu"))
     return sorted(int(Path(record.ids[row]).stem) for row in np.flatnonzero(record.read().learned))
 
 
@@ -43,7 +44,7 @@ def test_same_names_tomorrow(run, asked):
     for table in ("todo.csv", "without-history.csv"):
         with pytest.raises(UsageError, match="other images have these names now"):
             sg.classify(run, "c.csv", "tomorrow", labels=table)
-        assert Source.labelled(run, None, table, "cpu")[1].read().labels.known.sum() == 40
+        assert Source.labelled(Inputs.open(run, None, table, "cpu"))[1].read().labels.known.sum() == 40
     assert (run / "classifier.safetensors").read_bytes() == good
 
 
@@ -127,7 +128,10 @@ def test_learned_labels_and_patients_are_remembered(run, study):
     sg.refit(run, patients, "taught")
     taught, plain = list(range(60)), table_of(range(COUNT), lambda i: coin(i // EACH), "plain.csv")
     assert len(Run(Path("taught")).labelled_ids) == 60
-    assert Source.labelled("taught", None, plain, "cpu")[1].read().groups.bincount().tolist() == [EACH] * 40
+    assert (
+        Source.labelled(Inputs.open("taught", None, plain, "cpu"))[1].read().groups.bincount().tolist()
+        == [EACH] * 40
+    )
 
     Path("packed").mkdir()
     for i in range(70):

@@ -7,7 +7,7 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources import load_all, load_dataset
-from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
+from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
 from stopgrad.errors import UsageError
 
 from .trees import at, read, write
@@ -67,8 +67,8 @@ def test_a_change_of_a_later_channel_is_noticed(tmp_path, monkeypatch):
     assert Kept.read(splits).lies_in(tmp_path, settings)
     Image.new("L", (8, 8), 7).save(tmp_path / data.train.ids[0].replace("w1", "w2"))
     assert (load_dataset(settings).train[0][1] == 7).all()
-    with following(Kept.read(splits), exactly=True), pytest.raises(UsageError, match="other content"):
-        load_dataset(settings)
+    with pytest.raises(UsageError, match="other content"):
+        load_dataset(settings.following(Kept.read(splits), exactly=True))
 
 
 def test_cellpose_outputs(tmp_path):

@@ -9,8 +9,9 @@ import pytest
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.sources.assemble import Found
 from stopgrad.data.sources.caches.file_checks import Checks
+from stopgrad.data.sources.settings import Opened
 from stopgrad.data.sources.splits.holdout import divide
-from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
+from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
 from stopgrad.data.sources.stores import Files
 from stopgrad.errors import UsageError
 
@@ -73,8 +74,8 @@ def test_too_few_groups_are_named(tmp_path):
         load_dataset(at(tmp_path, group="folder"))
 
 
-def parts(root):
-    data = load_dataset(at(root), in_memory=False)
+def parts(root, resumed=None):
+    data = load_dataset(at(root).following(resumed, exactly=True), in_memory=False)
     return data.classes, [(part.ids, part.labels.tolist()) for part in (data.train, data.val, data.test)]
 
 
@@ -89,9 +90,8 @@ def kept(tmp_path):
 def test_a_resumed_run_leaves_new_images_out(folder, kept, tmp_path):
     before = parts(tmp_path)
     fill(tmp_path, folder, prefix="new")
-    with following(kept, exactly=True):
-        assert parts(tmp_path) == before
-        assert "10 images added" in read(tmp_path)[2]
+    assert parts(tmp_path, kept) == before
+    assert "10 images added" in read(tmp_path, opened=Opened(splits=kept, exactly=True))[2]
 
 
 @pytest.mark.parametrize(
@@ -108,8 +108,8 @@ def test_a_resumed_run_names_any_other_change(file, content, says, kept, tmp_pat
     content = (tmp_path / "dog/001.jpg").read_bytes() if content is None else content
     content = content.replace(b"FIRST", kept.ids[0].encode()).replace(b"LAST", kept.ids[-1].encode())
     (tmp_path / file).write_bytes(content)
-    with following(kept, exactly=True), pytest.raises(UsageError, match=says):
-        parts(tmp_path)
+    with pytest.raises(UsageError, match=says):
+        parts(tmp_path, kept)
 
 
 def test_the_images_of_a_run_are_known_by_their_content(kept, tmp_path):
@@ -132,8 +132,7 @@ def test_a_copy_with_names_in_another_normal_form_is_the_same_folder(tmp_path):
         (tmp_path / f"{stem}e\u0301").rename(tmp_path / f"{stem}\xe9")
     kept = Kept.read(tmp_path / "splits.json")
     assert kept.lies_in(tmp_path)
-    with following(kept, exactly=True):
-        assert load_dataset(at(tmp_path)).test.images.equal(before.test.images)
+    assert load_dataset(at(tmp_path).following(kept, exactly=True)).test.images.equal(before.test.images)
 
 
 @pytest.mark.parametrize("in_memory", [True, False])

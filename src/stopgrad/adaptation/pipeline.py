@@ -61,7 +61,8 @@ def run(
         with peers(fabric):
             on_first(fabric, partial(check_ended, folder, settings.data))
         return dict(Run(folder.path).summary) if fabric.is_global_zero else {}
-    with freed_memory_kept(), peers(fabric), display() as shown, as_it_began(folder):
+    settings = settings.but(data=as_it_began(folder, settings.data))
+    with freed_memory_kept(), peers(fabric), display() as shown:
         inputs, cache = Inputs.open(settings, fabric), Cache(folder.features, fabric)
         for line in inputs.notes if fabric.is_global_zero else ():
             shown.note(line)

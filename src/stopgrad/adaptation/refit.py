@@ -26,7 +26,6 @@ from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.usual_names import counted
 from stopgrad.data.sources.objects import names_objects
-from stopgrad.data.sources.splits.splits_file import following
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import FolderVectors
@@ -88,7 +87,7 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
     with _whole_run(out) as (folder, scratch):
         run_logger(folder)
         stored = late.save(folder.label_table)
-        dataset = load_dataset(stored, in_memory=False)
+        dataset = load_dataset(stored.but(opened=data.opened), in_memory=False)
         vectors = RunLookup(loaded, late.found.images, scratch)
         vectors.complete(late.labels >= 0, unfinished)
         with phase("Solving the head"):
@@ -114,9 +113,10 @@ def _record(loaded: LoadedRun, data: DataSettings, labels: LabelsLike) -> Record
     is_folder = (place := folder_of(data)) is not None and place.is_dir()
     if not is_folder and not names_objects(data):
         raise UsageError(f"refit: {data.name} is not a folder; name the images with --data FOLDER")
-    whole = DataSettings(**data.model_dump(exclude={"fit", "image_size", "limit", "rules"}))
-    with following(None):
-        return Record.of_run(loaded, whole, labels)
+    whole = DataSettings(
+        **data.model_dump(exclude={"fit", "image_size", "limit", "rules"}), opened=data.opened
+    )
+    return Record.of_run(loaded, whole.following(None), labels)
 
 
 @dataclass(frozen=True, eq=False)

@@ -103,7 +103,7 @@ def _still_valid(config: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[
     stale: set[str] = set()
     if "published_size" in config:  # as in every file that a run writes
         then, now = section(config, "data"), section(changes, "data")
-        if any(str(value) != str(then.get(key)) for key, value in now.items()):
+        if any(str(value) != str(then.get(key)) for key, value in now.items() if key != "opened"):
             stale |= {"trim", "focus"}
         if "sources" in changes:
             stale |= {"side", "published_size"}

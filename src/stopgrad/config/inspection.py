@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any, get_args
 
 import torch
+from torch import nn
 
 from stopgrad.config.auto import CONTINUE, SOLVABLE
 from stopgrad.config.facts import Facts, Weights
@@ -29,7 +30,7 @@ JUDGED = 768
 
 
 @names_checked()
-def inspect(changes: Mapping[str, Any]) -> Facts:
+def inspect(changes: Mapping[str, Any], module: nn.Module | None = None) -> Facts:
     """Return the facts that are needed to complete the user's settings. Weights may be downloaded.
 
     Raises:
@@ -49,7 +50,7 @@ def inspect(changes: Mapping[str, Any]) -> Facts:
         facts = replace(facts, images=found)
         if request.may_solve and found.images >= SOLVABLE:
             facts = replace(facts, arrangement=_arrangement(checked.data.but(**found.decided)))
-    return _with_teacher(replace(request, facts=facts))
+    return _with_teacher(replace(request, facts=facts), module)
 
 
 def _survey(data: DataSettings, start: Weights | None, chosen: Mapping[str, Any]) -> Survey:
@@ -122,7 +123,7 @@ def _statistics(known: Mapping[str, Any], name: str | None, trained: str | None)
     }
 
 
-def _with_teacher(request: Request) -> Facts:
+def _with_teacher(request: Request, module: nn.Module | None) -> Facts:
     facts, settings = request.facts, layered(request)
     if (teacher := open_teacher(settings, request)) is None:
         return facts
@@ -134,5 +135,5 @@ def _with_teacher(request: Request) -> Facts:
     whole = settings_from(request.changes, facts).any_teacher
     assert whole is not None
     network = EncoderSettings(**whole.encoder)
-    built = build_encoder(network, settings.data.channels or 3, whole.size or settings.view_size)
+    built = build_encoder(network, settings.data.channels or 3, whole.size or settings.view_size, module)
     return replace(facts, teacher_width=built.width)

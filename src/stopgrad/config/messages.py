@@ -47,7 +47,7 @@ def _path(location: Sequence[str | int], model: type[BaseModel]) -> str:
 def _fields_at(location: Sequence[str | int], model: type[BaseModel]) -> list[str]:
     """Names of the settings below ``location``."""
     here = _walk(location, model)[-1][1] if location else [model]
-    return sorted({name for m in here for name in m.model_fields})
+    return sorted({name for m in here for name, field in m.model_fields.items() if not field.exclude})
 
 
 def _walk(

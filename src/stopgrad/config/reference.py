@@ -120,7 +120,9 @@ def _of_adapt() -> list[Group]:
 
 def _groups(path: str, model: type[BaseModel], kind: str = "", recipes: bool = True) -> Iterator[Group]:
     fields = {
-        name: field for name, field in model.model_fields.items() if not kind or name != tag_field(model)
+        name: field
+        for name, field in model.model_fields.items()
+        if not field.exclude and (not kind or name != tag_field(model))
     }
     prefix = f"{path}." if path else ""
     settings = tuple(_setting(f"{prefix}{name}", field, recipes) for name, field in fields.items())

@@ -252,7 +252,8 @@ def apply_changes(settings: RunSettings, changes: Mapping[str, Any]) -> RunSetti
     Raises:
         UsageError: if the changed settings cannot be combined.
     """
-    return validate(merge(settings.model_dump(mode="json"), changes))
+    opened = {"data": {"opened": settings.data.opened}}
+    return validate(merge(merge(settings.model_dump(mode="json"), opened), changes))
 
 
 def facts_of(settings: RunSettings) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.progress import phase
 from stopgrad.config.inspection import inspect_weights
@@ -54,6 +54,7 @@ class Published(NamedTuple):
     mean: tuple[float, ...] = IMAGENET_MEAN
     std: tuple[float, ...] = IMAGENET_STD
     drop_registers: bool = False
+    module: nn.Module | None = None
 
     @classmethod
     def of(cls, weights: str, model: str | None, folder: Path | None = None) -> "Published":
@@ -76,7 +77,7 @@ class Published(NamedTuple):
         """Load the network for images with so many bands; `UsageError` if the weights do not fit."""
         channels = len(self.mean) if {bands, len(self.mean)} <= {1, 3} else bands
         channels = len(arguments_of(self.encoder.name).get("bands", ())) or channels
-        encoder = build_encoder(self.encoder, channels, self.size)
+        encoder = build_encoder(self.encoder, channels, self.size, self.module)
         read_into(encoder, self.weights, self.drop_registers)
         return Prepared(encoder, self.mean, self.std)
 

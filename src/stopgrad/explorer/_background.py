@@ -5,7 +5,6 @@ commands, and get a process.
 """
 
 import atexit
-import contextvars
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -18,7 +17,6 @@ import torch
 from filelock import FileLock, Timeout
 
 from stopgrad._utils.progress import note
-from stopgrad.data.sources.objects import PYTHON
 from stopgrad.errors import UsageError
 from stopgrad.explorer._process import Job, Step, reason_of
 from stopgrad.jobs.classifying.classify import classify
@@ -46,10 +44,8 @@ class Background:
     `classify` writes ``out``, or beside it if that is another table.
     """
 
-    def __init__(self, work: Labelling, out: Path, own_network: bool = False) -> None:
+    def __init__(self, work: Labelling, out: Path) -> None:
         self.work, self.out = work, out
-        # no other process has the images or the network of a Python program
-        self._uses_objects = own_network or work.record.settings.name.startswith(f"{PYTHON}:")
         self.failure: str | None = None
         self.classified: dict[str, Any] | None = None
         self._stop, self._retry, self._classify = Event(), Event(), Event()
@@ -60,8 +56,7 @@ class Background:
         self._pool_is_old, self._space_is_old, self._pool_due = False, False, 0.0
         self._paces: dict[type, float] = {}  # images a second, for each kind of vectors
         self._asked_for: Known | None = None
-        # images that are Python objects are known only in the caller's context
-        self._thread = Thread(target=contextvars.copy_context().run, args=(self._run,), daemon=True)
+        self._thread = Thread(target=self._run, daemon=True)
 
     def start(self) -> None:
         """Begin to work."""
@@ -202,12 +197,12 @@ class Background:
 
     def _write_to(self, out: Path) -> None:
         work, title, asked_for = self.work, f"Writing {out.name}", self._asked_for
-        given, self._task, self._step = work.arguments, title, None
+        given, self._task, self._step = work.inputs, title, None
         call = partial(_classified, given.run, out, given.data, labels=work.table, device=given.device)
         try:
             check_result(out)
-            if self._uses_objects:
-                result = call()
+            if given.has_objects:
+                result = call(model=given.module)
             else:
                 result = self._in_process(title, call, meanwhile=partial(self._embed, only_short=True))
         except Exception as error:

@@ -5,13 +5,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad._utils.progress import display
 from stopgrad.data.sources.settings import NONE
 from stopgrad.errors import is_url
 from stopgrad.explorer.labelling import LabelPage
-from stopgrad.jobs.arguments import Data, job
 from stopgrad.jobs.classifying import _earlier as earlier
-from stopgrad.jobs.images import data_changes
+from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.labels.in_memory import LabelsLike
@@ -21,7 +22,7 @@ from stopgrad.networks._given import unused_model
 @job()
 def open_page(
     run: str | Path, data: Data, labels: LabelsLike, device: str, adapting: Mapping[str, Any], anchored: bool,
-    model: object = None, classifier: str | Path | None = None,
+    model: nn.Module | None = None, classifier: str | Path | None = None,
 ) -> LabelPage:  # fmt: skip
     """Return the page of a run, or of a folder and the arguments for ``adapting`` to it.
 
@@ -29,7 +30,8 @@ def open_page(
     """
     if anchored and isinstance(labels, str | Path) and labels != NONE and not is_url(labels):
         labels = Path(labels).expanduser().absolute()
-    if (new := new_run_for(run, data, device, **adapting)) is not None:
+    inputs = Inputs.open(run, data, labels, device, model=model)
+    if (new := new_run_for(run, inputs.data, device, **adapting)) is not None:
         if model is not None:
             raise unused_model(run)
         earlier.refuse(classifier)
@@ -38,8 +40,9 @@ def open_page(
             if shown.visible and not new.is_finished:
                 shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")
         return LabelPage(work)
-    changes = data_changes(data)
+    changes = data_changes(inputs.data)
     if anchored and "name" in changes and Path(changes["name"]).is_dir():
         changes["name"] = Path(changes["name"]).absolute()
-    work = Labelling.open(Path(run).absolute() if anchored else run, changes, labels, device, classifier)
-    return LabelPage(work, own_network=model is not None)
+    if anchored:
+        inputs = inputs.with_run(inputs.run.absolute())
+    return LabelPage(Labelling.open(inputs.with_data(changes), classifier))

@@ -69,8 +69,8 @@ class Renaming(BaseModel):
 class LabelPage:
     """Answers the page's requests. The labels are in their file alone, so all tabs see the same."""
 
-    def __init__(self, work: Labelling, own_network: bool = False) -> None:
-        self.background, self._slow = Background(work, CLASSES.absolute(), own_network), Lock()
+    def __init__(self, work: Labelling) -> None:
+        self.background, self._slow = Background(work, CLASSES.absolute()), Lock()
         self._groups: tuple[list[str], list[dict[str, Any]]] | None = None
         self._threads = torch.get_num_threads()
         data = work.record.settings
@@ -101,7 +101,7 @@ class LabelPage:
         out = work.out_for(self.background.out).name
         return {
             **figures,
-            "run": str(work.arguments.run),
+            "run": str(work.inputs.run),
             "file": str(work.record.path),
             "table": self._table,
             "images": len(work.record.ids) - len(work.pool.unreadable),

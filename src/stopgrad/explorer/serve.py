@@ -61,7 +61,7 @@ class LabelServer:
     @property
     def run(self) -> Path:
         """The run that the page uses now."""
-        return self._page.work.arguments.run
+        return self._page.work.inputs.run
 
     def close(self) -> None:
         """Stop the server and its work in the background. The same call of `label` continues that."""

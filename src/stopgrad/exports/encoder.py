@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import torch
 from pydantic import ValidationError
 from safetensors import SafetensorError
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.resize import PLAIN, Resize, resize_square
@@ -77,11 +77,12 @@ class PretrainedEncoder(Encoder):
         self.eval()
 
 
-def read_encoder(path: Path) -> PretrainedEncoder:
+def read_encoder(path: Path, module: nn.Module | None = None) -> PretrainedEncoder:
     """Load the encoder of a ``safetensors`` or ``timm`` export of this or an earlier version, on the CPU.
 
     Args:
         path: ``model.safetensors``, or its folder. No code in the files is run.
+        module: the user's own network, if the encoder is one.
 
     Raises:
         UsageError: if a file is missing or damaged, or the two files do not fit together.
@@ -103,7 +104,7 @@ def read_encoder(path: Path) -> PretrainedEncoder:
         reason = first_line(error)
         raise UsageError(f"{text}: not the description of an exported encoder ({reason})") from error
     with torch.random.fork_rng(devices=[]):  # the random initial weights are replaced below
-        encoder = unset_encoder(settings, channels, size)
+        encoder = unset_encoder(settings, channels, size, module)
     try:
         encoder.body.load_state_dict(load_weights(weights), strict=True)
     except (RuntimeError, SafetensorError, OSError) as error:

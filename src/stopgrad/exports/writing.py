@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.files import new_name, replace_file, scratch_folder
 from stopgrad._utils.progress import warn
@@ -55,7 +55,12 @@ class Exported(NamedTuple):
 
 @torch.no_grad()
 def export_encoder(
-    encoder: Encoder, folder: Path, format: Format, info: Mapping[str, Any], files: Sequence[Place] = ()
+    encoder: Encoder,
+    folder: Path,
+    format: Format,
+    info: Mapping[str, Any],
+    files: Sequence[Place] = (),
+    module: nn.Module | None = None,
 ) -> Exported:
     """Export ``encoder`` to ``folder``, in eval mode and float32, and check the files by reading them back.
 
@@ -70,6 +75,7 @@ def export_encoder(
             ``reading`` (a `Reading`), and any other entries for the description.
         files: images, such as `sample_files`, for which the example must give the encoder's vectors. The
             description records the result under ``example_check``.
+        module: the user's own network, if the encoder is one. The weights are read back into a copy.
 
     Raises:
         UsageError: if the format is unknown or cannot hold the architecture, or a feature is not finite.
@@ -97,7 +103,7 @@ def export_encoder(
         (scratch / text).write_text(json.dumps(description, indent=2) + "\n", encoding="utf-8")
         with _installed(scratch, folder, outdated=f"{model}.data", keep=not _is_ours(folder / text)):
             if format == "safetensors" or example is None:
-                again = read_encoder(folder / model)
+                again = read_encoder(folder / model, module)
                 features = again(torch.stack([again.transform(image) for image in images]))
             else:
                 features = checks.run_example(example, folder, images, scratch)

@@ -2,8 +2,8 @@
 
 from stopgrad.embedding.images import PartName
 from stopgrad.jobs.adapting import adapt
-from stopgrad.jobs.arguments import Data
 from stopgrad.jobs.encoders import export, load_encoder
+from stopgrad.jobs.inputs import Data
 from stopgrad.jobs.new_runs import run_names as run_names
 from stopgrad.jobs.pretraining import pretrain
 from stopgrad.jobs.refitting import refit

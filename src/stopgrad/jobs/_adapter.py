@@ -28,7 +28,7 @@ from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.errors import UsageError, local_output, names_checked, unknown
 from stopgrad.evaluation.vector_files import Floats
-from stopgrad.jobs.arguments import Temporary
+from stopgrad.jobs.inputs import Temporary
 from stopgrad.runs._packed import PackedRun
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.processes import has_peers
@@ -222,12 +222,11 @@ class Adapter(TransformerMixin, BaseEstimator):
         """Provide the data settings of any images."""
         if images is None:
             raise UsageError("Adapter: needs images, not None")
-        named = as_data(
-            images, axes=self.axes, column=self.column, labels=labels, groups=groups, batches=batches
-        )
-        with names_checked(), state_kept(), display(not self.quiet), named as data:
+        with names_checked(), state_kept(), display(not self.quiet):
             place = {} if self.data_dir is None else {"dir": str(self.data_dir)}
-            yield place | (dict(data) if isinstance(data, Mapping) else {"name": data})
+            yield place | as_data(
+                images, axes=self.axes, column=self.column, labels=labels, groups=groups, batches=batches
+            )
 
     def _take(self, folder: RunFolder, name: str | Path | None) -> None:
         device = self.device or "auto"

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad._utils.progress import display, phase
 from stopgrad.adaptation import pipeline as adaptation
 from stopgrad.adaptation.request import Names, settings_for, sources_of
@@ -14,14 +16,14 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.tiles.scan import scans_limited
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
-from stopgrad.jobs.arguments import Data, Temporary, changes_of, job
+from stopgrad.jobs.inputs import Data, Temporary, changes_of, job, with_labels
 from stopgrad.networks._given import MODULE
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.stored.run import RunFolder
 
 
-@job(labels=True)
+@job()
 def adapt(
     data: Data = None,
     out: str | Path | None = None,
@@ -81,8 +83,9 @@ def adapt(
         >>> summary = sg.adapt("photos", "runs/first", time="5m")  # doctest: +SKIP
         >>> summary["knn"]  # the accuracy, if the subfolders are classes  # doctest: +SKIP
     """
-    if str(model).startswith(MODULE):
+    if isinstance(model, nn.Module) or str(model).startswith(MODULE):
         raise UsageError("adapt: model takes names of networks; train your own module with sg.pretrain")
+    data, labels = with_labels(data, labels, quiet), None
     changes = changes_of({**locals(), "weights": None, "model": None}, settings)
     if batch is not None:
         changes["data"] = {**changes.get("data", {}), "batch": batch}

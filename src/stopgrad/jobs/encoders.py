@@ -16,11 +16,11 @@ from stopgrad.data.sources.finding.data_names import data_name, folder_of
 from stopgrad.data.sources.storage import Place, is_folder
 from stopgrad.errors import ReadFailure, UsageError, local_input, local_output
 from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
-from stopgrad.jobs.arguments import data_settings, job
-from stopgrad.networks._given import refuse_unused
+from stopgrad.jobs.inputs import Inputs, job
+from stopgrad.networks._given import refuse_unused, template_of
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.report.answer import student_command
-from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.runs.loading import load_run
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.run import Run, RunFolder
@@ -65,7 +65,8 @@ def export(
         >>> files.model, files.description  # doctest: +SKIP
     """
     local_output(out)
-    loaded = load_run(Path(run), "cpu")
+    inputs = Inputs.open(run, data, device="cpu", model=model, precision=None)
+    loaded = inputs.loaded
     if format == "timm" and loaded.encoder.settings.name.startswith(ADAPTED):
         command = student_command(Run(loaded.folder.path), str(loaded.folder.path))
         raise UsageError(
@@ -79,7 +80,7 @@ def export(
         "reading": loaded.reading,
     }
     folder = Path(out) if out is not None else loaded.folder.exported
-    written = export_encoder(loaded.encoder, folder, format, info, _example_files(loaded, data))
+    written = export_encoder(loaded.encoder, folder, format, info, _example_files(inputs), inputs.module)
     if out is None:
         link_if_equal(weights_file(loaded.folder.checkpoint), written.model)
     return ExportResult(
@@ -92,14 +93,15 @@ def export(
     )
 
 
-def _example_files(loaded: LoadedRun, data: str | Path | None) -> list[Place]:
+def _example_files(inputs: Inputs) -> list[Place]:
     """Return some files of a folder. The run's own may be gone or forbidden, which is no error."""
-    folder = folder_of(DataSettings(name=data_name(data)) if data else loaded.settings.data)
+    data = inputs.data.get("name")
+    folder = folder_of(DataSettings(name=data_name(data)) if data else inputs.loaded.settings.data)
     try:
         if folder is None or not is_folder(folder):
             raise UsageError(f"--data {data}: not a folder of images")
-        with display(False), data_settings(loaded, data, None, None) as settings:
-            return sample_files(load_all(settings).images)
+        with display(False):
+            return sample_files(load_all(inputs.settings).images)
     except UsageError as error:
         of_machine = isinstance(error, ReadFailure) and not isinstance(error, FileForbidden)
         if data is not None or (of_machine and isinstance(folder, Path)):
@@ -124,16 +126,16 @@ def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> Pretrai
         >>> vectors = encoder(encoder.transform("photos/cats/0.jpg")[None])  # doctest: +SKIP
     """
     local_input(path)
-    path = Path(path)
+    path, module = Path(path), template_of(model)
     if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
-        exported = read_encoder(path)
-        refuse_unused(exported.settings.name, path)
-        return exported
+        read = read_encoder(path, module)
+        refuse_unused(module, read.settings.name, path)
+        return read
     if not RunFolder(path).config.is_file():
         raise UsageError(
             f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
         )
-    loaded = load_run(path, "cpu")
+    loaded = load_run(path, "cpu", module=module)
     encoder, facts = loaded.encoder, loaded.facts
     transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
     return PretrainedEncoder(encoder, transform)

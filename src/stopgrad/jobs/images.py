@@ -11,7 +11,6 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad import jobs
 from stopgrad._utils.progress import phase
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.space import Space
@@ -21,58 +20,60 @@ from stopgrad.data.sources.finding.folder_index import listed_once
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
 from stopgrad.errors import UsageError
-from stopgrad.jobs.arguments import data_settings
+from stopgrad.jobs.inputs import Inputs, data_changes, data_settings
 from stopgrad.labels.folder import Folder
-from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.labels.places import are_own, suffix_of
 from stopgrad.labels.record import Record
-from stopgrad.runs.loading import LoadedRun, load_run
+from stopgrad.runs.loading import LoadedRun
 
 
 @dataclass(frozen=True, eq=False)
 class Source:
-    """A run, and images that have been found for it but not embedded. ``own``: whether they are the run's."""
+    """The images of some inputs, found but not embedded. ``own``: whether they are the run's."""
 
-    run: Path
-    loaded: LoadedRun
+    inputs: Inputs
     settings: DataSettings
     images: Images
     own: bool
 
     @classmethod
-    def find(cls, run: str | Path, data: jobs.Data, device: str, **changes: Any) -> "Source":
-        """Find the images ``data``, by default the run's. ``changes`` are defaults for its data settings."""
-        loaded = load_run(Path(run), device, "fp32")
-        with phase("Finding the images", kept=False):
-            settings, images = jobs.all_images(loaded, _named(loaded, data_changes(data, **changes)))
+    def find(cls, inputs: Inputs) -> "Source":
+        """Find the images, by default the run's, with the labels and splits of a training."""
+        with _finding(inputs) as settings:
+            images = Images.find(settings, named=True, asked="all")
         if images.partition is not None:
             images = replace(images, notes=images.partition.reading_notes)
-        return cls(Path(run), loaded, settings, images, are_own(loaded, settings))
+        return cls(inputs, settings, images, are_own(inputs.loaded, settings))
 
     @classmethod
-    def labelled(
-        cls, run: str | Path, data: jobs.Data, labels: LabelsLike, device: str, tile: int | None = None,
-        writing: bool = False,
-    ) -> tuple["Source", Record]:  # fmt: skip
+    def labelled(cls, inputs: Inputs, writing: bool = False) -> tuple["Source", Record]:
         """Do `find`, and open the record of the images' labels. No table has shaped ``images`` here."""
-        loaded = load_run(Path(run), device, "fp32")
-        changes = data_changes(data, tile=tile)
-        labels = changes.pop("labels", labels)
-        with _finding(loaded, changes) as settings:
-            record = Record.of_run(loaded, settings, labels, writing)
-        return cls(Path(run), loaded, record.settings, record.images, record.own), record
+        inputs = inputs.with_labels_apart()
+        with _finding(inputs) as settings:
+            record = Record.of_run(inputs.loaded, settings, inputs.labels, writing)
+        return cls(inputs, record.settings, record.images, record.own), record
 
     @classmethod
-    def unlabelled(cls, run: str | Path, data: jobs.Data, device: str) -> "Source":
+    def unlabelled(cls, inputs: Inputs) -> "Source":
         """Do `find` without the run's table, which may be gone or about earlier images."""
-        loaded = load_run(Path(run), device, "fp32")
-        with _finding(loaded, data_changes(data)) as settings:
+        with _finding(inputs) as settings:
             images = Folder.find(settings, has_table=False).images
-        return cls(Path(run), loaded, settings, images, are_own(loaded, settings))
+        return cls(inputs, settings, images, are_own(inputs.loaded, settings))
 
-    def with_run(self, run: Path) -> "Source":
-        """Return the same images for a run that reads them in the same way."""
-        return replace(self, run=run, loaded=load_run(run, self.loaded.embedder.device.type, "fp32"))
+    @property
+    def run(self) -> Path:
+        """The run as the user has named it."""
+        return self.inputs.run
+
+    @property
+    def loaded(self) -> LoadedRun:
+        """The run with its encoder."""
+        return self.inputs.loaded
+
+    @property
+    def home(self) -> Inputs:
+        """The inputs that name the run's own images and labels."""
+        return replace(self.inputs, data={}, labels=None)
 
     @property
     def suffix(self) -> str:
@@ -95,22 +96,12 @@ class Source:
         return Collection(self, ids, vectors, np.array([rows[name] for name in ids]), counts)
 
 
-def data_changes(data: jobs.Data, **defaults: Any) -> dict[str, Any]:
-    """Return the data settings that a user has given."""
-    asked = {**defaults, **(data if isinstance(data, Mapping) else {"name": data})}
-    return {name: value for name, value in asked.items() if value is not None}
-
-
 @contextmanager
-def _finding(loaded: LoadedRun, changes: dict[str, Any]) -> Iterator[DataSettings]:
+def _finding(inputs: Inputs) -> Iterator[DataSettings]:
     """Context in which images are found with the settings that it gives."""
-    changes = _named(loaded, changes)
-    with (
-        phase("Finding the images", kept=False),
-        listed_once(),
-        data_settings(loaded, changes, None, None) as settings,
-    ):
-        yield settings
+    changes = _named(inputs.loaded, data_changes(inputs.data))
+    with phase("Finding the images", kept=False), listed_once():
+        yield data_settings(inputs.loaded, changes)
 
 
 def _named(loaded: LoadedRun, changes: dict[str, Any]) -> dict[str, Any]:

@@ -19,8 +19,8 @@ from stopgrad.data.sources import (
 from stopgrad.data.sources.tiles.scan import scans_limited
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
-from stopgrad.jobs.arguments import Data, changes_of, job
-from stopgrad.networks._given import MODULE
+from stopgrad.jobs.inputs import Data, changes_of, job, with_labels
+from stopgrad.networks._given import MODULE, name_of, template_of
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.stored.run import RunFolder
@@ -28,7 +28,7 @@ from stopgrad.training import pretrain as training
 from stopgrad.training.given import given_settings
 
 
-@job(labels=True)
+@job()
 def pretrain(
     data: Data = None,
     method: str | None = None,
@@ -114,6 +114,10 @@ def pretrain(
         >>> summary = sg.pretrain("digits", "byol", "runs/byol", epochs=1)  # doctest: +SKIP
         >>> summary["verdict"]  # doctest: +SKIP
     """
+    module = None
+    if isinstance(model, nn.Module):
+        module, model = template_of(model), name_of(model)
+    data, labels = with_labels(data, labels, quiet), None
     changes = changes_of({**locals(), "fit": None}, settings)
     if str(model).startswith(MODULE):  # no recipe replaces its first layer
         changes = merge({"encoder": {"first_layer": "random", "stem": "auto"}}, changes)
@@ -133,13 +137,13 @@ def pretrain(
 
     with display(not quiet), listed_once(), scans_limited(seconds, plan):
         with phase("Looking at the images", kept=False):
-            facts = inspect(given)
+            facts = inspect(given, module)
         complete = resolve(given, facts)
         if seconds is not None and complete.recipe == "auto":  # the slowest probe would shorten the training
             given = merge({"evaluation": {"raw": False}}, given)
             complete = resolve(given, facts)
         if plan:
-            return PlanSummary(training.plan(complete, seconds, again).to_dict())
+            return PlanSummary(training.plan(complete, seconds, again, module).to_dict())
         folder = RunFolder(
             Path(out)
             if out is not None
@@ -153,6 +157,7 @@ def pretrain(
             check=preflight,
             seconds=seconds,
             again=again,
+            module=module,
         )
         if summary:
             with phase("Writing the report"):

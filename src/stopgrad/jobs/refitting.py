@@ -10,10 +10,9 @@ from stopgrad.data.sources import (
 )
 from stopgrad.errors import local_output
 from stopgrad.jobs import new_runs
-from stopgrad.jobs.arguments import Data, data_settings, job
+from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.report.notebook import Summary
-from stopgrad.runs.loading import load_run
 from stopgrad.stored.run import RunFolder
 
 
@@ -54,9 +53,8 @@ def refit(
     local_output(out)
     refitting.check(old := RunFolder.existing(Path(run)), Path(out))
     with display(not quiet), listed_once():
-        loaded = load_run(old.path, device, "fp32")
-        with data_settings(loaded, data, None, None) as settings:
-            summary = refitting.run(loaded, settings, labels, Path(out))
+        inputs = Inputs.open(old.path, data, labels, device)
+        summary = refitting.run(inputs.loaded, inputs.settings, inputs.labels, Path(out))
         with phase("Writing the report"):
             new_runs.write_report(RunFolder(Path(out)))
     return Summary(summary)

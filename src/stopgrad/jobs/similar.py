@@ -29,10 +29,10 @@ from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError, local_input
 from stopgrad.exports import Transform
 from stopgrad.jobs._contents import picture, summaries
-from stopgrad.jobs.arguments import Data, job
 from stopgrad.jobs.channels import bands_like
 from stopgrad.jobs.classifying.cascade import embedded_cheaply, is_large
 from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.jobs.tables import check_table, write_result
 from stopgrad.runs.loading import LoadedRun
 
@@ -119,10 +119,10 @@ def search(
     if count < 1:
         raise UsageError("count: must be at least 1")
     with display(not quiet):
-        source = Source.find(run, data, device)
+        source = Source.find(Inputs.open(run, data, device=device, model=model, exact=exact))
         pixels = _pixels(source, image)
         query = vector_of(source.loaded, pixels)
-        collection, vectors = (source.embedded(), None) if exact else _embedded(source)
+        collection, vectors = _embedded(source)
         if vectors is None:
             found = matches(collection, Index(collection.vectors), query, count)
         else:
@@ -213,7 +213,7 @@ def duplicates(
     if out is not None:
         check_table(out)
     with display(not quiet):
-        collection, _ = _embedded(Source.find(run, data, device))
+        collection, _ = _embedded(Source.find(Inputs.open(run, data, device=device, model=model)))
         groups, lost = _compare(collection, collection.source.settings.workers)
     rows = [
         (name, number, split, group["across_splits"], group["exact"], score)

@@ -1,6 +1,6 @@
 """The jobs that pass images through a run's encoder."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict
 from functools import partial
@@ -27,9 +27,9 @@ from stopgrad.embedding.images import Images, PartName
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.probes import NOT_FEW, probe_with_copies
 from stopgrad.evaluation.vectors import check_suffix
-from stopgrad.jobs.arguments import Data, data_settings, job
+from stopgrad.jobs.inputs import Data, Inputs, data_settings, job, with_labels
 from stopgrad.runs.images import what_was_read
-from stopgrad.runs.loading import Layer, LoadedRun, load_run
+from stopgrad.runs.loading import Layer, LoadedRun
 from stopgrad.runs.processes import connect, has_peers
 from stopgrad.runs.seen_labels import inherited_images, without_seen
 from stopgrad.stored.run import Run
@@ -47,7 +47,7 @@ class Accuracies(Result):
     linear_probe_20: float | None
 
 
-@job(labels=True)
+@job()
 def probe(
     run: str | Path,
     data: Data = None,
@@ -69,8 +69,11 @@ def probe(
     Examples:
         >>> sg.probe("runs/first", "photos")["knn"]  # doctest: +SKIP
     """
-    loaded = load_run(Path(run), device)
-    with listed_once(), data_settings(loaded, data, data_dir, labels) as settings:
+    data = with_labels(data, labels, dir=data_dir)
+    inputs = Inputs.open(run, data, device=device, model=model, precision=None)
+    loaded = inputs.loaded
+    with listed_once():
+        settings = inputs.settings
         dataset = load_dataset(settings).with_labelled(loaded.settings.evaluation.labelled)
     read, skipped = what_was_read(dataset), [asdict(file) for file in dataset.skipped]
     if dataset.probe.labels is None or dataset.test.labels is None:
@@ -92,7 +95,7 @@ def probe(
     return Accuracies(about | figures, read=read, skipped=skipped)
 
 
-@job(labels=True)
+@job()
 def embed(
     run: str | Path,
     out: str | Path | None = None,
@@ -150,13 +153,14 @@ def embed(
     shared = distributed and has_peers(device)
     if shared and out is None:
         raise UsageError("embed: processes that share the work need out, the file that they write")
-    named = "name" in data if isinstance(data, Mapping) else data is not None
+    data = with_labels(data, labels, quiet, dir=data_dir, tile=tile)
     with _output(out, thumbnails) as path, listed_once():
         fabric = connect(device, precision) if shared else None
-        loaded = load_run(Path(run), device, precision, fabric)
-        with display(not quiet), data_settings(loaded, data, data_dir, labels, tile) as settings:
+        inputs = Inputs.open(run, data, device=device, model=model, precision=precision, fabric=fabric)
+        loaded = inputs.loaded
+        with display(not quiet):
             counts = embedding.run(
-                loaded, partial(Images.find, settings, named, part), path, fabric,
+                loaded, partial(Images.find, inputs.settings, "name" in inputs.data, part), path, fabric,
                 layer=layer, precision=precision, fast=fast, thumbnails=thumbnails, temporary=out is None,
             )  # fmt: skip
         about = {"run": str(run), "out": None if out is None else str(path), "layer": layer}
@@ -182,5 +186,6 @@ def _output(out: str | Path | None, thumbnails: bool) -> Iterator[Place]:
 
 def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:
     """Find all images of ``data``, read as the run's were. Also return the settings that were used."""
-    with listed_once(), data_settings(loaded, data, None, None) as settings:
+    with listed_once():
+        settings = data_settings(loaded, data)
         return settings, Images.find(settings, named=True, asked="all")

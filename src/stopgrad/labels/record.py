@@ -79,7 +79,7 @@ class Record:
     def of_run(
         cls, loaded: LoadedRun, settings: DataSettings, labels: LabelsLike = None, writing: bool = False
     ) -> "Record":
-        """Open the record for a finished run, within the context that has given its ``settings``."""
+        """Open the record for a finished run."""
         return cls(settings, loaded.folder.path, are_own(loaded, settings), labels, writing, loaded)
 
     @property

@@ -1,46 +1,46 @@
 """A user's own network as the encoder. Files hold only its weights, so each call must be given the module."""
 
 import copy
-from collections.abc import Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
 
 from torch import Tensor, nn
 
 from stopgrad.errors import UsageError, first_line
 
 MODULE = "module/"
-_given: ContextVar[nn.Module | None] = ContextVar("given", default=None)
 
 
-@contextmanager
-def as_model(module: nn.Module) -> Iterator[str]:
-    """Yield the ``encoder.name`` that stands for a module while this is open. The module is not changed."""
+def template_of(model: object) -> nn.Module | None:
+    """Return the network of which encoders are copies, for an argument ``model``. That is not changed."""
+    if model is None:
+        return None
+    if not isinstance(model, nn.Module):
+        raise UsageError("model: a run knows its network; give only your own torch.nn.Module")
     try:
-        template = copy.deepcopy(module).cpu().float()
+        template = copy.deepcopy(model).cpu().float()
     except (RuntimeError, TypeError) as error:
         raise UsageError(f"model: copy.deepcopy must be able to copy it ({first_line(error)})") from error
     template.register_forward_hook(_as_vectors)
-    token = _given.set(template)
-    try:
-        yield MODULE + type(module).__name__
-    finally:
-        _given.reset(token)
+    return template
 
 
-def template_of(name: str) -> nn.Module:
-    """Return the network of which all encoders of this name are copies; `UsageError` if none was given."""
-    if (template := _given.get()) is None:
+def name_of(model: nn.Module) -> str:
+    """Return the ``encoder.name`` that stands for a user's module."""
+    return MODULE + type(model).__name__
+
+
+def required(module: nn.Module | None, name: str) -> nn.Module:
+    """Return the module for the encoder of this name; `UsageError` if none was given."""
+    if module is None:
         raise UsageError(
             f"the encoder is your own {name.removeprefix(MODULE)}, and no file holds its code; give such a "
             "module again in Python, as in sg.load_encoder(run, model=backbone)"
         )
-    return template
+    return module
 
 
-def refuse_unused(name: str, run: object) -> None:
+def refuse_unused(module: nn.Module | None, name: str, run: object) -> None:
     """Raise `UsageError` if a module was given for a run whose encoder has another ``name``."""
-    if _given.get() is not None and not name.startswith(MODULE):
+    if module is not None and not name.startswith(MODULE):
         raise unused_model(run)
 
 

@@ -27,7 +27,9 @@ class _ZerosForDraws(TorchFunctionMode):
         return func(*args, **kwargs)
 
 
-def unset_encoder(settings: EncoderSettings, channels: int, image_size: int) -> Encoder:
+def unset_encoder(
+    settings: EncoderSettings, channels: int, image_size: int, module: nn.Module | None = None
+) -> Encoder:
     """Do `build_encoder`, for a caller who then loads every parameter."""
     with _ZerosForDraws():
-        return build_encoder(settings, channels, image_size)
+        return build_encoder(settings, channels, image_size, module)

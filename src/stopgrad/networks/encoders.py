@@ -16,7 +16,7 @@ from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.errors import UsageError, first_line, require, unknown
-from stopgrad.networks._given import MODULE, template_of
+from stopgrad.networks._given import MODULE, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.patches import PATCHES, PatchEncoder
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_name, with_classes
@@ -135,8 +135,12 @@ class Encoder(nn.Module):
         return features
 
 
-def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> Encoder:
+def build_encoder(
+    settings: EncoderSettings, channels: int, image_size: int, module: nn.Module | None = None
+) -> Encoder:
     """Build an encoder with random weights, drawn from torch's global generator.
+
+    If the settings name a user's own network, the encoder is a copy of ``module``, see `template_of`.
 
     Raises:
         UsageError: unknown name; a stem for a network that is not a ResNet; a network that cannot take
@@ -162,7 +166,7 @@ def build_encoder(settings: EncoderSettings, channels: int, image_size: int) -> 
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
         body = timm_model(settings.name, channels, image_size)
     elif settings.name.startswith(MODULE):
-        body = copy.deepcopy(template_of(settings.name))
+        body = copy.deepcopy(required(module, settings.name))
     elif settings.name.startswith(ADAPTED):
         modes, sources = parse_name(settings.name)
         body = Adapted([_source(name, channels) for name in sources], modes)

@@ -4,8 +4,7 @@ Legend: N images, D width.
 """
 
 import logging
-from collections.abc import Sequence
-from contextlib import nullcontext
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -38,10 +37,10 @@ from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image
 from stopgrad.errors import UsageError, local_input, require
 from stopgrad.evaluation.intervals import interval_of_mean
 from stopgrad.evaluation.measures import materialise, view_quality
-from stopgrad.networks._given import MODULE, as_model, unused_model
+from stopgrad.networks._given import MODULE, template_of, unused_model
 from stopgrad.postmortem.files import check_size, read_views
 from stopgrad.postmortem.measured import of_rows, of_vectors
-from stopgrad.runs.images import run_data
+from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import seen_images
 from stopgrad.stored.run import Run, RunFolder
@@ -146,8 +145,11 @@ def compare(
         )
     if model is not None and (files or not any(map(_needs_module, places))):
         raise unused_model(places[0])
-    with state_kept(), display(not quiet), as_data(data) as name:
-        found, images = (_of_files(files), None) if files else _of_runs(places, name, data_dir, device, model)
+    with state_kept(), display(not quiet):
+        given, module = as_data(data), template_of(model)
+        found, images = (
+            (_of_files(files), None) if files else _of_runs(places, given, data_dir, device, module)
+        )
     ranked = sorted(found, key=lambda one: one.order)
     rows = [_row(one, ranked[0]) for one in ranked]
     return Ranking(ranking=rows, images=images, reliability=dict(RELIABILITY))
@@ -202,18 +204,19 @@ def _is_checkpoint(path: Path) -> bool:
 
 def _of_runs(
     paths: Sequence[Path],
-    data: str | Path | None,
+    data: Mapping[str, Any],
     data_dir: str | Path | None,
     device: str,
-    model: nn.Module | None,
+    module: nn.Module | None,
 ) -> tuple[list[Compared], dict[str, Any]]:
     """Judge runs and checkpoints on the same images; also return which images these are."""
     folders = [RunFolder.existing(path) for path in paths]
     settings = [stored_settings(read_yaml(folder.config)) for folder in folders]
     splits, source = [Kept.read(folder.splits) for folder in folders], settings[0].data
-    if chosen := data is not None or data_dir is not None:
+    if chosen := bool(data) or data_dir is not None:
         place = None if data_dir is None else Path(data_dir)
-        source = DataSettings(name=data_name(data or source.name, place), dir=place)
+        name = data_name(data.get("name") or source.name, place)
+        source = with_changes(DataSettings(dir=place), {**data, "name": name})
     learned = [is_own(own.data, kept, source) for own, kept in zip(settings, splits, strict=True)]
     if not chosen and not all(learned):
         other = paths[learned.index(False)]
@@ -234,19 +237,18 @@ def _of_runs(
                 logging.getLogger(__name__).warning("%s", line)
             return materialise(every, IMAGES, size), whole.partition
         first = learned.index(True) if any(learned) else 0
-        with run_data(folders[first], settings[first].data, source) as own:
-            own = own.read_as(reading).but(image_size=None, limit=1, download=False).fitted(fit)
-            dataset = load_dataset(own)  # no training images are needed, unless few images have a label
-            if dataset.partition is not None and dataset.classes and len(dataset.val) < ENOUGH:
-                files = load_dataset(own.but(limit=None), in_memory=False)
-                return materialise(files.without_labels(dataset.val), IMAGES, size), dataset.partition
+        own = run_data(folders[first], settings[first].data, source)
+        own = own.read_as(reading).but(image_size=None, limit=1, download=False).fitted(fit)
+        dataset = load_dataset(own)  # no training images are needed, unless few images have a label
+        if dataset.partition is not None and dataset.classes and len(dataset.val) < ENOUGH:
+            files = load_dataset(own.but(limit=None), in_memory=False)
+            return materialise(files.without_labels(dataset.val), IMAGES, size), dataset.partition
         return materialise(dataset.val, IMAGES, size), dataset.partition
 
     found = []
     with phase("Comparing", len(paths)) as comparing, listed_once():
         for path in paths:
-            with as_model(model) if model is not None and _needs_module(path) else nullcontext():
-                loaded = load_run(path, device, "fp32")
+            loaded = load_run(path, device, "fp32", module=module if _needs_module(path) else None)
             encoder, embedder = loaded.encoder, loaded.embedder
             seen, partition = images(loaded.reading, embedder.resize.fit)
             check_size(source.name, len(seen), encoder.width)

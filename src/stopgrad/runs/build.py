@@ -42,31 +42,36 @@ class DataFacts(NamedTuple):
         return cls(dataset.channels, dataset.mean, dataset.std, classes, len(dataset.train))
 
 
-def build_learner(settings: RunSettings, facts: DataFacts, start: Start | None = None) -> Learner:
+def build_learner(
+    settings: RunSettings, facts: DataFacts, start: Start | None = None, module: nn.Module | None = None
+) -> Learner:
     """Build the learner from the settings, on the CPU, with random weights that depend on the seed.
 
     If ``start`` is given, encoder and projector get its weights, and a target network starts as their copy.
+    ``module`` is as for `build_encoder`.
 
     Raises:
         UsageError: for supervised training without labels; if projector and teacher differ in width.
     """
-    learner = _fresh_learner(settings, facts)
+    learner = _fresh_learner(settings, facts, module)
     if start is not None:
         start.put_into(learner)
         follow_online(learner)
     return learner
 
 
-def _fresh_learner(settings: RunSettings, facts: DataFacts) -> Learner:
+def _fresh_learner(settings: RunSettings, facts: DataFacts, module: nn.Module | None) -> Learner:
     torch.default_generator.manual_seed(settings.seed)  # torch.manual_seed would seed the caller's GPUs too
-    encoder = build_encoder(settings.encoder, facts.channels, settings.view_size)
+    encoder = build_encoder(settings.encoder, facts.channels, settings.view_size, module)
     method = settings.full_method
     if not isinstance(method, Supervised):
         teacher = None
         if settings.teacher is not None:
-            teacher = build_teacher(settings.teacher, facts.channels)
+            teacher = build_teacher(settings.teacher, facts.channels, module=module)
         elif settings.any_teacher is not None:
-            teacher = build_teacher(settings.any_teacher, facts.channels, out := settings.projector.out)
+            teacher = build_teacher(
+                settings.any_teacher, facts.channels, out := settings.projector.out, module
+            )
             if teacher.width != out:
                 raise UsageError(
                     f"projector.out: {out}, but the teacher's vectors have {teacher.width} numbers; remove "
@@ -116,7 +121,9 @@ def follow_online(learner: Learner) -> None:
             learner.target.network.load_state_dict(learner.online.state_dict())
 
 
-def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherEncoder:
+def build_teacher(
+    teacher: Teacher, channels: int, width: int = 256, module: nn.Module | None = None
+) -> TeacherEncoder:
     """Build the teacher with random weights from complete settings.
 
     Only ``patches`` can have features of any ``width``; all other networks have their own.
@@ -128,6 +135,6 @@ def build_teacher(teacher: Teacher, channels: int, width: int = 256) -> TeacherE
     assert teacher.size is not None
     settings = EncoderSettings(**teacher.encoder)
     if teacher.name != PATCHES:
-        return TeacherEncoder(build_encoder(settings, channels, teacher.size))
+        return TeacherEncoder(build_encoder(settings, channels, teacher.size, module))
     body = PatchEncoder(channels, teacher.size, teacher.patterns, width)
     return TeacherEncoder(Encoder(body, settings, channels, teacher.size, width))

@@ -2,8 +2,7 @@
 
 import logging
 import shutil
-from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -15,10 +14,10 @@ from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings, load_all
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
-from stopgrad.data.sources.objects import are_given, has_given_labels
+from stopgrad.data.sources.objects import has_given_labels
 from stopgrad.data.sources.objects.labels import tables_folder
 from stopgrad.data.sources.settings import RULES
-from stopgrad.data.sources.splits.splits_file import Kept, following, keep_splits
+from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
 from stopgrad.data.sources.storage import is_folder
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
@@ -55,9 +54,9 @@ def size_facts(dataset: Dataset) -> dict[str, int]:
     return {"few_images": count} if count < FEWEST_IMAGES else {}
 
 
-def as_it_began(folder: RunFolder) -> AbstractContextManager[None]:
-    """Return a context in which data are loaded as the run in ``folder`` had them, if there is one."""
-    return following(Kept.read(folder.splits) if folder.config.exists() else None, exactly=True)
+def as_it_began(folder: RunFolder, settings: DataSettings) -> DataSettings:
+    """Return settings that load the data as the run in ``folder`` had them, if there is one."""
+    return settings.following(Kept.read(folder.splits) if folder.config.exists() else None, exactly=True)
 
 
 def check_ended(folder: RunFolder, settings: DataSettings) -> None:
@@ -66,7 +65,7 @@ def check_ended(folder: RunFolder, settings: DataSettings) -> None:
     For Python objects this is a `UsageError`. A folder gets a warning, since scripts repeat their
     ``--resume`` while it changes.
     """
-    kept, objects = Kept.read(folder.splits), are_given(settings)
+    kept, objects = Kept.read(folder.splits), settings.opened.images is not None
     if kept is None or not (objects or folder_of(settings)):
         return
     try:
@@ -80,8 +79,7 @@ def check_ended(folder: RunFolder, settings: DataSettings) -> None:
 def _check_unchanged(folder: RunFolder, settings: DataSettings, kept: Kept) -> None:
     has_table = folder.given_labels.is_file() and settings.labels and Path(settings.labels).is_file()
     table = {"labels": settings.labels} if has_table else {}  # in place of the run's own copy
-    with run_data(folder, settings, settings, table) as complete, following(kept, exactly=True):
-        found = load_all(complete).found
+    found = load_all(run_data(folder, settings, settings, table).following(kept, exactly=True)).found
     assert found is not None
     if added := ", ".join(kept.changes(found)[1]):
         raise UsageError(
@@ -97,7 +95,7 @@ def resumed_data(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[st
         now = now.but(dir=there.dir, labels=there.labels or now.labels)
     if (place := folder_of(now)) is not None and not is_folder(place):
         raise UsageError(f"--resume: no folder {place}; if the images have moved, add --data NEW_PLACE")
-    return now.model_dump(mode="json")
+    return now.model_dump(mode="json") | {"opened": now.opened}
 
 
 def with_changes(settings: DataSettings, changes: Mapping[str, Any]) -> DataSettings:
@@ -108,14 +106,13 @@ def with_changes(settings: DataSettings, changes: Mapping[str, Any]) -> DataSett
         raise UsageError(f"data.{messages.describe(error, DataSettings)}") from None
 
 
-@contextmanager
 def run_data(
     folder: RunFolder,
     own: DataSettings,
     asked: DataSettings,
     changes: Mapping[str, Any] | None = None,
-) -> Iterator[DataSettings]:
-    """Yield the settings to load ``asked`` with, for the encoder of a run that has the data ``own``.
+) -> DataSettings:
+    """Return the settings to load ``asked`` with, for the encoder of a run that has the data ``own``.
 
     The run's own images, also in a new place, keep its table of labels, its layout and its splits. Any
     folder is cut into the run's tiles.
@@ -140,5 +137,4 @@ def run_data(
             rules=RULES
         )  # a new table gets the present rules, if the pixels stay the same
     settings = with_changes(settings, changes or {})
-    with following(kept if same and settings.is_cut_as(own) else None):
-        yield settings
+    return settings.following(kept if same and settings.is_cut_as(own) else None)

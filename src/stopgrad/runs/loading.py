@@ -56,7 +56,11 @@ class LoadedRun:
 
 @state_kept()
 def load_run(
-    path: Path, device: str = "auto", precision: Precision | None = None, fabric: Fabric | None = None
+    path: Path,
+    device: str = "auto",
+    precision: Precision | None = None,
+    fabric: Fabric | None = None,
+    module: nn.Module | None = None,
 ) -> LoadedRun:
     """Load a run from its last checkpoint. The training data are not needed.
 
@@ -67,6 +71,7 @@ def load_run(
         device: see `RunSettings`.
         precision: number format for embedding images; by default the one of the training.
         fabric: that of one of several processes, in place of ``device`` and ``precision``.
+        module: the user's own network, if the run has trained one; see `template_of`.
 
     Raises:
         UsageError: if there is no run or no checkpoint, or if it is damaged.
@@ -78,11 +83,11 @@ def load_run(
     facts = DataFacts(channels, tuple(mean), tuple(std), classes and tuple(classes), images)
     if isinstance(settings, AdaptSettings):
         own = EncoderSettings.model_validate(content["settings"]["encoder"])
-        learner, encoder = None, unset_encoder(own, channels, settings.view_size)
+        learner, encoder = None, unset_encoder(own, channels, settings.view_size, module)
     else:
-        learner = build_learner(settings, facts)
+        learner = build_learner(settings, facts, module=module)
         encoder = learner.encoder
-    refuse_unused(encoder.settings.name, path)
+    refuse_unused(module, encoder.settings.name, path)
     networks = nn.ModuleDict({"encoder": encoder}) if learner is None else learner
     restore_weights(networks, content["learner"], path)
     numbers: str = precision or settings.precision

@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.files import link_if_equal, to_json, whole_file, write_text
 from stopgrad.config.adapt import AdaptSettings
@@ -47,7 +47,11 @@ def save_embedding(
 
 
 def save_export(
-    folder: RunFolder, result: Prepared, settings: RunSettings | AdaptSettings, images: Part | None = None
+    folder: RunFolder,
+    result: Prepared,
+    settings: RunSettings | AdaptSettings,
+    images: Part | None = None,
+    module: nn.Module | None = None,
 ) -> None:
     """Write the encoder that the run has chosen, with an example that reads files like ``images``."""
     info = {
@@ -57,7 +61,7 @@ def save_export(
         "reading": settings.data.reading,
     }
     files = [] if images is None else sample_files(images, folder_of(settings.data) or settings.data.name)
-    written = export_encoder(result.encoder, folder.exported, "safetensors", info, files)
+    written = export_encoder(result.encoder, folder.exported, "safetensors", info, files, module)
     link_if_equal(weights_file(folder.checkpoint), written.model)
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad._utils.resize import resize_square
 from stopgrad.config.auto import work_in
@@ -33,7 +33,9 @@ def work_of(fabric: Fabric, seconds: float | None) -> float:
     return fabric.broadcast(work_in(seconds, fabric.world_size * speed(fabric.device)))
 
 
-def measure_pace(settings: RunSettings, fabric: Fabric, images: int) -> tuple[Pace, int]:
+def measure_pace(
+    settings: RunSettings, fabric: Fabric, images: int, module: nn.Module | None = None
+) -> tuple[Pace, int]:
     """Measure the speed of this machine on a few of all ``images``; also count the encoder's weights.
 
     Files and networks are measured apart, because the first steps of a training find their images waiting.
@@ -45,7 +47,7 @@ def measure_pace(settings: RunSettings, fabric: Fabric, images: int) -> tuple[Pa
         always = few.train if always is None else always  # a stream
         train, val = (_in_memory(part, settings) for part in (few.train, few.val))
         few = replace(few, train=train, val=val)
-    session = Session.of(settings, fabric, few)
+    session = Session.of(settings, fabric, few, module=module)
     pace = _of_networks(session)
     if once:
         pace = replace(pace, load=_seconds_to_read(once, once.read) * len(once) / images)

@@ -8,6 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from torch import nn
+
 from stopgrad._utils.progress import display, phase
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import read_yaml
@@ -18,7 +20,7 @@ from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.published import MOST, published_start
-from stopgrad.networks._given import MODULE, template_of
+from stopgrad.networks._given import MODULE, required
 from stopgrad.runs.build import DataFacts
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.folder import check_resumed, holds_run
@@ -57,6 +59,7 @@ def run(
     check: bool = False,
     seconds: float | None = None,
     again: Again | None = None,
+    module: nn.Module | None = None,
 ) -> dict[str, Any]:
     """Pretrain, evaluate and export; return the summary that is written to `summary.json`.
 
@@ -69,6 +72,7 @@ def run(
         seconds: time limit for a new run, from now to its end. The number of epochs is chosen to fit, and
             changes if the machine becomes slower or faster.
         again: creates the settings with the epochs that fit ``seconds``. By default, only these are changed.
+        module: the user's own network, if the settings name one; see `template_of`.
 
     Raises:
         UsageError: for settings that cannot work here, before any file is written; for a fault found by the
@@ -85,19 +89,20 @@ def run(
     if settings.has_start and folder.config.exists() and folder.start.exists():
         start: Start | None = saved_start(folder.start)
     else:
-        start = read_start(settings)
+        start = read_start(settings, module)
         if settings.encoder.name.startswith(MODULE) and not new and folder.start.exists():
             restore_weights(
-                template_of(settings.encoder.name), saved_start(folder.start).encoder, folder.start
+                required(module, settings.encoder.name), saved_start(folder.start).encoder, folder.start
             )
     lessons = to_inherit(folder, settings.model_dump(mode="json"))
     fabric = launch(settings)  # no process writes before all have read the folder
     limit = None
-    with freed_memory_kept(), peers(fabric), display(show_progress) as shown, as_it_began(folder):
+    settings = settings.but(data=as_it_began(folder, settings.data))
+    with freed_memory_kept(), peers(fabric), display(show_progress) as shown:
         if new:
             settings, again = _for_work(settings, again, work_of(fabric, seconds))
         if checkpoint is None and (show_progress or seconds is not None):  # the same on all processes
-            planned = prepare(settings, fabric, seconds, again)
+            planned = prepare(settings, fabric, seconds, again, module)
             settings = planned.settings
             limit = None if seconds is None else planned.limit(seconds, shown.started)
             for line in planned.lines() if shown.visible else ():
@@ -107,19 +112,24 @@ def run(
         for line in start.doubts if start is not None and fabric.is_global_zero else ():
             shown.note(line)
         with phase("Loading the images"):
-            session = Session.open(settings, fabric, start, lessons)
+            session = Session.open(settings, fabric, start, lessons, module)
         if checkpoint is not None:
             _check_images(DataFacts(*checkpoint["data"]), session.facts)
         return _run(session, folder, checkpoint, check, limit, comparison_time(seconds))
 
 
-def plan(settings: RunSettings, seconds: float | None = None, again: Again | None = None) -> Plan:
+def plan(
+    settings: RunSettings,
+    seconds: float | None = None,
+    again: Again | None = None,
+    module: nn.Module | None = None,
+) -> Plan:
     """Return what `run` would do with these arguments and how long it would take. No file is written."""
     settings = complete(settings)
     fabric = launch(settings)
     with freed_memory_kept(), peers(fabric), display():
         settings, again = _for_work(settings, again, work_of(fabric, seconds))
-        return prepare(settings, fabric, seconds, again)
+        return prepare(settings, fabric, seconds, again, module)
 
 
 def _for_work(
@@ -131,7 +141,13 @@ def _for_work(
     return complete(again({"work": work})), lambda changes: again({"work": work, **changes})
 
 
-def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again: Again | None) -> Plan:
+def prepare(
+    settings: RunSettings,
+    fabric: Fabric,
+    seconds: float | None,
+    again: Again | None,
+    module: nn.Module | None = None,
+) -> Plan:
     """Measure how fast this machine trains, on a few of the images, and plan the run.
 
     Raises:
@@ -140,7 +156,7 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
     with phase("Measuring the speed of this machine", kept=False):
         with fabric.rank_zero_first():  # it may have to download
             found = survey(settings.data)
-        pace, weights = measure_pace(settings, fabric, found.images + found.held_out)
+        pace, weights = measure_pace(settings, fabric, found.images + found.held_out, module)
     with display() as shown:
         spent = fabric.broadcast(time.monotonic() - shown.started)
     planned = Plan(settings, found.images, found.held_out, weights, pace, spent, found.classes is not None)
@@ -157,7 +173,8 @@ def prepare(settings: RunSettings, fabric: Fabric, seconds: float | None, again:
         planned = replace(planned, comparison=min(comparison_time(seconds), each * images))
     if seconds is not None:
         changes = fabric.broadcast(planned.fitted(seconds))
-        settings = complete(again(changes) if again else apply_changes(settings, changes))
+        fitted = complete(again(changes) if again else apply_changes(settings, changes))
+        settings = fitted.but(data=fitted.data.but(opened=settings.data.opened))
         images = min(found.images, settings.data.limit or found.images)
         planned = replace(planned, settings=settings, images=images, timed=True)
     return planned

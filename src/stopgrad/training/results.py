@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import Any, Literal
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from stopgrad import diagnostics
 from stopgrad._utils.progress import phase
@@ -73,6 +73,7 @@ def evaluate_run(
     compiled: str | None,
     comparison: float = comparison_time(None),
     lessons: Sequence[Lesson] = (),
+    module: nn.Module | None = None,
 ) -> dict[str, Any]:
     """Measure a trained learner on the test part, write all result files, and return the summary.
 
@@ -90,6 +91,7 @@ def evaluate_run(
             there were none.
         comparison: seconds for the comparison with the frozen network.
         lessons: the labels that the starting weights or the teacher have learned.
+        module: the user's own network, if the encoder is one.
     """
     own, device = settings.evaluation, embedder.device
     bare: Candidate = "untrained" if "untrained" in learners else "start"
@@ -142,7 +144,7 @@ def evaluate_run(
         rescues=[asdict(rescue) for rescue in read_rescues(folder)[0]],
         trained=figures["trained"],
         start=figures.get("start", figures.get("teacher")),
-        published=_published(result, settings, device, comparison, lessons) if finite else None,
+        published=_published(result, settings, device, comparison, lessons, module) if finite else None,
         teacher=figures.get("teacher"),
         untrained=figures.get("untrained"),
         raw_pixels=None if pixels is None else {"knn": pixels.knn},
@@ -153,16 +155,22 @@ def evaluate_run(
     )
     save_embedding(folder, pictures, embedder.size, dataset, embedding.h, embedding.z)
     if finite:
-        save_export(folder, result, settings, dataset.train)
+        save_export(folder, result, settings, dataset.train, module)
     return summary
 
 
 def _published(
-    result: Prepared, settings: RunSettings, device: torch.device, seconds: float, lessons: Sequence[Lesson]
+    result: Prepared,
+    settings: RunSettings,
+    device: torch.device,
+    seconds: float,
+    lessons: Sequence[Lesson],
+    module: nn.Module | None,
 ) -> dict[str, Any] | None:
     """Compare the exported encoder with the frozen network, on images that are not shrunk."""
     if (published := published_start(settings)) is None:
         return None
+    published = published._replace(module=module)
     try:
         originals = load_dataset(settings.data.but(image_size=None), in_memory=False)
         originals = without_lessons(lessons, settings.data, originals)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import torch
+from torch import nn
 from torch.optim.swa_utils import update_bn
 
 from stopgrad._utils.progress import phase
@@ -43,10 +44,17 @@ class Session:
     start: Start | None = None
     lessons: Sequence[Lesson] = ()
     """The labels that the starting weights or the teacher have learned. Their images are not scored."""
+    module: nn.Module | None = None
+    """The user's own network, of which the encoder is a copy."""
 
     @classmethod
     def open(
-        cls, settings: RunSettings, fabric: Fabric, start: Start | None = None, lessons: Sequence[Lesson] = ()
+        cls,
+        settings: RunSettings,
+        fabric: Fabric,
+        start: Start | None = None,
+        lessons: Sequence[Lesson] = (),
+        module: nn.Module | None = None,
     ) -> "Session":
         """Load the data and build everything that the settings name; see `build_learner` for the weights."""
         with fabric.rank_zero_first():  # it may have to download, or to index a folder
@@ -55,11 +63,16 @@ class Session:
         if not settings.evaluation.hold_out and not settings.data.limit and dataset.name in NO_VALIDATION:
             dataset = _training_on_validation(dataset)
         dataset = without_lessons(lessons, settings.data.but(**dataset.decided), dataset)
-        return replace(cls.of(settings, fabric, dataset, start), lessons=lessons)
+        return replace(cls.of(settings, fabric, dataset, start, module), lessons=lessons)
 
     @classmethod
     def of(
-        cls, settings: RunSettings, fabric: Fabric, dataset: Dataset, start: Start | None = None
+        cls,
+        settings: RunSettings,
+        fabric: Fabric,
+        dataset: Dataset,
+        start: Start | None = None,
+        module: nn.Module | None = None,
     ) -> "Session":
         """Do the same as `open` with data that are already loaded."""
         if dataset.decided:
@@ -71,7 +84,7 @@ class Session:
         facts, dataset = DataFacts.of(dataset), dataset.with_labelled(settings.evaluation.labelled)
         if fabric.device.type != "cpu":  # dropout draws from the generator of its device
             torch.manual_seed(settings.seed)
-        learner = build_learner(settings, facts, start)
+        learner = build_learner(settings, facts, start, module)
         embedder = build_embedder(settings, facts, fabric, learner)
         if settings.encoder.first_layer in FIRST_LAYERS and start is None:
             few = materialise(dataset.train, looked_at(dataset.train), settings.view_size)
@@ -79,7 +92,8 @@ class Session:
             follow_online(learner)
         if settings.encoder.first_layer == "patches" and (first := first_convolution(learner.encoder)):
             first.requires_grad_(False)
-        return cls(settings, fabric, dataset, facts, settings.make_views(), learner, embedder, start)
+        views = settings.make_views()
+        return cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
 
     def batches(self, each: Callable[..., Any] = map) -> Batches:
         """Create the batches of training images for this rank."""
@@ -94,7 +108,8 @@ class Session:
         """Build the learner that shows what training has added, see `EvaluationSettings.calibrated`."""
         if not self.settings.evaluation.calibrated:
             return self.as_before(None)
-        return self.solve(self.calibrate(Session.of(self.settings, self.fabric, self.dataset).learner))
+        fresh = Session.of(self.settings, self.fabric, self.dataset, module=self.module)
+        return self.solve(self.calibrate(fresh.learner))
 
     def solve(self, learner: Learner) -> Learner:
         """Solve the encoder's last layer if the settings ask for it. All processes must call it together."""
@@ -111,13 +126,13 @@ class Session:
 
     def as_before(self, start: Start | None) -> Learner:
         """Build a learner with these weights, or with the run's initial random weights."""
-        return build_learner(self.settings, self.facts, start).to(self.fabric.device)
+        return build_learner(self.settings, self.facts, start, self.module).to(self.fabric.device)
 
     def evaluated(self) -> Learner:
         """Return the learner for evaluation. Its batch normalisation uses only the batch of this process."""
         if self.fabric.world_size == 1:
             return self.learner
-        twin = build_learner(self.settings, self.facts).to(self.fabric.device)
+        twin = build_learner(self.settings, self.facts, module=self.module).to(self.fabric.device)
         twin.load_state_dict(self.learner.state_dict())
         return twin
 

@@ -32,7 +32,7 @@ from stopgrad.data.sources.splits.holdout import divide, partition_of
 from stopgrad.data.sources.splits.partition import PARTS, Partition
 from stopgrad.data.sources.splits.patients import with_patients
 from stopgrad.data.sources.splits.scenes import BY_BLOCKS, with_scenes
-from stopgrad.data.sources.splits.splits_file import followed
+from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100, load_cifar
 from stopgrad.data.sources.standard.digits import load_digits
 from stopgrad.data.sources.standard.imagenet import ILSVRC, find_imagenet
@@ -269,11 +269,11 @@ def _warn(partition: Partition) -> None:
 
 def _divide(found: Found, settings: DataSettings) -> Partition:
     """Give every image its split: that of the run that is being followed, or else a new one."""
-    kept, exactly = followed.get()
+    kept: Kept | None = settings.opened.splits
     if kept is None:
         options = settings.options
         return legacy_rules.divide(found, options) if options.legacy_suffixes else divide(found, settings)
-    if exactly:
+    if settings.opened.exactly:
         return kept.resumed(found, settings.workers)
     if not (changes := [line for lines in kept.changes(found) for line in lines]):
         return kept.restored(found, [])

@@ -18,10 +18,39 @@ TABLE_RULES = 3
 NONE = "none"
 
 
+class Opened:
+    """What a call has opened for some data settings. It is no setting: it is neither compared nor stored.
+
+    Attributes:
+        images: the `GivenImages` of a Python object.
+        splits: the `Kept` splits of a run, which its images keep. New images get a split too.
+        exactly: whether, as for resuming, new images and labels are left out and other changes are errors.
+    """
+
+    def __init__(self, images: Any = None, splits: Any = None, exactly: bool = False) -> None:
+        self.images, self.splits, self.exactly = images, splits, exactly
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Opened)
+
+    def __hash__(self) -> int:
+        return 0
+
+    def __deepcopy__(self, memo: object) -> Self:
+        return self
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Send nothing to other processes, which open their own."""
+        return Opened, ()
+
+
 class DataSettings(Reading):
     """The images to train on, and how they are read."""
 
-    model_config = ConfigDict(hide_input_in_errors=True)  # it may be a URL with credentials
+    model_config = ConfigDict(
+        hide_input_in_errors=True,  # it may be a URL with credentials
+        arbitrary_types_allowed=True,
+    )
 
     name: str = "digits"
     """Path or URL of a folder of images, or name of a data set: digits, folder, cifar10, cifar100, stl10,
@@ -101,6 +130,7 @@ class DataSettings(Reading):
     """Folders: the lab, plate or day of each image, which adapt and classify then compare. A column of the
     table or of metadata.csv; a level of subfolders, 1 for the top; a regular expression as for data.group; or
     none. null uses the level batch of data.layout, if it has one."""
+    opened: Opened = Field(default=Opened(), exclude=True, repr=False)
 
     @field_validator("tile", mode="before")
     @classmethod
@@ -209,6 +239,10 @@ class DataSettings(Reading):
     def fitted(self, fit: Fit) -> "DataSettings":
         """Return these settings for an encoder that crops, pads or squeezes. They are not for storing."""
         return self if fit == "crop" else _Fitted.model_validate({**dict(self), "fit": fit})
+
+    def following(self, splits: Any, exactly: bool = False) -> Self:
+        """Return these settings with the splits of a run, or with none; see `Opened`."""
+        return self.but(opened=Opened(self.opened.images, splits, exactly))
 
     def is_cut_as(self, other: "DataSettings") -> bool:
         """Whether both give the same tiles of a folder, or none."""

@@ -158,17 +158,13 @@ def _is_current(file: Path, source: Source) -> bool:
     if saved.purpose.labels is not None or not saved.model.classes:
         return False
     # earlier releases kept no hash; a classifier with more labels than the table was made from another one
-    _, record = _home(source)
+    _, record = Source.labelled(source.home)
     return len(saved.model.support) > int(record.read().labels.known.sum())
-
-
-def _home(source: Source) -> tuple[Source, Record]:
-    return Source.labelled(source.run, None, None, source.loaded.embedder.device.type)
 
 
 def _fitted_at_home(source: Source, copy: Path) -> bool:
     """Save a classifier for the run's own images, and return whether they have the labels for one."""
-    home, record = _home(source)
+    home, record = Source.labelled(source.home)
     known = record.read()
     if known.values is not None or len(known.labels.classes) < 2:
         return False

@@ -40,7 +40,7 @@ def examples_of(
 def examples_of_run(source: Source) -> Thumbnails:
     """Return some of the run's images, if they are still there. Classifiers of format 1 have none."""
     try:
-        part = Source.unlabelled(source.run, None, "cpu").images.part
+        part = Source.unlabelled(source.home).images.part
     except UsageError:
         return {}
     return examples_of(part, np.arange(len(part)), None)

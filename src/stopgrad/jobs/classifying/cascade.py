@@ -43,7 +43,9 @@ class Cascaded(NamedTuple):
 
 
 def is_large(source: Source) -> bool:
-    """Whether the run has a cheap head, and the folder enough images for it to pay."""
+    """Whether cheap vectors are allowed, the run has a head for them, and the folder enough images."""
+    if source.inputs.exact:
+        return False
     return len(source.images.part) >= LARGE and source.loaded.folder.cheap_head.is_file()
 
 

@@ -14,7 +14,6 @@ from stopgrad.classifiers.trust import is_untested, untested_note
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place, check_writable, place_of, resolved
 from stopgrad.errors import UsageError, local_input, local_output, require
-from stopgrad.jobs.arguments import Data, job
 from stopgrad.jobs.classifying import _earlier as earlier
 from stopgrad.jobs.classifying._batches import check_batches, compare_batches
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
@@ -48,7 +47,8 @@ from stopgrad.jobs.classifying.fitting import (
 from stopgrad.jobs.classifying.map_folder import LAYERS, TABLES, MapFolder
 from stopgrad.jobs.classifying.model_files import FILE, Saved, export_onnx, save_model
 from stopgrad.jobs.classifying.purpose import Purpose
-from stopgrad.jobs.images import Collection, Source, data_changes
+from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.tables import check_result, write_result
 from stopgrad.labels.in_memory import LabelsLike, is_in_memory
 from stopgrad.labels.known import Known
@@ -120,25 +120,25 @@ def classify(
         >>> result.table.sort_values("confidence").head()  # doctest: +SKIP
     """
     outputs = {flag: place_of(file) for flag, file in ((OUT, out), (COUNTS, counts)) if file is not None}
-    if align and data_changes(data, labels=labels).get("labels") is not None:
+    with display(not quiet):
+        changes = data_changes(data, tile=tile, batch=batch)
+        inputs = Inputs.open(run, changes, labels, device, model=model, exact=exact)
+    if align and inputs.with_labels_apart().labels is not None:
         raise UsageError("--align adjusts a saved classifier, and --labels makes a new one; remove one")
     if align and str(classifier) == NONE:
         raise UsageError("--align adjusts a saved classifier, and --classifier none uses none; remove one")
     if align and classifier is None:
         classifier = RunFolder.existing(Path(run)).path
     _check(outputs, labels, classifier, onnx)
-    changes = data_changes(data, tile=tile, batch=batch)
     with display(not quiet):
         if classifier is None or labels is not None or str(classifier) == NONE:
-            outcome = _from_labels(
-                run, changes, changes.pop("labels", labels), device, outputs, exact, classifier
-            )
+            outcome = _from_labels(inputs, outputs, classifier)
         else:
-            outcome = _from_saved(Path(classifier), run, changes, device, outputs, exact, align=align)
+            outcome = _from_saved(Path(classifier), inputs, outputs, align=align)
         collection, answers = outcome.collection, outcome.answers
         compare_batches(collection, answers, outcome.known, outcome.notes)
         if answers.is_new:
-            _keep(outcome, exact)
+            _keep(outcome)
         table = {"id": collection.ids, **collection.positions, **answers.columns}
         if outcome.known is not None and any(groups := outcome.known.group_column()):
             table["group"] = [name or None for name in groups]  # in case the table is given back as labels
@@ -210,19 +210,17 @@ def _spare(labels: Place, outputs: Outputs) -> None:
             raise UsageError(f"{flag} {place}: this is your table of labels; choose another name")
 
 
-def _from_labels(
-    run: str | Path, data: dict[str, Any], labels: LabelsLike, device: str, outputs: Outputs, exact: bool,
-    classifier: str | Path | None,
-) -> Outcome:  # fmt: skip
+def _from_labels(inputs: Inputs, outputs: Outputs, classifier: str | Path | None) -> Outcome:
     """Fit a new model. Images without any label get the run's saved one."""
-    source, record = Source.labelled(run, data, labels, device)
+    source, record = Source.labelled(inputs)
+    run, data, labels = inputs.run, source.inputs.data, source.inputs.labels
     added_to = earlier.resume(source, record, classifier)
     known, file = record.read(), source.loaded.folder.path / FILE
     notes = list(known.notes)
     if not known.labels.classes:
         if classifier or is_in_memory(labels) or labels not in (None, NONE) or not file.exists():
             raise _no_labels(source, notes)
-        outcome = _from_saved(file, run, data, device, outputs, exact, source)
+        outcome = _from_saved(file, source.inputs, outputs, source)
         outcome.notes += notes
         return outcome
     for table in record.tables:
@@ -230,7 +228,7 @@ def _from_labels(
     check_batches(source, data, known)
     purpose = Purpose.of(source, known)
     _check_maps(source, outputs)
-    collection, answers = _fitted(source, known, exact, notes)
+    collection, answers = _fitted(source, known, notes)
     if added_to is not None:
         report_unchecked(added_to, collection, answers)
     if classifier is not None or earlier.began_with_one(source, record):  # the run's classifier stays
@@ -245,8 +243,8 @@ def _from_labels(
     )
 
 
-def _fitted(source: Source, known: Known, exact: bool, notes: list[str]) -> tuple[Collection, Answers]:
-    if not exact and may_cascade(source, known):
+def _fitted(source: Source, known: Known, notes: list[str]) -> tuple[Collection, Answers]:
+    if may_cascade(source, known):
         if (cascaded := Cascading(source).fitted(known)) is not None:
             return cascaded
         notes.append(UNSURE)
@@ -255,28 +253,27 @@ def _fitted(source: Source, known: Known, exact: bool, notes: list[str]) -> tupl
 
 
 def _from_saved(
-    file: Path, run: str | Path, data: dict[str, Any], device: str, outputs: Outputs, exact: bool,
-    source: Source | None = None, align: bool = False,
-) -> Outcome:  # fmt: skip
+    file: Path, inputs: Inputs, outputs: Outputs, source: Source | None = None, align: bool = False
+) -> Outcome:
     """Apply a model to images that are read as its own were. A ``source`` is used if it is cut like these."""
     file, notes = file / FILE if file.is_dir() else file, list[str]()
     saved = Saved.read(file)
-    purpose, data = saved.purpose, saved.purpose.cut(data, notes)
+    purpose, data = saved.purpose, saved.purpose.cut(inputs.data, notes)
     if source is None or any(
         getattr(source.settings, key) != value for key, value in purpose.cutting.items()
     ):
-        source = Source.unlabelled(run, data, device)
+        source = Source.unlabelled(inputs.with_data(data))
     saved.check_encoder(file, source.loaded)
     check_batches(source, data)
     if bands := purpose.bands(source, "bands" in data, notes):
-        source = Source.unlabelled(run, {**data, "bands": bands}, device)
+        source = Source.unlabelled(inputs.with_data({**data, "bands": bands}))
     if not saved.model.classes and purpose.question:
         notes.append(f"the column 'value' predicts '{purpose.question}'")
     if is_untested(saved.model):
         notes.append(untested_note(saved.model))
     _check_maps(source, outputs)
     wants_gate = not saved.exact and bool(saved.model.classes) and is_large(source)
-    images = NewImages(source, in_cascade=not exact and (saved.gate is not None or wants_gate))
+    images = NewImages(source, in_cascade=not inputs.exact and (saved.gate is not None or wants_gate))
     found = compare(saved, file, images, align)
     collection, answers = _applied(found, images, notes)
     before = dict(answers.columns)
@@ -311,13 +308,13 @@ def _no_labels(source: Source, notes: list[str]) -> UsageError:
     )
 
 
-def _keep(outcome: Outcome, exact: bool) -> None:
+def _keep(outcome: Outcome) -> None:
     """Save the new model. A note names the copy of the earlier one, unless that only had fewer labels."""
     model, purpose = outcome.answers.model, outcome.purpose
     source, labels = outcome.collection.source, outcome.answers.columns["label"]
     examples = examples_of(source.images.part, outcome.collection.rows, labels if model.classes else None)
     outcome.replaced = save_model(
-        model, purpose, outcome.file, source.loaded, outcome.answers.gate, exact, examples
+        model, purpose, outcome.file, source.loaded, outcome.answers.gate, source.inputs.exact, examples
     )
     if outcome.replaced is None:
         return

@@ -123,7 +123,8 @@ def export_onnx(model: Model, collection: Collection, path: Path) -> None:
     """Write one file from pixels to the outputs of `Model`. Its metadata has ``classes`` and ``input``."""
     onnx, runtime = require("onnx", "onnx"), require("onnxruntime", "onnx")
     with TemporaryDirectory() as folder:
-        exported = jobs.export(collection.source.run, "onnx", folder)
+        inputs = collection.source.inputs
+        exported = jobs.export(inputs.run, "onnx", folder, model=inputs.module)
         if Path(f"{exported['model']}.data").exists():
             raise UsageError("--onnx: the encoder is too large for one file; export it with stopgrad export")
         encoder = onnx.load(exported["model"])

@@ -16,8 +16,7 @@ from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.errors import UsageError, local_input, local_output
-from stopgrad.jobs.arguments import changes_of
-from stopgrad.jobs.images import data_changes
+from stopgrad.jobs.inputs import changes_of, data_changes
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.stored.run import RunFolder
 

@@ -3,7 +3,7 @@
 import itertools
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -23,7 +23,8 @@ from stopgrad.errors import UsageError
 from stopgrad.jobs.classifying import _earlier as earlier
 from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
 from stopgrad.jobs.classifying.cascade import may_cascade
-from stopgrad.jobs.images import Collection, Source, data_changes
+from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._first_look import MOST, FirstLook
 from stopgrad.jobs.labelling._new_run import NewRun
@@ -32,16 +33,6 @@ from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.labels.known import Known
 from stopgrad.labels.record import Record
 from stopgrad.stored.run import Run
-
-
-@dataclass(frozen=True, eq=False)
-class Arguments:
-    """What the user has named."""
-
-    run: Path
-    data: dict[str, Any]
-    labels: LabelsLike
-    device: str
 
 
 class Member(NamedTuple):
@@ -59,8 +50,8 @@ class Labelling:
     Until a run is finished, ``encoder`` is that `NewRun`.
     """
 
-    def __init__(self, arguments: Arguments, record: Record, encoder: Source | NewRun) -> None:
-        self.arguments, self.record, self.encoder = arguments, record, encoder
+    def __init__(self, inputs: Inputs, record: Record, encoder: Source | NewRun) -> None:
+        self.inputs, self.record, self.encoder = inputs, record, encoder
         record.read()  # a wrong table is reported before any long work
         if isinstance(encoder, Source):
             self.supply = Supply.of(encoder)
@@ -71,38 +62,29 @@ class Labelling:
         self._rounds: preview.CascadeRounds | None = None
 
     @classmethod
-    def open(
-        cls,
-        run: str | Path,
-        data: jobs.Data,
-        labels: LabelsLike,
-        device: str,
-        classifier: str | Path | None = None,
-    ) -> "Labelling":
+    def open(cls, inputs: Inputs, classifier: str | Path | None = None) -> "Labelling":
         """Begin with a run. A table in a bucket or in another form is only read; the run's is written."""
-        changes = data_changes(data)
-        labels = changes.pop("labels", labels)
-        source, record = Source.labelled(run, changes, labels, device, writing=True)
+        source, record = Source.labelled(inputs, writing=True)
         earlier.begin(source, record, classifier)
-        return cls(Arguments(Path(run), changes, labels, device), record, source)
+        return cls(source.inputs, record, source)
 
     @classmethod
     def of_new_run(cls, new: NewRun, labels: LabelsLike) -> "Labelling":
         """Begin with the images of a run, whether or not it is finished."""
+        inputs = Inputs.open(new.out, None, labels, new.settings.device)
         if new.is_finished:
-            return cls.open(new.out, None, labels, new.settings.device)
+            return cls.open(inputs)
         with phase("Finding the images", kept=False), listed_once():
             record = Record(new.settings.data, new.out, labels=labels, writing=True)
-        work = cls(Arguments(new.out, {}, labels, new.settings.device), record, new)
+        work = cls(inputs, record, new)
         new.begin()
         return work
 
     def reopened(self) -> "Labelling":
         """Find the images again, and use the run if it has been finished meanwhile."""
-        given = self.arguments
         if isinstance(self.encoder, NewRun):
             return self.of_new_run(self.encoder, self.table)
-        return self.open(given.run, given.data, self.table, given.device)
+        return self.open(replace(self.inputs.with_run(self.inputs.run), labels=self.table))
 
     @property
     def source(self) -> Source:
@@ -124,14 +106,14 @@ class Labelling:
     @property
     def table(self) -> LabelsLike:
         """The argument ``labels`` with which another command gets the same labels."""
-        return self.record.path if self.record.path.exists() else self.arguments.labels
+        return self.record.path if self.record.path.exists() else self.inputs.labels
 
     def described(self) -> dict[str, Any]:
         """Return what the results of all commands say about the images."""
         counts = self.supply.described(self.record.images)
         if isinstance(self.encoder, Source):
             counts["notes"] += crop_notes(self.record.images.oblong, self.encoder.loaded.embedder.resize.fit)
-        return {"run": str(self.arguments.run), "data": self.record.settings.name, **counts}
+        return {"run": str(self.inputs.run), "data": self.record.settings.name, **counts}
 
     def collection(self, pool: Pool) -> Collection:
         """Return the images of a complete pool with one kind of vectors, so that copies have equal ones."""
@@ -205,12 +187,12 @@ class Labelling:
 
     def command(self, out: Path) -> str:
         """Return the command that classifies these images with these labels."""
-        words: list[object] = ["stopgrad", "classify", self.arguments.run]
+        words: list[object] = ["stopgrad", "classify", self.inputs.run]
         table = self.table if self.record.read().labels.known.any() else self.record.path
-        for name, value in self.arguments.data.items():
+        for name, value in self.inputs.data.items():
             if name in ("name", "tile"):
                 words += ["--data" if name == "name" else "--tile", value]
-            else:
+            elif name != "opened":
                 words += ["--set", f"data.{name}={json.dumps(value, default=str, ensure_ascii=False)}"]
         if isinstance(table, str | Path):
             words += ["--labels", table]
@@ -230,8 +212,8 @@ class Labelling:
         data = {"name": source.settings.name, "dir": source.settings.dir}
         table = next((str(table) for table in reversed(self.record.tables) if table.exists()), "none")
         jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type, quiet=True)
-        source = source.with_run(out)
-        return Labelling(replace(self.arguments, run=out), self.record.with_run(source.loaded), source)
+        source = replace(source, inputs=self.inputs.with_run(out))
+        return Labelling(source.inputs, self.record.with_run(source.loaded), source)
 
     def next_task(self, known: Known) -> Task | None:
         """Do `Supply.next_task`. Last come the images that the accuracy of a cascade depends on."""

@@ -1,5 +1,6 @@
 """`stopgrad label --suggest`: ask for labels in a table instead of a page."""
 
+from dataclasses import replace
 from pathlib import Path
 
 from torch import nn
@@ -15,12 +16,12 @@ from stopgrad.data.sources.labels.sheet import Sheet
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import place_of
 from stopgrad.errors import UsageError
-from stopgrad.jobs.arguments import job
 from stopgrad.jobs.classifying import _earlier as earlier
-from stopgrad.jobs.images import Source, data_changes
+from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs, job
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
-from stopgrad.jobs.labelling.labelling import Arguments, Labelling
+from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
 from stopgrad.labels.in_memory import LabelsLike
 
@@ -73,16 +74,17 @@ def suggest(
     path = check_table(out, (".csv",))
     _check(path, count, random, labels)
     with display(not quiet):
-        if (new := new_run_for(run, data, device, time=time, weights=weights)) is not None:
+        inputs = Inputs.open(run, data, labels, device, model=model)
+        if (new := new_run_for(run, inputs.data, device, time=time, weights=weights)) is not None:
             earlier.refuse(classifier)
             new.adapt()
-            run, data = new.out, None
-        source, record = Source.labelled(run, data, labels, device, writing=True)
+            inputs = inputs.with_run(new.out).with_data({})
+        source, record = Source.labelled(inputs, writing=True)
         afresh = labels is None and bool(record.read().labels.known.all())
         before = [] if afresh else record.tables
         record = record.continued_in(path, keep=not afresh)
         earlier.begin(source, record, classifier, before)
-        work = Labelling(Arguments(Path(run), data_changes(data), path, device), record, source)
+        work = Labelling(replace(inputs, labels=path), record, source)
         known = record.read()
         teachers = in_turns(known.labels.index)[: choice.TEACHERS].numpy()
         work.supply.fill(FIRST + CANDIDATES * count, teachers, SECONDS, among=known.labels.open)

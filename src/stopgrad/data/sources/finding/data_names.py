@@ -46,14 +46,15 @@ def moved(before: DataSettings, now: DataSettings) -> DataSettings:
     A table that lay in the folder, or beside it, has moved with it.
     """
     old, new = folder_of(before), folder_of(now)
-    kind, _, place = now.name.partition(":")
-    on_hub = kind == "hf" and not glob.glob(place or str(now.dir))
+    kind, _, named = now.name.partition(":")
+    on_hub = kind == "hf" and not glob.glob(named or str(now.dir))
     if (old is None or new is None) and (on_hub or kind != before.name.partition(":")[0]):
         return before
     labels = before.labels and (now.labels or before.labels)
     if old and new and old != new and labels and labels == before.labels:
         labels = _moved_table(resolved(place_of(labels)), old, new) or labels
-    return before.but(name=now.name, dir=now.dir if now.name in DATASETS else None, labels=labels)
+    place = now.dir if now.name in DATASETS else None
+    return before.but(name=now.name, dir=place, labels=labels, opened=now.opened)
 
 
 def _moved_table(table: Place, old: Place, new: Place) -> str | None:

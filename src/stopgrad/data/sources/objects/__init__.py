@@ -1,13 +1,11 @@
 """Images that are given as Python objects.
 
-Settings hold only text. So `as_data` gives the objects a name, ``python:HASH``, under which `find_objects`
-finds them like any other data set, for as long as the call lasts.
+Stored settings hold only text. So `as_data` names the objects ``python:HASH``, and puts them beside that
+name into ``data.opened``, where `find_objects` finds them.
 """
 
 import os
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -24,7 +22,7 @@ from stopgrad.data.sources.objects.axes import checked
 from stopgrad.data.sources.objects.items import columns_of, items_of
 from stopgrad.data.sources.objects.labels import Cell, as_table, by_position, names_images
 from stopgrad.data.sources.objects.store import Listed, Objects
-from stopgrad.data.sources.settings import NONE, DataSettings
+from stopgrad.data.sources.settings import NONE, DataSettings, Opened
 from stopgrad.data.sources.storage import Url, place_of
 from stopgrad.errors import UsageError
 
@@ -66,7 +64,9 @@ class Images:
 
 
 @dataclass(frozen=True)
-class _Opened:
+class GivenImages:
+    """The opened `Images`. Each list is empty, or has an entry for each image."""
+
     store: Objects | Listed
     labels: list[Cell]
     groups: list[Cell]
@@ -74,12 +74,9 @@ class _Opened:
     labels_given: bool
 
 
-_named: ContextVar[Mapping[str, _Opened]] = ContextVar("named")
-
-
 def is_object(images: ImagesLike) -> bool:
     """Whether these are the images themselves, and not a place or settings that name them."""
-    if _is_settings(images):
+    if is_settings(images):
         return is_object(images.get("name"))
     return not isinstance(images, str | os.PathLike | Url | None)
 
@@ -89,42 +86,33 @@ def names_objects(settings: DataSettings) -> bool:
     return settings.name.startswith(f"{PYTHON}:")
 
 
-def are_given(settings: DataSettings) -> bool:
-    """Whether this call has given the objects that settings name."""
-    return settings.name.removeprefix(f"{PYTHON}:") in _named.get({})
-
-
 def has_given_labels(settings: DataSettings) -> bool:
-    """Whether this call has given a label for each of these images. These replace a run's table."""
-    opened = _named.get({}).get(settings.name.removeprefix(f"{PYTHON}:"))
-    return opened is not None and opened.labels_given
+    """Whether a label was given with each of these images. These replace a run's table."""
+    return (given := settings.opened.images) is not None and given.labels_given
 
 
-def _is_settings(images: ImagesLike) -> bool:
+def is_settings(images: ImagesLike) -> bool:
+    """Whether this is a mapping of data settings."""
     of_arrays = type(images).__module__.partition(".")[0] in ("h5py", "zarr", "numpy", "datasets")
     return isinstance(images, Mapping) and not of_arrays
 
 
-@contextmanager
-def as_data(images: ImagesLike, **about: Any) -> Iterator[Any]:
-    """Yield what stands for any images in the argument ``data`` of a job: a name, or a mapping of settings.
-
-    ``about`` has attributes of `Images`.
+def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
+    """Return the data settings of any images. ``about`` has attributes of `Images`.
 
     Raises:
         UsageError: if an image cannot be read, or its axes, its column or its label are in doubt.
     """
-    original, settings = images, dict(images) if _is_settings(images) else {"name": images}
+    settings = dict(images) if is_settings(images) else {"name": images}
     images = settings.pop("name", None)
     given = images if isinstance(images, Images) else Images(images)
     given = replace(given, **{key: value for key, value in about.items() if value is not None})
     if (table := _table_of(given)) is not None:
         settings["labels"], given = table, replace(given, labels=None)
-    name, named = given.images, _named.get({})
+    name = given.images
     if is_object(given.images):
         opened = _open(given)
-        key = opened.store.digest[:16]
-        name, named = f"{PYTHON}:{key}", {**named, key: opened}
+        name, settings["opened"] = f"{PYTHON}:{opened.store.digest[:16]}", Opened(opened)
     elif given.labels is not None or given.groups is not None:
         raise UsageError(
             "labels and groups: for a folder they must name their files; give a DataFrame or a mapping of "
@@ -134,22 +122,18 @@ def as_data(images: ImagesLike, **about: Any) -> Iterator[Any]:
         raise UsageError("batches: for a folder, name a column or a level of subfolders with batch=")
     if name is not None:
         settings["name"] = name
-    token = _named.set(named)
-    try:
-        yield settings if table is not None or _is_settings(original) else name
-    finally:
-        _named.reset(token)
+    return settings
 
 
-def labels_in_order(labels: Any, images: ImagesLike, data: Any) -> Any:
-    """Return a label for each of some objects, for which `as_data` yielded ``data``. Tables stay as given."""
-    images, name = (one["name"] if _is_settings(one) else one for one in (images, data))
+def labels_in_order(labels: Any, images: ImagesLike, data: Mapping[str, Any]) -> Any:
+    """Return a label for each of some objects, for which `as_data` gave ``data``. Tables stay as given."""
+    images = images.get("name") if is_settings(images) else images
     images = images.images if isinstance(images, Images) else images
     if labels is None or not is_object(images) or _is_table(labels, images):
         return labels
     if not isinstance(labels, str | Mapping) and not names_images(labels):
         return labels  # an array, which is in order already
-    store = _named.get()[name.removeprefix(f"{PYTHON}:")].store
+    store = data["opened"].images.store
     files = map(store.name, range(len(store)))
     return by_position("labels", labels, images, len(store), files)
 
@@ -170,7 +154,7 @@ def _table_of(given: Images) -> str | None:
     return str(labels if isinstance(labels, str | os.PathLike | Url) else as_table(labels))
 
 
-def _open(given: Images) -> _Opened:
+def _open(given: Images) -> GivenImages:
     axes = None if given.axes is None else checked(given.axes)
     items = items_of(given.images, axes, given.column)
     if not items.count:
@@ -180,15 +164,16 @@ def _open(given: Images) -> _Opened:
         for what, values in (("labels", given.labels), ("groups", given.groups), ("batches", given.batches))
     )
     if items.paths:
-        return _Opened(Listed(items.paths), labels, groups, batches, bool(labels))
+        return GivenImages(Listed(items.paths), labels, groups, batches, bool(labels))
     store = Objects(items, axes)
     are_ids = len(set(store.labels)) == len(store)  # some data sets give an index or a name with each image
-    return _Opened(store, labels or ([] if are_ids else store.labels), groups, batches, bool(labels))
+    return GivenImages(store, labels or ([] if are_ids else store.labels), groups, batches, bool(labels))
 
 
 def find_objects(settings: DataSettings) -> Found:
     """Return the images that `as_data` has named; `UsageError` if that was in an earlier call."""
-    if (opened := _named.get({}).get(str(settings.dir))) is None:
+    opened: GivenImages | None = settings.opened.images
+    if opened is None:
         raise UsageError(
             "these images were given as a Python object, which a run does not store; give them again with "
             "data=, or name a folder"
@@ -205,7 +190,7 @@ def find_objects(settings: DataSettings) -> Found:
     )
 
 
-def _labels(opened: _Opened, settings: DataSettings) -> LabelTable:
+def _labels(opened: GivenImages, settings: DataSettings) -> LabelTable:
     """Return the table that the settings name, or the labels that came with the images; and their groups."""
     store, table = opened.store, LabelTable()
     if settings.labels is None:

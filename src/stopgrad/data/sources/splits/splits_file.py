@@ -2,10 +2,7 @@
 
 import json
 import unicodedata
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -164,23 +161,6 @@ def keep_splits(path: Path, partition: Partition | None, workers: int | None = N
         },
     }
     write_text(path, json.dumps(SPLITS.stamped(content)) + "\n")
-
-
-followed: ContextVar[tuple[Kept | None, bool]] = ContextVar("followed", default=(None, False))
-"""The arguments of the innermost `following`."""
-
-
-@contextmanager
-def following(kept: Kept | None, exactly: bool = False) -> Iterator[None]:
-    """Context in which data are loaded with the splits of a run; new images get a split too.
-
-    With ``exactly``, as for resuming, new images and labels are left out, and any other change is an error.
-    """
-    token = followed.set((kept, exactly))
-    try:
-        yield
-    finally:
-        followed.reset(token)
 
 
 def _of_id(root: Place, name: str, reading: Reading | None) -> int:

@@ -7,7 +7,6 @@ from pathlib import Path
 from stopgrad.data.sources.assemble import Found, build_parts
 from stopgrad.data.sources.labels.interpreter import LabelTable
 from stopgrad.data.sources.settings import DataSettings
-from stopgrad.data.sources.splits.splits_file import followed
 from stopgrad.data.sources.storage import Place, place_of
 from stopgrad.data.sources.tracking.content import Contents
 from stopgrad.data.sources.tracking.history import files_in, folder_beside
@@ -24,9 +23,9 @@ def read_by_content(
     """
     if not isinstance(place, Path) or not place.is_file():
         return None
-    hidden, (kept, resuming) = folder_beside(place), followed.get()
+    hidden, kept = folder_beside(place), settings.opened.splits
     has_history = any(file.is_file() for file in files_in(hidden))
-    splits = None if kept is None or resuming else kept.file
+    splits = None if kept is None or settings.opened.exactly else kept.file
     if not has_history and splits is None:
         return None
     run = RunFolder(hidden if splits is None else splits.parent)  # without a run, only the history counts

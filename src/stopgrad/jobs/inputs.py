@@ -1,0 +1,138 @@
+"""Open the arguments of a command, once. All later steps get what is made here."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import cache, partial
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from torch import nn
+
+from stopgrad._utils.caller import state_kept
+from stopgrad._utils.progress import display
+from stopgrad.config import flags
+from stopgrad.config.auto import Precision
+from stopgrad.config.parse import merge
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.finding.data_names import data_name
+from stopgrad.data.sources.objects import ImagesLike, as_data, is_settings, labels_in_order
+from stopgrad.errors import names_checked
+from stopgrad.labels.in_memory import LabelsLike
+from stopgrad.networks._given import template_of
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.images import run_data, with_changes
+from stopgrad.runs.loading import LoadedRun, load_run
+
+Data: TypeAlias = ImagesLike
+
+
+class Temporary(str):
+    """An ``out`` that is deleted after the job. It gets no report, and no advice how to resume."""
+
+
+@contextmanager
+def job() -> Iterator[None]:
+    """Decorate a public function, so that it leaves its caller's state alone."""
+    with names_checked(), state_kept():
+        yield
+
+
+@dataclass(frozen=True, eq=False)
+class Inputs:
+    """The arguments of a command that uses a run.
+
+    Attributes:
+        run: its folder, or one of its checkpoints.
+        data: the data settings that the user has given. They hold any images that were given in Python.
+        labels: a table, or a label for each image; None for the usual ones.
+        device: as the user has named it.
+        module: the user's own network, if the run has trained one.
+        exact: whether all images must pass the full encoder, so that no cascade is used.
+        load: returns the run with its encoder, and reads its files only the first time.
+    """
+
+    run: Path
+    data: Mapping[str, Any]
+    labels: LabelsLike
+    device: str
+    module: nn.Module | None
+    exact: bool
+    load: Callable[[], LoadedRun]
+
+    @classmethod
+    def open(
+        cls, run: str | Path, data: Data = None, labels: LabelsLike = None, device: str = "auto", *,
+        model: nn.Module | None = None, exact: bool = False, precision: Precision | None = "fp32",
+        fabric: Fabric | None = None,
+    ) -> "Inputs":  # fmt: skip
+        """Open Python objects among the arguments; `UsageError` for a wrong one. The run need not exist yet.
+
+        ``precision`` and ``fabric`` are as for `load_run`.
+        """
+        module, settings = template_of(model), as_data(data)
+        load = cache(partial(load_run, Path(run), device, precision, fabric, module))
+        return cls(Path(run), settings, labels_in_order(labels, data, settings), device, module, exact, load)
+
+    @property
+    def loaded(self) -> LoadedRun:
+        """The run with its encoder."""
+        return self.load()
+
+    @property
+    def settings(self) -> DataSettings:
+        """The `data_settings` of the images."""
+        return data_settings(self.loaded, self.data)
+
+    @property
+    def has_objects(self) -> bool:
+        """Whether the images or the network are Python objects, which no other process has."""
+        return self.module is not None or "opened" in self.data
+
+    def with_data(self, data: Mapping[str, Any]) -> "Inputs":
+        """Return the same inputs with other data settings."""
+        return replace(self, data=data)
+
+    def with_run(self, run: Path) -> "Inputs":
+        """Return the same inputs for a run that is yet to be loaded."""
+        return replace(
+            self, run=run, load=cache(partial(load_run, run, self.device, "fp32", None, self.module))
+        )
+
+    def with_labels_apart(self) -> "Inputs":
+        """Return the same inputs, in which a table that the data settings name has become ``labels``."""
+        data = data_changes(self.data)
+        labels = data.pop("labels", self.labels)
+        return replace(self, data=data, labels=labels)
+
+
+def with_labels(data: Data, labels: Any, quiet: bool = False, **settings: Any) -> Data:
+    """Open the images of a data set, of which the ``labels`` and any further ``settings`` become a part."""
+    with display(not quiet):
+        opened = as_data(data, labels=labels)
+    return {**opened, **data_changes(settings)} or None
+
+
+def data_changes(data: Data, **defaults: Any) -> dict[str, Any]:
+    """Return the data settings that a user has given."""
+    asked = {**defaults, **(data if is_settings(data) else {"name": data})}
+    return {name: value for name, value in asked.items() if value is not None}
+
+
+def changes_of(named: dict[str, Any], settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the nested settings of a function's arguments: those with a short name, and all others."""
+    whole = {"data": named.pop("data")} if isinstance(named["data"], Mapping) else {}
+    changes = merge(merge(whole, flags.settings_of(named)), settings)
+    if isinstance(data := changes.get("data"), Mapping) and isinstance(data.get("name"), str | Path):
+        changes["data"] = {**data, "name": data_name(named.get("data") or data["name"], data.get("dir"))}
+    return changes
+
+
+def data_settings(loaded: LoadedRun, data: Data) -> DataSettings:
+    """Return the settings of the run's data with its splits, or of other images, read as the run's were."""
+    changes = changes_of({"data": data}, {}).get("data", {})
+    asked = own = loaded.settings.data
+    if place := {key: changes.pop(key) for key in ("name", "dir", "opened") if key in changes}:
+        asked = with_changes(DataSettings(name=own.name, workers=own.workers), place).read_as(loaded.reading)
+    settings = run_data(loaded.folder, own, asked, changes)
+    return settings.fitted(loaded.embedder.resize.fit) if settings.image_size else settings
