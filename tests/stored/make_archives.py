@@ -18,6 +18,7 @@ import sys
 import tarfile
 from importlib.util import find_spec
 from pathlib import Path
+from pkgutil import resolve_name
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
@@ -89,18 +90,19 @@ COMMITS = {
         "chosen": {"data": FOLDER, **TWICE, "ignore": "flip"},
         "fast": {"data": FOLDER, **TWICE, "choose_by": "rule", "fast": True},
     },
+    "a1d1d2ac": {"shrunk": RUNS["shrunk"], "adapted": {"data": FOLDER, **TWICE, "choose_by": "rule"}},
 }
 
 
-def thinned(build):
-    """Let all but 8 channels of each layer start at 0. They stay there, so the files compress well."""
+def thinned(build, kept=8):
+    """Let all but some channels of each layer start at 0. They stay there, so the files compress well."""
 
     def building(*arguments):
         body = build(*arguments)
         for weight in body.parameters():
-            weight.data[8:] = 0
+            weight.data[kept:] = 0
             if weight.ndim > 1:
-                weight.data[:, 8:] = 0
+                weight.data[:, kept:] = 0
         return body
 
     return building
@@ -151,7 +153,8 @@ def adapt(name, settings):
     """``NAME-stopped`` lacks only its results. ``NAME-early`` has features, but has chosen nothing yet."""
     settings = settings | {"views": 1, "images": 16, "device": "cpu"}
     sg.adapt(out=name, **settings)
-    for suffix, function in (("stopped", "results._save"), ("early", "fit.usual")):
+    first = "usual" if hasattr(resolve_name("stopgrad.adaptation.fit:"), "usual") else "sample_of"
+    for suffix, function in (("stopped", "results._save"), ("early", f"fit.{first}")):
         stop = patch(f"stopgrad.adaptation.{function}", side_effect=KeyboardInterrupt)
         with stop, contextlib.suppress(KeyboardInterrupt):
             sg.adapt(out=f"{name}-{suffix}", **settings)
@@ -167,17 +170,19 @@ def write_exact_vectors(name):
 
 def stop_embedding(name):
     """Stop `embed` into ``NAME-results/stopped.npz`` after it has saved its first 8 vectors."""
-    from stopgrad.embedding import compute, saved
+    from stopgrad.embedding import compute
 
-    add = saved.Saved.add
+    is_early = not find_spec("stopgrad.embedding.vector_store")
+    store = resolve_name("stopgrad.embedding." + ("saved:Saved" if is_early else "vector_store:VectorStore"))
+    add = store.add
 
-    def adding(self, keys, vectors):
-        add(self, keys, vectors)
-        if len(keys):
+    def adding(self, *arguments):
+        add(self, *arguments)
+        if len(arguments[-1]):
             signal.raise_signal(signal.SIGINT)
 
     short_rounds = patch.multiple(compute, SECONDS=0, batch_size=lambda _: 8)
-    with short_rounds, patch.object(saved.Saved, "add", adding), contextlib.suppress(KeyboardInterrupt):
+    with short_rounds, patch.object(store, "add", adding), contextlib.suppress(KeyboardInterrupt):
         sg.embed(name, f"{name}-results/stopped.npz", "images")
 
 
@@ -191,7 +196,8 @@ def write_run(name, settings):
     (results / "arguments.json").write_text(json.dumps(settings), encoding="utf-8")
 
 
-def pack(archive):
+def pack(archive, may_name_folder=False):
+    places = [Path(sg.__file__).parent, *([] if may_name_folder else [Path.cwd()])]
     for logs in list(Path().glob("*/tensorboard")):
         shutil.rmtree(logs)
     Path("digits/evaluation.npz").unlink(missing_ok=True)
@@ -199,7 +205,7 @@ def pack(archive):
         for file in sorted(Path().rglob("*")):
             if file.is_file() and file.name != "report.html":
                 content = file.read_bytes()
-                assert not any(bytes(place) in content for place in (Path.cwd(), Path(sg.__file__).parent))
+                assert not any(bytes(place) in content for place in places), file
                 entry = tarfile.TarInfo(file.as_posix())  # without owner and date
                 entry.size = len(content)
                 with file.open("rb") as opened:

@@ -26,7 +26,7 @@ from stopgrad.stored.run import Run
 from stopgrad.training.state import TrainState
 
 FIRST, BETWEEN, SECOND, ADAPT = "405c27a0", "6d9ab097", "4063960f", "abf9c3e0"
-THIRD, FOURTH = "abccd364", "07ae715b"
+THIRD, FOURTH, FIFTH = "abccd364", "07ae715b", "a1d1d2ac"
 RELEASES = (FIRST, SECOND)
 TRAININGS = [
     *((commit, name) for commit in RELEASES for name in ("digits", "memory", "folder", "shrunk")),
@@ -36,10 +36,12 @@ TRAININGS = [
     (THIRD, "folder"),
     (THIRD, "shrunk"),
     (FOURTH, "shrunk"),
+    (FIFTH, "shrunk"),
 ]
 RELEASED_ADAPTATIONS = [
     *((THIRD, name) for name in ("adapted", "chosen", "patches")),
     *((FOURTH, name) for name in ("adapted", "chosen", "fast")),
+    (FIFTH, "adapted"),
 ]
 ADAPTATIONS = [(ADAPT, "adapted"), *RELEASED_ADAPTATIONS]
 ADAPTED = {name for _, name in ADAPTATIONS}
@@ -174,7 +176,9 @@ def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_
     assert_same(now @ now.T, then @ then.T, name)  # the signs of the modes are arbitrary
 
 
-@pytest.mark.parametrize(("commit", "name"), [(THIRD, "folder"), (THIRD, "adapted"), (FOURTH, "adapted")])
+@pytest.mark.parametrize(
+    ("commit", "name"), [(THIRD, "folder"), (THIRD, "adapted"), (FOURTH, "adapted"), (FIFTH, "adapted")]
+)
 def test_a_stopped_embedding_is_completed(commit, name, written_by, embedding):
     written_by(commit, name)
     results = Path(f"{name}-results")
@@ -230,7 +234,13 @@ def test_an_export_describes_itself_as_starting_weights(commit, written_by):
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 @pytest.mark.parametrize(
-    ("commit", "name"), [(SECOND, "folder"), (THIRD, "folder"), (THIRD, "adapted"), (FOURTH, "adapted")]
+    ("commit", "name"),
+    [
+        (SECOND, "folder"),
+        (THIRD, "folder"),
+        *((commit, "adapted") for commit in (THIRD, FOURTH, FIFTH)),
+        (FIFTH, "shrunk"),
+    ],
 )
 def test_a_pickled_encoder_gives_its_vectors(commit, name, written_by):
     written_by(commit, name)
