@@ -19,8 +19,9 @@ if TYPE_CHECKING:
     from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe, refit
     from stopgrad.jobs._adapter import Adapter
     from stopgrad.jobs.classifying.classify import classify
+    from stopgrad.jobs.duplicates.duplicates import duplicates
     from stopgrad.jobs.labelling.suggest import suggest
-    from stopgrad.jobs.similar import duplicates, search
+    from stopgrad.jobs.searching import search
     from stopgrad.methods.distances import cosine, euclidean, squared_l2
     from stopgrad.methods.losses import byol_loss, byol_prime_loss, decomposed_loss, isoloss, raft_loss
     from stopgrad.methods.method import Method
@@ -84,8 +85,8 @@ _HOME = {
     "classify": "stopgrad.jobs.classifying.classify",
     "Classifier": "stopgrad.classifiers.estimators",
     "Regressor": "stopgrad.classifiers.estimators",
-    "search": "stopgrad.jobs.similar",
-    "duplicates": "stopgrad.jobs.similar",
+    "search": "stopgrad.jobs.searching",
+    "duplicates": "stopgrad.jobs.duplicates.duplicates",
     "diagnose": "stopgrad.postmortem.diagnose",
     "compare": "stopgrad.postmortem.compare",
     "Images": "stopgrad.data.sources.objects",

@@ -26,21 +26,21 @@ from stopgrad.errors import UsageError
 from stopgrad.explorer._background import Background
 from stopgrad.explorer._process import Job
 from stopgrad.explorer.labelling import LabelPage
-from stopgrad.jobs.classifying.model_files import Saved
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
 from stopgrad.jobs.labelling._preview import CascadeRounds
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.model_files import Saved
 from stopgrad.stored.run import Run
 
 
 @pytest.fixture(autouse=True)
 def large_folder(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.jobs.classifying.cascade.LARGE", 100)
+    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 100)
     monkeypatch.setattr("stopgrad.jobs.labelling.labelling.FIRST", 20)
-    monkeypatch.setattr("stopgrad.jobs.classifying.cascade.PAIRS", 30)
-    monkeypatch.setattr("stopgrad.jobs.classifying.cascade.FRESH", 10)
+    monkeypatch.setattr("stopgrad.jobs.cascade.PAIRS", 30)
+    monkeypatch.setattr("stopgrad.jobs.cascade.FRESH", 10)
 
 
 def kind(name):

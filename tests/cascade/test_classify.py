@@ -13,7 +13,7 @@ from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying import cascade
+from stopgrad.jobs import cascade
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.stored.run import RunFolder

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 import stopgrad as sg
-from stopgrad.jobs.classifying.model_files import Saved, save_model
-from stopgrad.jobs.classifying.purpose import Purpose
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.model_files import Saved, save_model
+from stopgrad.jobs.purpose import Purpose
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 from .test_page import open_page, save

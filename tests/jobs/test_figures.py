@@ -9,9 +9,9 @@ import stopgrad as sg
 from stopgrad.classifiers.labels import Entry
 from stopgrad.cli.classified import lines_of
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying.model_files import Saved
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.jobs.model_files import Saved
 
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 

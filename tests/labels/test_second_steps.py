@@ -207,7 +207,7 @@ def test_adapt_finds_the_images_of_a_recorded_table_by_content(form):
 def test_probe_finds_the_images_of_the_runs_table_by_content(monkeypatch):
     adapt(paint("data", range(40)), "new", labels=table_of(range(40), coin))
     swap_and_replace()
-    monkeypatch.setattr("stopgrad.jobs.vectors.probe_with_copies", lambda _, __, data, *___: {"all": data})
+    monkeypatch.setattr("stopgrad.jobs.probing.probe_with_copies", lambda _, __, data, *___: {"all": data})
     partition = sg.probe("new")["all"].partition
     for row, label in enumerate(partition.label):
         number = number_of(f"data/{partition.store.name(row)}")

@@ -103,7 +103,7 @@ def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path,
     assert adapted["adapted"]["chosen_by"] == "labels"
     assert adapted["published"]["train_images"] == sum(bool(a) and b == "train" for a, b in agreed.values())
     assert sg.probe(tmp_path / "a")["knn"] == trained["knn"]
-    monkeypatch.setattr(jobs.vectors, "probe_with_copies", lambda _, __, dataset, *___: {"dataset": dataset})
+    monkeypatch.setattr(jobs.probing, "probe_with_copies", lambda _, __, dataset, *___: {"dataset": dataset})
     data = sg.probe(run, root)["dataset"]
     assert {name: own for name, own in agreed.items() if own[1] != "unused"} == {
         name: ([*data.classes, None][label], split)

@@ -28,6 +28,9 @@ MOVED = {
 NAMES: dict[str, dict[str, str]] = {
     # Changed in 0.5.0
     "jobs": {"jobs.new_runs": "log"},
+    "jobs.encoders": {"jobs.exporting": "*", "jobs.loading": "load_encoder"},
+    "jobs.vectors": {"jobs.embedding": "*", "jobs.probing": "Accuracies probe"},
+    "collection.similar": {"jobs.searching": "*", "jobs.duplicates.duplicates": "Duplicates duplicates"},
     # Changed in 0.4.0
     "collection.labelling": {"jobs.labelling.suggest": "suggest"},
     "training.build": {"runs.build": "*", "runs.loading": "LoadedRun load_run"},

@@ -140,11 +140,9 @@ def search(
 ) -> None:
     """List the images that are most similar to a picture."""
     with at_work(quiet):
-        from stopgrad.jobs import similar
+        from stopgrad.jobs.searching import search as job
 
-        result = similar.search(
-            run, image, with_sets(data, sets, tile), count=count, device=device, exact=exact
-        )
+        result = job(run, image, with_sets(data, sets, tile), count=count, device=device, exact=exact)
     lines = [f"{match['similarity']:6.3f}  {match['id']}" for match in result["matches"]]
     show(result, as_json, lines + _remarks(result))
 
@@ -162,9 +160,9 @@ def duplicates(
 ) -> None:
     """List groups of copies, those across splits first. No image is changed."""
     with at_work(quiet):
-        from stopgrad.jobs import similar
+        from stopgrad.jobs.duplicates.duplicates import duplicates as job
 
-        result = similar.duplicates(run, with_sets(data, sets, tile), out=out, device=device)
+        result = job(run, with_sets(data, sets, tile), out=out, device=device)
     groups = result["groups"]
     across = sum(group["across_splits"] for group in groups)
     lines = [

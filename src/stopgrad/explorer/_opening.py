@@ -11,7 +11,7 @@ from stopgrad._utils.progress import display
 from stopgrad.data.sources.settings import NONE
 from stopgrad.errors import is_url
 from stopgrad.explorer.labelling import LabelPage
-from stopgrad.jobs.classifying import _earlier as earlier
+from stopgrad.jobs import earlier
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling.labelling import Labelling

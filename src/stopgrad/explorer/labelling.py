@@ -25,8 +25,9 @@ from stopgrad.errors import UsageError
 from stopgrad.explorer._background import PAUSE, Background
 from stopgrad.explorer._framed import framed
 from stopgrad.jobs.classifying._own_tables import CLASSES
+from stopgrad.jobs.duplicates.duplicates import groups_of
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.jobs.similar import cheap_vector_of, groups_of, query_reading, vector_of
+from stopgrad.jobs.searching import cheap_vector_of, query_reading, vector_of
 
 GRID = 24
 """Number of images that are shown together."""

@@ -20,11 +20,14 @@ from stopgrad.data.sources.finding.folder_index import listed_once
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.images import Images
 from stopgrad.errors import UsageError
-from stopgrad.jobs.inputs import Inputs, data_changes, data_settings
+from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
 from stopgrad.labels.folder import Folder
 from stopgrad.labels.places import are_own, suffix_of
 from stopgrad.labels.record import Record
 from stopgrad.runs.loading import LoadedRun
+
+LARGE = 2000
+"""Number of images from which cheap vectors are used."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -76,6 +79,12 @@ class Source:
         return replace(self.inputs, data={}, labels=None)
 
     @property
+    def may_be_cheap(self) -> bool:
+        """Whether a cascade is allowed, the run has a cheap head, and the images are enough for it to pay."""
+        is_large = len(self.images.part) >= LARGE
+        return not self.inputs.exact and is_large and self.loaded.folder.cheap_head.is_file()
+
+    @property
     def suffix(self) -> str:
         """What the run's files for these images have in their names, since folders often share file names."""
         return suffix_of(self.settings, self.own)
@@ -94,6 +103,13 @@ class Source:
         if len(rows) < len(self.images.part):
             raise UsageError(f"{self.settings.name}: several images have one name; save them in a folder")
         return Collection(self, ids, vectors, np.array([rows[name] for name in ids]), counts)
+
+
+def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:
+    """Find all images of ``data``, read as the run's were. Also return the settings that were used."""
+    with listed_once():
+        settings = data_settings(loaded, data)
+        return settings, Images.find(settings, named=True, asked="all")
 
 
 @contextmanager

@@ -10,8 +10,8 @@ from stopgrad.classifiers.batches import Examples, batch_figures
 from stopgrad.classifiers.labels import Labels, lots_of
 from stopgrad.data.sources.labels._batches import no_batches
 from stopgrad.embedding.on_demand import FolderVectors
-from stopgrad.jobs.classifying.counts import count_parts
-from stopgrad.jobs.classifying.fitting import DECIDED_BY, Answers
+from stopgrad.jobs.counts import count_parts
+from stopgrad.jobs.fitting import DECIDED_BY, Answers
 from stopgrad.jobs.images import Collection, Source
 from stopgrad.labels.folder import batches_of
 from stopgrad.labels.known import Known

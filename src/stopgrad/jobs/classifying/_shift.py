@@ -25,9 +25,9 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.embedding.on_demand import FolderVectors, FullVectors
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._side_by_side import examples_of, examples_of_run, side_by_side
-from stopgrad.jobs.classifying.fitting import UNFAMILIAR, Answers
-from stopgrad.jobs.classifying.model_files import FILE, Saved, save_model
+from stopgrad.jobs.fitting import UNFAMILIAR, Answers
 from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.model_files import FILE, Saved, save_model
 
 COMPARED, ALIGNED = 100, 600
 """In a cascade: the numbers of random images that pass the full encoder to be compared, and to be aligned."""

@@ -12,12 +12,11 @@ from stopgrad.data.sources import Part
 from stopgrad.data.thumbnails import SMALL, small_jpegs
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.model_files import Thumbnails
 
 ROWS, COLUMNS = 6, 4
 GAP, LINE = 4, 24
 """Pixels between two images, and for a line of text."""
-Thumbnails = dict[str, list[str]]
-"""JPEGs in base64 by their class, which is "" if they have none."""
 
 
 def examples_of(

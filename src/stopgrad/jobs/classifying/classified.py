@@ -4,7 +4,7 @@ from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.batches import BatchFigures
 from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
 from stopgrad.jobs.classifying._shift import ShiftFigures
-from stopgrad.jobs.classifying.counts import Counts
+from stopgrad.jobs.counts import Counts
 
 
 class Classified(TableResult):

@@ -23,7 +23,7 @@ from stopgrad.embedding.images import Images
 from stopgrad.embedding.on_demand import CheapVectors, FolderVectors, VectorCache
 from stopgrad.embedding.vector_store import RECORD
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying.cascade import held_out_vectors, is_large, paired_rows
+from stopgrad.jobs.cascade import held_out_vectors, paired_rows
 from stopgrad.jobs.images import Source
 from stopgrad.labels.known import Known
 
@@ -154,7 +154,7 @@ class Supply:
     def of(cls, source: Source) -> "Supply":
         """Return the supply of the vectors that `classify` will need too."""
         vectors = FolderVectors(source.loaded, source.images.part)
-        return cls(vectors.full, vectors.cheap if is_large(source) else None)
+        return cls(vectors.full, vectors.cheap if source.may_be_cheap else None)
 
     @property
     def ready(self) -> Mask:

@@ -19,7 +19,7 @@ from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import ByGroups
-from stopgrad.jobs.classifying.cascade import paired_rows
+from stopgrad.jobs.cascade import paired_rows
 from stopgrad.jobs.labelling._pool import Pool
 from stopgrad.labels.known import Known
 

@@ -20,9 +20,9 @@ from stopgrad.data.sources import listed_once
 from stopgrad.data.sources.describe import crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying import _earlier as earlier
+from stopgrad.jobs import earlier
+from stopgrad.jobs.cascade import may_cascade
 from stopgrad.jobs.classifying._own_tables import OwnTables, labels_name
-from stopgrad.jobs.classifying.cascade import may_cascade
 from stopgrad.jobs.images import Collection, Source
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview

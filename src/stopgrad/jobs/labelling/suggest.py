@@ -16,7 +16,7 @@ from stopgrad.data.sources.labels.sheet import Sheet
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import place_of
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying import _earlier as earlier
+from stopgrad.jobs import earlier
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs, job
 from stopgrad.jobs.labelling._new_run import new_run_for

@@ -1,4 +1,4 @@
-"""The jobs that hand a run's encoder to other programs."""
+"""`stopgrad export`: write a run's encoder for other programs."""
 
 from pathlib import Path
 
@@ -7,23 +7,17 @@ from torch import nn
 from stopgrad._utils.files import link_if_equal
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import Result
-from stopgrad.data.sources import (
-    DataSettings,
-    load_all,
-)
+from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.decoding.failures import FileForbidden
 from stopgrad.data.sources.finding.data_names import data_name, folder_of
 from stopgrad.data.sources.storage import Place, is_folder
-from stopgrad.errors import ReadFailure, UsageError, local_input, local_output
-from stopgrad.exports import Format, PretrainedEncoder, Transform, export_encoder, read_encoder, sample_files
+from stopgrad.errors import ReadFailure, UsageError, local_output
+from stopgrad.exports import Format, export_encoder, sample_files
 from stopgrad.jobs.inputs import Inputs, job
-from stopgrad.networks._given import refuse_unused, template_of
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.report.answer import student_command
-from stopgrad.runs.loading import load_run
 from stopgrad.stored.checkpoint import weights_file
-from stopgrad.stored.exports import export_files
-from stopgrad.stored.run import Run, RunFolder
+from stopgrad.stored.run import Run
 
 
 class ExportResult(Result):
@@ -107,35 +101,3 @@ def _example_files(inputs: Inputs) -> list[Place]:
         if data is not None or (of_machine and isinstance(folder, Path)):
             raise
         return []
-
-
-@job()
-def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> PretrainedEncoder:
-    """Load a trained encoder, ready to use: in eval mode, on the CPU, with its ``transform``.
-
-    Args:
-        path: a run folder, for the encoder that the run exported; or the folder or weights file that
-            `export` wrote as "safetensors" or "timm".
-        model: if `pretrain` was given your own module, one with the same layers. A copy gets the weights.
-
-    Raises:
-        UsageError: if ``path`` holds no encoder, or a damaged one.
-
-    Examples:
-        >>> encoder = sg.load_encoder("runs/first")  # doctest: +SKIP
-        >>> vectors = encoder(encoder.transform("photos/cats/0.jpg")[None])  # doctest: +SKIP
-    """
-    local_input(path)
-    path, module = Path(path), template_of(model)
-    if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
-        read = read_encoder(path, module)
-        refuse_unused(module, read.settings.name, path)
-        return read
-    if not RunFolder(path).config.is_file():
-        raise UsageError(
-            f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
-        )
-    loaded = load_run(path, "cpu", module=module)
-    encoder, facts = loaded.encoder, loaded.facts
-    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
-    return PretrainedEncoder(encoder, transform)

@@ -23,16 +23,18 @@ from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import CheapVectors, FolderVectors, VectorCache
 from stopgrad.errors import UsageError
 from stopgrad.evaluation._nearest import nearest
-from stopgrad.jobs.classifying.fitting import Answers, Routed, applied, from_fit, stretched_of
+from stopgrad.jobs.fitting import Answers, Routed, applied, from_fit, stretched_of
 from stopgrad.jobs.images import Collection, Source
 from stopgrad.labels.known import Known
 
-LARGE = 2000
-"""Number of images from which cheap vectors are used."""
 PAIRS, FRESH = 400, 100
 """Least numbers of images that get both vectors: in all, and among those that the run has not seen."""
 LIKELIEST = 80
 """Number of further ones in a folder without labels: the likeliest of each class, so that none is missing."""
+FEW_MISSING = 0.04
+"""To compute this share of the full vectors takes about as long as all cheap ones."""
+UNSURE = "the cheap encoder is unsure of nearly all these images, so all passed the full one"
+"""The note if the cheap vectors do not serve."""
 
 
 class Cascaded(NamedTuple):
@@ -42,16 +44,9 @@ class Cascaded(NamedTuple):
     answers: Answers
 
 
-def is_large(source: Source) -> bool:
-    """Whether cheap vectors are allowed, the run has a head for them, and the folder enough images."""
-    if source.inputs.exact:
-        return False
-    return len(source.images.part) >= LARGE and source.loaded.folder.cheap_head.is_file()
-
-
 def may_cascade(source: Source, known: Known) -> bool:
     """Whether a cascade is tried: for classes, on a large folder of which most images have no label."""
-    return is_large(source) and known.values is None and bool(known.labels.known.mean() < 0.5)
+    return source.may_be_cheap and known.values is None and bool(known.labels.known.mean() < 0.5)
 
 
 def embedded_cheaply(source: Source, cheap: VectorCache) -> Collection:
@@ -67,6 +62,15 @@ def embedded_cheaply(source: Source, cheap: VectorCache) -> Collection:
     counts["notes"] = [*crop_notes(images.oblong, source.loaded.embedder.resize.fit), *counts["notes"]]
     counts["reused"] = int((~cheap.computed[rows]).sum())
     return Collection(source, [ids[row] for row in rows], cheap.of(rows), rows, counts)
+
+
+def embedded_for_candidates(source: Source) -> tuple[Collection, FolderVectors | None]:
+    """Embed the images. If that was done with cheap vectors, also return what computes full ones."""
+    if source.may_be_cheap:
+        vectors = FolderVectors(source.loaded, source.images.part)
+        if np.mean(~vectors.full.known) > FEW_MISSING and vectors.cheap is not None:
+            return embedded_cheaply(source, vectors.cheap), vectors
+    return source.embedded(), None
 
 
 def held_out_vectors(head: CheapHead, cheap: Tensor) -> tuple[Tensor, Mask]:

@@ -17,7 +17,7 @@ from stopgrad.classifiers.held_out import Stretched
 from stopgrad.classifiers.labels import Mask
 from stopgrad.classifiers.model import Model, chance_of, lead
 from stopgrad.classifiers.regression import fit_assessed
-from stopgrad.jobs.classifying.counts import count_classes
+from stopgrad.jobs.counts import count_classes
 from stopgrad.jobs.images import Collection
 from stopgrad.labels.known import Known
 from stopgrad.stored.run import Run

@@ -1,8 +1,7 @@
-"""`stopgrad search` and `stopgrad duplicates`. Both only read the images."""
+"""`stopgrad search`: the images that are most similar to a picture."""
 
 import os
 from base64 import b64encode
-from functools import partial
 from html import escape
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, TypeAlias
@@ -15,25 +14,21 @@ from torch import Tensor, nn
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers._shortlist import search_candidates
-from stopgrad.classifiers.duplicates import find_groups
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.neighbours import Index
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
 from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError, local_input
 from stopgrad.exports import Transform
-from stopgrad.jobs._contents import picture, summaries
+from stopgrad.jobs.cascade import embedded_for_candidates
 from stopgrad.jobs.channels import bands_like
-from stopgrad.jobs.classifying.cascade import embedded_cheaply, is_large
 from stopgrad.jobs.images import Collection, Source
 from stopgrad.jobs.inputs import Data, Inputs, job
-from stopgrad.jobs.tables import check_table, write_result
 from stopgrad.runs.loading import LoadedRun
 
 if TYPE_CHECKING:
@@ -43,8 +38,6 @@ Picture: TypeAlias = "str | Path | Image | NDArray[Any] | Tensor"
 
 SHOWN = 50
 """Most matches whose pictures a notebook shows."""
-FEW_MISSING = 0.04
-"""To compute this share of the full vectors takes about as long as all cheap ones."""
 
 
 class Matches(TableResult):
@@ -75,13 +68,6 @@ def _figure(jpeg: bytes | None, title: str, name: str) -> str:
         f'style="width:{SMALL}px;height:{SMALL}px;object-fit:contain">'
         f"<figcaption><b>{title}</b><br><small>{escape(name)}</small></figcaption></figure>"
     )
-
-
-class Duplicates(TableResult):
-    """The result of `duplicates`. Its table has a row for each image of a group."""
-
-    out: str | None
-    groups: list[dict[str, Any]]
 
 
 @job()
@@ -122,7 +108,7 @@ def search(
         source = Source.find(Inputs.open(run, data, device=device, model=model, exact=exact))
         pixels = _pixels(source, image)
         query = vector_of(source.loaded, pixels)
-        collection, vectors = _embedded(source)
+        collection, vectors = embedded_for_candidates(source)
         if vectors is None:
             found = matches(collection, Index(collection.vectors), query, count)
         else:
@@ -135,15 +121,6 @@ def search(
     result = Matches({**about, "matches": found}, columns)
     result._jpegs = (thumbnail(pixels, SMALL, "JPEG"), *jpegs)
     return result
-
-
-def _embedded(source: Source) -> tuple[Collection, FolderVectors | None]:
-    """Embed the images. If that was done with cheap vectors, also return what computes full ones."""
-    if is_large(source):
-        vectors = FolderVectors(source.loaded, source.images.part)
-        if np.mean(~vectors.full.known) > FEW_MISSING and vectors.cheap is not None:
-            return embedded_cheaply(source, vectors.cheap), vectors
-    return source.embedded(), None
 
 
 def _among_candidates(
@@ -189,47 +166,6 @@ def query_reading(source: Source, file: str | IO[bytes] | None = None) -> Readin
     return reading
 
 
-@job()
-def duplicates(
-    run: str | Path, data: Data = None, *,
-    out: str | Path | None = None, device: str = "auto", quiet: bool = False,
-    model: nn.Module | None = None,
-) -> Duplicates:  # fmt: skip
-    """Find groups of copies, also resized, recompressed or slightly cropped ones.
-
-    ``out`` is a .csv or .parquet file for them, with a row for each image. The other arguments are as for
-    `search`.
-
-    Returns:
-        Under ``groups``, each group's ``ids`` (the largest image first) and ``splits``, whether it lies
-        ``across_splits``, and whether its images are ``exact`` copies. Groups across splits come first.
-        ``scores`` are the correlations of each image's edges with those of the first: 1 for the same stored
-        values, and else at most 0.999.
-
-    Examples:
-        >>> copies = sg.duplicates("runs/first").table  # doctest: +SKIP
-        >>> copies[copies["across_splits"]]  # doctest: +SKIP
-    """
-    if out is not None:
-        check_table(out)
-    with display(not quiet):
-        collection, _ = _embedded(Source.find(Inputs.open(run, data, device=device, model=model)))
-        groups, lost = _compare(collection, collection.source.settings.workers)
-    rows = [
-        (name, number, split, group["across_splits"], group["exact"], score)
-        for number, group in enumerate(groups, 1)
-        for name, split, score in zip(group["ids"], group["splits"], group["scores"], strict=True)
-    ]
-    names = ("id", "group", "split", "across_splits", "exact", "score")
-    columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
-    about = collection.described()
-    about["images"] -= len(lost)
-    about["skipped"] += [{"path": name, "reason": "cannot be read any more"} for name in lost]
-    if out is not None:
-        about["notes"] += write_result(Path(out), columns)
-    return Duplicates({**about, "out": out and str(out), "groups": groups}, columns)
-
-
 @torch.no_grad()
 def vector_of(loaded: LoadedRun, pixels: Tensor) -> Tensor:
     """Return the vector (D,) of an image, uint8 (C, H, W)."""
@@ -251,30 +187,3 @@ def matches(collection: Collection, index: Index, query: Tensor, count: int) -> 
 
 def _named(collection: Collection, found: list[tuple[int, float]]) -> list[dict[str, Any]]:
     return [{"id": collection.ids[row], "similarity": round(cosine, 4)} for row, cosine in found]
-
-
-def groups_of(collection: Collection, workers: int | None = None) -> list[dict[str, Any]]:
-    """Return the ``groups`` of `duplicates`. ``workers`` is as in the data settings."""
-    return _compare(collection, workers)[0]
-
-
-def _compare(collection: Collection, workers: int | None) -> tuple[list[dict[str, Any]], list[str]]:
-    """Do `groups_of`. Also return the images that have a vector, but can no longer be read."""
-    part, splits, groups = collection.part, _splits(collection), list[dict[str, Any]]()
-    greys, digests, sizes = summaries(part, workers)
-    for rows, scores in find_groups(collection.vectors, greys, digests, sizes, partial(picture, part)):
-        parts = [splits[row] for row in rows]
-        about = {"across_splits": len(set(parts)) > 1, "exact": min(scores) == 1, "scores": scores}
-        groups.append({"ids": [collection.ids[row] for row in rows], "splits": parts, **about})
-    groups.sort(key=lambda group: (not group["across_splits"], -len(group["ids"])))
-    return groups, [collection.ids[row] for row in np.flatnonzero(sizes == 0)]
-
-
-def _splits(collection: Collection) -> list[str | None]:
-    """Return the splits that the user has made; or else those on which the run measured its accuracy."""
-    images = collection.source.images
-    names = [SPLIT_NAMES[number] for number in images.split[collection.rows]]
-    if images.partition is not None and (given := images.partition.given):
-        return [name if name in (*given, UNUSED) else "train" for name in names]
-    measured = images.partition is None or (collection.source.own and images.classes)
-    return [name if measured else None for name in names]

@@ -20,9 +20,9 @@ from stopgrad.data.sources.storage import Place
 from stopgrad.data.sources.tracking.history import folder_beside
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
-from stopgrad.jobs.classifying.model_files import FILE, Saved, encoder_digest, save_model
-from stopgrad.jobs.classifying.purpose import Purpose, table_digest
 from stopgrad.jobs.images import Source
+from stopgrad.jobs.model_files import FILE, Saved, encoder_digest, save_model
+from stopgrad.jobs.purpose import Purpose, table_digest
 from stopgrad.labels.places import Places
 from stopgrad.labels.record import Record
 

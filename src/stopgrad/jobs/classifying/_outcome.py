@@ -1,0 +1,69 @@
+"""What `classify` has found, as a table and as the entries of its result."""
+
+from collections import Counter
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from stopgrad.jobs.fitting import CHEAP, DECIDED_BY, DOUBTFUL, FIGURES, FULL, LABEL, UNFAMILIAR, Answers
+from stopgrad.jobs.images import Collection
+from stopgrad.jobs.purpose import Purpose
+from stopgrad.labels.known import Known
+
+
+@dataclass
+class Outcome:
+    """The answers for a collection, and the ``file`` of their model. A new model has ``known`` labels."""
+
+    collection: Collection
+    answers: Answers
+    purpose: Purpose
+    file: Path
+    notes: list[str]
+    known: Known | None = None
+    labels_name: str = ""
+    replaced: Path | None = None
+    is_lowered: bool = False
+    """Whether a shift has cost the table confidence, or its intervals."""
+
+    @cached_property
+    def table(self) -> dict[str, list[Any]]:
+        """The columns, with a row for each image."""
+        table = {"id": self.collection.ids, **self.collection.positions, **self.answers.columns}
+        if self.known is not None and any(groups := self.known.group_column()):
+            table["group"] = [name or None for name in groups]  # in case the table is given back as labels
+        return table
+
+    def entries(self, out: str | None, onnx: str | None, maps: str | None) -> dict[str, Any]:
+        """Return the entries of `Classified`, with the names of the files that were written."""
+        answers, about = self.answers, self.collection.described()
+        flags = Counter(answers.columns["flag"])
+        return {
+            **about,
+            "out": out,
+            "classifier": str(self.file),
+            "question": self.purpose.question or None,
+            "replaced": self.replaced and str(self.replaced),
+            "onnx": onnx,
+            "maps": maps,
+            "fitted": answers.is_new,
+            "labels": sum(label is not None for label in answers.columns["label"]),
+            **dict.fromkeys(FIGURES),
+            "shifted": None,
+            "shift": None,
+            "aligned": False,
+            "confusions": [],
+            "counts": {},
+            **answers.figures,
+            DECIDED_BY: _deciders(self.table),
+            "unfamiliar": flags[UNFAMILIAR],
+            "doubtful": flags[DOUBTFUL],
+            "notes": list(dict.fromkeys([*about["notes"], *self.notes])),
+        }
+
+
+def _deciders(table: dict[str, list[Any]]) -> dict[str, int] | None:
+    if DECIDED_BY not in table:
+        return None
+    return {decider: table[DECIDED_BY].count(decider) for decider in (CHEAP, FULL, LABEL)}

@@ -1,0 +1,1 @@
+"""`stopgrad duplicates`. Start reading at ``duplicates.py``."""

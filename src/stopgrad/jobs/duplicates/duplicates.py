@@ -1,0 +1,95 @@
+"""`stopgrad duplicates`: groups of copies. The images are only read."""
+
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from torch import nn
+
+from stopgrad._utils.progress import display
+from stopgrad._utils.results import TableResult
+from stopgrad.classifiers.duplicates import find_groups
+from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
+from stopgrad.jobs.cascade import embedded_for_candidates
+from stopgrad.jobs.duplicates._contents import picture, summaries
+from stopgrad.jobs.images import Collection, Source
+from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.jobs.tables import check_table, write_result
+
+
+class Duplicates(TableResult):
+    """The result of `duplicates`. Its table has a row for each image of a group."""
+
+    out: str | None
+    groups: list[dict[str, Any]]
+
+
+@job()
+def duplicates(
+    run: str | Path, data: Data = None, *,
+    out: str | Path | None = None, device: str = "auto", quiet: bool = False,
+    model: nn.Module | None = None,
+) -> Duplicates:  # fmt: skip
+    """Find groups of copies, also resized, recompressed or slightly cropped ones.
+
+    ``out`` is a .csv or .parquet file for them, with a row for each image. The other arguments are as for
+    `search`.
+
+    Returns:
+        Under ``groups``, each group's ``ids`` (the largest image first) and ``splits``, whether it lies
+        ``across_splits``, and whether its images are ``exact`` copies. Groups across splits come first.
+        ``scores`` are the correlations of each image's edges with those of the first: 1 for the same stored
+        values, and else at most 0.999.
+
+    Examples:
+        >>> copies = sg.duplicates("runs/first").table  # doctest: +SKIP
+        >>> copies[copies["across_splits"]]  # doctest: +SKIP
+    """
+    if out is not None:
+        check_table(out)
+    with display(not quiet):
+        collection, _ = embedded_for_candidates(
+            Source.find(Inputs.open(run, data, device=device, model=model))
+        )
+        groups, lost = _compare(collection, collection.source.settings.workers)
+    rows = [
+        (name, number, split, group["across_splits"], group["exact"], score)
+        for number, group in enumerate(groups, 1)
+        for name, split, score in zip(group["ids"], group["splits"], group["scores"], strict=True)
+    ]
+    names = ("id", "group", "split", "across_splits", "exact", "score")
+    columns = {name: [row[at] for row in rows] for at, name in enumerate(names)}
+    about = collection.described()
+    about["images"] -= len(lost)
+    about["skipped"] += [{"path": name, "reason": "cannot be read any more"} for name in lost]
+    if out is not None:
+        about["notes"] += write_result(Path(out), columns)
+    return Duplicates({**about, "out": out and str(out), "groups": groups}, columns)
+
+
+def groups_of(collection: Collection, workers: int | None = None) -> list[dict[str, Any]]:
+    """Return the ``groups`` of `duplicates`. ``workers`` is as in the data settings."""
+    return _compare(collection, workers)[0]
+
+
+def _compare(collection: Collection, workers: int | None) -> tuple[list[dict[str, Any]], list[str]]:
+    """Do `groups_of`. Also return the images that have a vector, but can no longer be read."""
+    part, splits, groups = collection.part, _splits(collection), list[dict[str, Any]]()
+    greys, digests, sizes = summaries(part, workers)
+    for rows, scores in find_groups(collection.vectors, greys, digests, sizes, partial(picture, part)):
+        parts = [splits[row] for row in rows]
+        about = {"across_splits": len(set(parts)) > 1, "exact": min(scores) == 1, "scores": scores}
+        groups.append({"ids": [collection.ids[row] for row in rows], "splits": parts, **about})
+    groups.sort(key=lambda group: (not group["across_splits"], -len(group["ids"])))
+    return groups, [collection.ids[row] for row in np.flatnonzero(sizes == 0)]
+
+
+def _splits(collection: Collection) -> list[str | None]:
+    """Return the splits that the user has made; or else those on which the run measured its accuracy."""
+    images = collection.source.images
+    names = [SPLIT_NAMES[number] for number in images.split[collection.rows]]
+    if images.partition is not None and (given := images.partition.given):
+        return [name if name in (*given, UNUSED) else "train" for name in names]
+    measured = images.partition is None or (collection.source.own and images.classes)
+    return [name if measured else None for name in names]

@@ -1,0 +1,45 @@
+"""`load_encoder`: a trained encoder for the user's own program."""
+
+from pathlib import Path
+
+from torch import nn
+
+from stopgrad.errors import UsageError, local_input
+from stopgrad.exports import PretrainedEncoder, Transform, read_encoder
+from stopgrad.jobs.inputs import job
+from stopgrad.networks._given import refuse_unused, template_of
+from stopgrad.runs.loading import load_run
+from stopgrad.stored.exports import export_files
+from stopgrad.stored.run import RunFolder
+
+
+@job()
+def load_encoder(path: str | Path, *, model: nn.Module | None = None) -> PretrainedEncoder:
+    """Load a trained encoder, ready to use: in eval mode, on the CPU, with its ``transform``.
+
+    Args:
+        path: a run folder, for the encoder that the run exported; or the folder or weights file that
+            `export` wrote as "safetensors" or "timm".
+        model: if `pretrain` was given your own module, one with the same layers. A copy gets the weights.
+
+    Raises:
+        UsageError: if ``path`` holds no encoder, or a damaged one.
+
+    Examples:
+        >>> encoder = sg.load_encoder("runs/first")  # doctest: +SKIP
+        >>> vectors = encoder(encoder.transform("photos/cats/0.jpg")[None])  # doctest: +SKIP
+    """
+    local_input(path)
+    path, module = Path(path), template_of(model)
+    if path.is_file() or (path.is_dir() and any(file.is_file() for file in export_files(path))):
+        read = read_encoder(path, module)
+        refuse_unused(module, read.settings.name, path)
+        return read
+    if not RunFolder(path).config.is_file():
+        raise UsageError(
+            f"{path}: no run and no exported encoder here; give the folder that you chose with --out"
+        )
+    loaded = load_run(path, "cpu", module=module)
+    encoder, facts = loaded.encoder, loaded.facts
+    transform = Transform(encoder.image_size, facts.mean, facts.std, encoder.settings.resize, loaded.reading)
+    return PretrainedEncoder(encoder, transform)
