@@ -100,6 +100,7 @@ nav:
       - reference/images.md
       - reference/labels.md
       - reference/adapt.md
+      - reference/server.md
       - reference/methods.md
       - reference/recipes.md
       - reference/verdicts.md

@@ -1,8 +1,12 @@
 import json
+from pathlib import Path
 
+import numpy as np
 import pytest
+from PIL import Image
 from starlette.testclient import TestClient
 
+import stopgrad as sg
 from stopgrad.explorer.app import create_app
 
 HOME = "http://127.0.0.1:8474"
@@ -31,3 +35,18 @@ def run(tmp_path_factory):
 def client(run, tmp_path_factory):
     store = tmp_path_factory.mktemp("store")
     return TestClient(create_app([run], store), base_url=HOME)
+
+
+@pytest.fixture
+def photos(tmp_path, monkeypatch):
+    """A working directory with the folder `photos`, to which `label` never adapts a run."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("stopgrad.explorer._background.Background.start", lambda self: None)
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)
+    Path("photos").mkdir()
+    for i, pixels in enumerate(np.random.default_rng(0).integers(0, 255, (12, 32, 32, 3), np.uint8)):
+        Image.fromarray(pixels).save(f"photos/{i}.png")
+
+
+def label_photos(browser=False):
+    return sg.label("photos", labels="l.csv", weights="patches", browser=browser, block=False, quiet=True)

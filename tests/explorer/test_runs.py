@@ -43,7 +43,7 @@ def test_a_run_is_listed_by_what_it_has(client):
 
 
 def test_the_explorer_opens_on_the_runs_where_there_are_any(client, tmp_path):
-    assert client.get("/", follow_redirects=False).headers["location"] == "/runs"
+    assert client.get("/", follow_redirects=False).headers["location"] == "./runs"
     without = TestClient(create_app([], tmp_path), base_url=HOME)
     assert without.get("/", follow_redirects=False).status_code == 200
 

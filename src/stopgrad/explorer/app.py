@@ -10,6 +10,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from html import escape
 from importlib import resources
 from pathlib import Path
 from threading import Event
@@ -33,9 +34,11 @@ from starlette.staticfiles import StaticFiles
 from stopgrad._compat.routes import old_routes
 from stopgrad.diagnostics.theory_record import on_photographs
 from stopgrad.errors import UsageError
+from stopgrad.explorer._access import Access
+from stopgrad.explorer._notebooks import PREFIX_HEADER
 from stopgrad.explorer.claims import Claims
 from stopgrad.explorer.first import FIRST
-from stopgrad.explorer.guard import Guard
+from stopgrad.explorer.guard import Guard, own_path
 from stopgrad.explorer.imports import ALL, RUNS, import_all
 from stopgrad.explorer.runs import Given, compared, named
 from stopgrad.explorer.views import VIEWS, View
@@ -50,6 +53,8 @@ STATIC = Path(str(resources.files("stopgrad.explorer").joinpath("static")))
 def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = None) -> FastAPI:
     """Create the server's application.
 
+    Other accounts need the token ``app.state.token``: as ``?token=``, or as ``Authorization: token ...``.
+
     Args:
         runs: run folders. The server reads only these and the ledger.
         store: folder of the ledger's finished trials.
@@ -60,8 +65,10 @@ def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = 
     mimetypes.add_type("text/css", ".css")
     app = FastAPI(title="stopgrad explorer", docs_url=None, redoc_url=None)
     app.state.ending = lambda: False  # whether the server has been told to stop
+    app.state.access = access = Access()
+    app.state.token = access.token
     app.add_middleware(old_routes)
-    app.add_middleware(Guard, writable=("/api/label/",) if labelling else ())
+    app.add_middleware(Guard, writable=("/api/label/",) if labelling else (), access=access)
     app.add_exception_handler(UsageError, _refused)
     app.mount("/static", StaticFiles(directory=STATIC), name="static")
     known = named(runs)
@@ -87,25 +94,35 @@ def _pages(runs: Mapping[str, Given], labelling: bool) -> APIRouter:
         html, parts = html.replace('"/label" hidden', '"/label"'), [*parts, "label"]
 
     def page(request: Request) -> Response:
-        if request.url.path == "/" and runs:
-            return RedirectResponse("/label" if labelling else "/runs")
-        if request.url.path.startswith("/label"):
-            return HTMLResponse(html)
-        if request.url.path.startswith("/runs"):
+        path, root = own_path(request.scope), _root(request)
+        if path == "/" and runs:
+            return RedirectResponse(root + ("label" if labelling else "runs"))
+        content = html.replace('="/', f'="{escape(root)}')
+        if path.startswith("/label"):
+            return HTMLResponse(content)
+        if path.startswith("/runs"):
             task = BackgroundTask(_ready, RUNS, runs.get(request.path_params.get("item", "")))
         else:
             task = BackgroundTask(_ready, ALL)
-        return HTMLResponse(html, background=task)
+        return HTMLResponse(content, background=task)
 
     def shared(name: str) -> FileResponse:
         # located through the top-level package, because `stopgrad.report` is slow to import
         return FileResponse(Path(str(resources.files("stopgrad").joinpath("report", name))))
 
-    for path in ("/", *(f"/{name}{rest}" for name in parts for rest in ("", "/{item}"))):
+    for path in ("/", *(f"/{name}{rest}" for name in parts for rest in ("", "/", "/{item}"))):
         router.add_api_route(path, page, methods=["GET", "HEAD"])
     for name in ("page.css", "theme.js", "plotly-cartesian.min.js"):
         router.add_api_route(f"/{name}", partial(shared, name), methods=["GET"])
     return router
+
+
+def _root(request: Request) -> str:
+    """Return the address of the server's root as seen from a page, below whatever prefix a proxy adds."""
+    path, prefix = own_path(request.scope), request.headers.get(PREFIX_HEADER, "")
+    if path == "/" and prefix.startswith("/"):  # the browser may be at /proxy/PORT, without the last slash
+        return f"//{request.headers['host']}{prefix}/"
+    return "../" * (path.count("/") - 1) or "./"
 
 
 def _theory(claims: Claims) -> APIRouter:

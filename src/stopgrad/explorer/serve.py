@@ -2,30 +2,38 @@
 
 import asyncio
 import atexit
+import shutil
 import socket
+import sys
+import tempfile
 import threading
 import webbrowser
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from html import escape
 from pathlib import Path
 from time import sleep
 from typing import TYPE_CHECKING, Any
 
-from stopgrad._utils.files import to_json
+from stopgrad._utils.files import to_json, write_text
 from stopgrad._utils.progress import display, phase
 from stopgrad._utils.shell import WINDOWS
 from stopgrad.errors import UsageError, names_checked, require
+from stopgrad.explorer._notebooks import NO_PROXY, Jupyter, current_cell, find_notebook, is_in_notebook
+from stopgrad.explorer._notebooks import display as display_html
 
 if TYPE_CHECKING:
     from torch import nn
 
     from stopgrad.adaptation.request import Names
+    from stopgrad.explorer._access import Access
     from stopgrad.explorer.labelling import LabelPage
     from stopgrad.jobs import Data
     from stopgrad.labels.in_memory import LabelsLike
 
 HOST = "127.0.0.1"
+_PAGE = "/label"
 _SERVING = "label at {address} (Ctrl-C to stop); each label is saved at once in {labels}"
 
 
@@ -41,21 +49,30 @@ def serve(runs: Sequence[Path], store: Path, port: int, *, open_browser: bool) -
     with _listening(port) as listener:
         from stopgrad.explorer.app import create_app
 
+        app = create_app(runs, store)
+        app.state.access.notebook = find_notebook(listener.getsockname()[1])
         print(f"explorer at {_address(listener)} (Ctrl-C to stop)", flush=True)
-        _run(create_app(runs, store), listener, open_browser)
+        is_shown = _show_in_notebook(app.state.access, "/")
+        with _link_offered(app, _address(listener)):
+            _run(app, listener, open_browser and not is_shown)
 
 
 class LabelServer:
-    """A page for labelling that is being served. A notebook shows it as a link.
+    """A page for labelling that is being served. A notebook shows it, or a link if it has no proxy.
 
     Attributes:
-        address: the URL of the page.
+        address: the URL of the page, for the account that has started it.
+        link: the URL with the token, for anyone else. Whoever has it can see the images and change labels.
         labels: the table in which each label is saved.
     """
 
-    def __init__(self, address: str, page: "LabelPage", resources: ExitStack) -> None:
+    def __init__(
+        self, address: str, page: "LabelPage", resources: ExitStack, access: "Access | None" = None
+    ) -> None:
         self.address, self.labels = address, page.work.record.path
-        self._page, self._resources = page, resources
+        self.link = address if access is None else access.link(address)
+        self._notebook = None if access is None else access.notebook
+        self._page, self._resources, self._shown_in = page, resources, current_cell()
         atexit.register(self.close)  # this also keeps it serving if the caller drops it
 
     @property
@@ -78,8 +95,21 @@ class LabelServer:
         return f"label at {self.address}; each label is saved at once in {self.labels}"
 
     def _repr_html_(self) -> str:
+        if isinstance(self._notebook, Jupyter):
+            return f"{self._notebook.frame(_PAGE)}. {self._where_saved()}"
         link = f'<a href="{self.address}" target="_blank">{self.address}</a>'
-        return f"Label at {link}. Each label is saved at once in <code>{escape(str(self.labels))}</code>."
+        return f"Label at {link}. {self._where_saved()}"
+
+    def _ipython_display_(self) -> None:
+        if self._notebook is None:
+            display_html(repr(self), self._repr_html_())
+            return
+        if self._shown_in != current_cell():  # `label` has shown it in its own cell
+            self._notebook.show(_PAGE)
+        display_html(repr(self), self._where_saved())
+
+    def _where_saved(self) -> str:
+        return f"Each label is saved at once in <code>{escape(str(self.labels))}</code>."
 
 
 @names_checked()
@@ -91,14 +121,17 @@ def label(
 ) -> LabelServer | None:  # fmt: skip
     """Serve the page for labelling on this machine. Most images are embedded while you label.
 
+    Only your own account can open the page without the token. Colab, and Jupyter with jupyter-server-proxy,
+    show it below the cell. There, everyone who can log in to the notebook can use it.
+
     Args:
         run: a run folder, or a folder of images. A run is then adapted to these in the background.
         data: other images than the run's.
         labels: the .csv file of the labels, which need not exist; by default one in the run folder.
         port: 0 chooses a free one.
-        browser: whether to open the page.
+        browser: whether to open the page in a browser, unless the notebook shows it.
         device: "auto", "cpu", "cuda" or "mps".
-        as_json: whether to print the address and the file as JSON.
+        as_json: whether to print the address, the link with the token and the file as JSON.
         block: whether to print the address and serve until interrupted. Otherwise the server is returned.
         quiet: whether to hide the progress.
         out: for a folder of images, the folder of its run; by default one in ``runs/``.
@@ -125,14 +158,51 @@ def label(
         resources.callback(page.background.close)
         about = {**page.work.described(), "address": _address(listener), "labels": str(page.work.record.path)}
         app = create_app([page.work.folder], Path("results/ledger"), page.router())
+        access = app.state.access
+        access.notebook = find_notebook(listener.getsockname()[1])
         page.background.start()
-        if as_json or block:
-            print(to_json(about) if as_json else _SERVING.format(**about), flush=True)
+        if as_json:
+            print(to_json({**about, "link": access.link(about["address"])}), flush=True)
+        elif block:
+            print(_SERVING.format(**about), flush=True)
+            resources.enter_context(_link_offered(app, about["address"]))
+        if _show_in_notebook(access, _PAGE):
+            browser = False
+        elif access.notebook is None and is_in_notebook():
+            print(NO_PROXY, file=sys.stderr, flush=True)
         if block:
             _run(app, listener, browser)
             return None
         resources.enter_context(_in_thread(_server(app, listener, browser), listener))
-        return LabelServer(about["address"], page, resources.pop_all())
+        return LabelServer(about["address"], page, resources.pop_all(), access)
+
+
+def _show_in_notebook(access: "Access", path: str) -> bool:
+    """Show a page below the current cell, and return whether that is possible."""
+    notebook = access.notebook
+    if notebook is not None and current_cell() is not None:
+        notebook.show(path)
+        return True
+    if isinstance(notebook, Jupyter):  # in one of its terminals
+        print(f"through Jupyter, open {notebook.prefix}{path} of its address", file=sys.stderr, flush=True)
+    return False
+
+
+@contextmanager
+def _link_offered(app: Any, address: str) -> Iterator[None]:
+    """Print the link with the token to a terminal. Other output may be logged, so it only names a file."""
+    link, words = app.state.access.link(address), "if the page asks for a token"
+    if sys.stderr is not None and sys.stderr.isatty():
+        print(f"{words}, open {link}", file=sys.stderr, flush=True)
+        yield
+        return
+    with tempfile.TemporaryDirectory(prefix="stopgrad-") as folder:  # only its owner can enter it
+        file = Path(folder, "link.txt")
+        write_text(file, f"{link}\n")
+        # after a signal such as SIGTERM, uvicorn ends the process without returning
+        app.router.on_shutdown.append(partial(shutil.rmtree, folder, ignore_errors=True))
+        print(f"{words}, open the link in {file}", file=sys.stderr, flush=True)
+        yield
 
 
 @contextmanager
@@ -170,7 +240,9 @@ def _server(app: Any, listener: socket.socket, open_browser: bool) -> Any:
     uvicorn = require("uvicorn", "explorer")
     if open_browser:
         threading.Timer(0.3, webbrowser.open, [_address(listener)]).start()
-    server = uvicorn.Server(uvicorn.Config(app, log_level="warning", server_header=False))
+    # with proxy_headers, a client could name any connection as its own
+    config = uvicorn.Config(app, log_level="warning", server_header=False, proxy_headers=False)
+    server, app.state.access.is_direct = uvicorn.Server(config), True
     # pages that follow a run keep a connection open; this ends it, so that the server can stop
     app.state.ending = lambda: server.should_exit
     return server

@@ -2,6 +2,7 @@
 import { Dynamics } from "./dynamics.js";
 import { Label } from "./label/index.js";
 import { Ledger } from "./ledger.js";
+import { ROOT } from "./page.js";
 import { Runs } from "./runs.js";
 
 const PARTS = { dynamics: Dynamics, runs: Runs, ledger: Ledger, label: Label };
@@ -9,10 +10,10 @@ const main = document.getElementById("view");
 let shown = null;
 
 async function show() {
-  const [part = "", item = ""] = location.pathname.split("/").filter(Boolean).map(decodeURIComponent);
+  const [part = "", item = ""] = location.pathname.slice(ROOT.length).split("/").filter(Boolean).map(decodeURIComponent);
   const name = part in PARTS ? part : "dynamics";
   for (const link of document.querySelectorAll("nav[aria-label=Parts] a")) {
-    const here = link.pathname === `/${name}`;
+    const here = link.pathname === ROOT + name;
     link.toggleAttribute("aria-current", here);
     if (here) link.setAttribute("aria-current", "page");
   }
@@ -36,4 +37,11 @@ document.addEventListener("click", (event) => {
   main.focus({ preventScroll: true });
 });
 addEventListener("popstate", show);
+// relative addresses would change their meaning with the view
+for (const link of document.querySelectorAll("nav a, link[rel=icon]")) link.href = new URL(link.href).pathname;
+const opened = new URL(location.href);
+if (opened.searchParams.has("token")) { // a cookie has it now, and a copied link must not
+  opened.searchParams.delete("token");
+  history.replaceState(null, "", opened);
+}
 show();

@@ -1,6 +1,6 @@
 // The theory under sliders: a view is pictures, and the controls that are their arguments.
 import { control } from "./controls.js";
-import { ask, copier, make, Picture } from "./page.js";
+import { ask, copier, make, Picture, ROOT } from "./page.js";
 
 const REST = 250; // ms without a change after which the address follows, and the slow part of a picture
 
@@ -12,7 +12,7 @@ export class Dynamics {
   }
 
   async enter(name, query) {
-    Dynamics.views ??= await ask("/api/views");
+    Dynamics.views ??= await ask(`${ROOT}api/views`);
     this.view = Dynamics.views.find((view) => view.name === name) ?? Dynamics.views[0];
     document.title = `${this.view.title} – stopgrad explorer`;
     this.controls = this.view.controls.map((one) => control(one, query.get(one.name), () => this.changed()));
@@ -48,7 +48,7 @@ export class Dynamics {
 
   tabs() {
     const links = Dynamics.views.map((view) => {
-      const link = make("a", { href: `/dynamics/${view.name}`, textContent: view.tab });
+      const link = make("a", { href: `${ROOT}dynamics/${view.name}`, textContent: view.tab });
       if (view === this.view) link.setAttribute("aria-current", "page");
       return link;
     });
@@ -96,7 +96,7 @@ export class Dynamics {
   /** Puts the state into the address: at rest, since a browser bears few changes of it in a second. */
   address() {
     const query = this.query().toString();
-    history.replaceState(null, "", `/dynamics/${this.view.name}${query ? `?${query}` : ""}`);
+    history.replaceState(null, "", `${ROOT}dynamics/${this.view.name}${query ? `?${query}` : ""}`);
     return location.href;
   }
 
@@ -111,7 +111,7 @@ export class Dynamics {
       this.wanted = null;
       this.slowAsked = slow && this.slow() ? new AbortController() : null;
       try {
-        const answer = await ask(`/api/views/${this.view.name}?${this.request(slow)}`, this.slowAsked?.signal);
+        const answer = await ask(`${ROOT}api/views/${this.view.name}?${this.request(slow)}`, this.slowAsked?.signal);
         this.slowAsked = null;
         await this.draw(answer);
       } catch (error) {
@@ -127,10 +127,10 @@ export class Dynamics {
     const axes = String(this.view.apart.map((name) => this.controls.find((one) => one.name === name).value));
     if (axes === this.axes) return;
     this.axes = axes;
-    const { pictures } = await ask(`/api/views/${this.view.name}/trained?${this.request(false)}`);
+    const { pictures } = await ask(`${ROOT}api/views/${this.view.name}/trained?${this.request(false)}`);
     if (axes !== this.axes || this.left) return;
     const drawn = pictures.map(() => new Picture());
-    pictures.forEach(({ name }, i) => drawn[i].element.append(make("a", { href: `/ledger/${name}`, textContent: name })));
+    pictures.forEach(({ name }, i) => drawn[i].element.append(make("a", { href: `${ROOT}ledger/${name}`, textContent: name })));
     this.measured.replaceChildren(...drawn.map((one) => one.element));
     await Promise.all(pictures.map((content, i) => drawn[i].draw(content)));
   }

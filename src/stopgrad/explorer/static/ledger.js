@@ -1,6 +1,6 @@
 // The claims of the papers: a list that can be narrowed, and one claim as its page has it.
 import { fill } from "./markup.js";
-import { ask, copier, make, plotly } from "./page.js";
+import { ask, copier, make, plotly, ROOT } from "./page.js";
 
 const FILTERS = ["paper", "verdict"];
 
@@ -18,7 +18,7 @@ export class Ledger {
 
   async every(query) {
     document.title = "Ledger – stopgrad explorer";
-    this.claims = await ask("/api/ledger");
+    this.claims = await ask(`${ROOT}api/ledger`);
     const heading = make("section", {}, make("h1", { textContent: "The ledger of claims" }), make("p", {
       textContent: "What the papers claim, theorem by theorem and figure by figure, and whether it holds in our experiments.",
     }));
@@ -44,11 +44,11 @@ export class Ledger {
   list() {
     const chosen = this.selects.filter((one) => one.select.value);
     const query = new URLSearchParams(chosen.map((one) => [one.key, one.select.value])).toString();
-    history.replaceState(null, "", `/ledger${query ? `?${query}` : ""}`);
+    history.replaceState(null, "", `${ROOT}ledger${query ? `?${query}` : ""}`);
     const shown = this.claims.filter((claim) => chosen.every((one) => values(claim, one.key).includes(one.select.value)));
     this.count.textContent = `${shown.length} of ${this.claims.length} claims`;
     this.rows.replaceChildren(...shown.map((claim) => make("tr", {},
-      make("td", {}, make("a", { href: `/ledger/${claim.id}`, textContent: claim.id })),
+      make("td", {}, make("a", { href: `${ROOT}ledger/${claim.id}`, textContent: claim.id })),
       make("td", { textContent: claim.title }),
       make("td", {}, ...claim.verdicts.map((one) => make("div", {},
         make("span", { className: `badge ${one.tone}`, textContent: one.verdict }), ` ${one.where}`))),
@@ -58,9 +58,9 @@ export class Ledger {
 
   async one(name) {
     document.title = `${name} – stopgrad explorer`;
-    const claim = await ask(`/api/ledger/${encodeURIComponent(name)}`);
+    const claim = await ask(`${ROOT}api/ledger/${encodeURIComponent(name)}`);
     const body = make("div", { className: "markup" });
-    const back = make("p", {}, make("a", { href: "/ledger", textContent: "All claims" }));
+    const back = make("p", {}, make("a", { href: `${ROOT}ledger`, textContent: "All claims" }));
     const buttons = make("div", { className: "buttons" }, copier("Copy link", () => location.href),
       copier("Copy as command", () => claim.command));
     this.root.replaceChildren(back, body, buttons);

@@ -1,5 +1,8 @@
 // What all views share: elements, requests, pictures, and what is said aloud.
 
+/** The path of the server's root, with its last slash. A proxy may put it anywhere. */
+export const ROOT = new URL("..", import.meta.url).pathname;
+
 /** An element: its properties, then children (elements or text). */
 export function make(tag, properties = {}, ...children) {
   const element = document.createElement(tag);

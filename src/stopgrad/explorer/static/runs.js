@@ -1,6 +1,6 @@
 // The given runs: a list and a comparison, and one run's report, which follows it while it trains.
 import { fill } from "./markup.js";
-import { ask, make, Picture, plotly } from "./page.js";
+import { ask, make, Picture, plotly, ROOT } from "./page.js";
 
 const PAUSE = 1500; // ms between two redrawings of a live run
 
@@ -20,7 +20,7 @@ export class Runs {
 
   async every(query) {
     document.title = "Runs – stopgrad explorer";
-    const { runs, measures } = await ask("/api/runs");
+    const { runs, measures } = await ask(`${ROOT}api/runs`);
     const heading = make("section", {}, make("h1", { textContent: "Runs" }));
     this.root.replaceChildren(heading);
     if (!runs.length) {
@@ -49,7 +49,7 @@ export class Runs {
     const head = ["", "run", "verdict", "accuracy (kNN)", "kNN of its start", "epoch", "method", "data"];
     const percent = (value) => (value == null ? "–" : `${(100 * value).toFixed(1)} %`);
     const lines = runs.map((run, i) => {
-      const link = make("a", { href: `/runs/${encodeURIComponent(run.name)}`, textContent: run.name });
+      const link = make("a", { href: `${ROOT}runs/${encodeURIComponent(run.name)}`, textContent: run.name });
       const cells = "problem" in run ? [make("td", { colSpan: 6, className: "wrong", textContent: run.problem })] : [
         make("span", { className: `badge ${run.tone}`, textContent: run.verdict }), percent(run.knn), percent(run.untrained),
         run.epoch ?? "–", run.method ?? "–", run.data ?? "–",
@@ -65,9 +65,9 @@ export class Runs {
     const query = new URLSearchParams([
       ...this.boxes.filter((box) => box.checked).map((box) => ["run", box.value]), ["measure", this.measure.value],
     ]);
-    history.replaceState(null, "", `/runs?${query}`);
+    history.replaceState(null, "", `${ROOT}runs?${query}`);
     if (!query.has("run")) return;
-    await this.picture.draw(await ask(`/api/compare?${query}`));
+    await this.picture.draw(await ask(`${ROOT}api/compare?${query}`));
   }
 
   async one(name) {
@@ -75,9 +75,9 @@ export class Runs {
     const header = make("div");
     const body = make("div", { className: "markup" });
     const live = make("p", { className: "note", role: "status" });
-    this.root.replaceChildren(make("p", {}, make("a", { href: "/runs", textContent: "All runs" })),
+    this.root.replaceChildren(make("p", {}, make("a", { href: `${ROOT}runs`, textContent: "All runs" })),
       make("section", { className: "markup" }, header), live, body);
-    const address = `/api/runs/${encodeURIComponent(name)}`;
+    const address = `${ROOT}api/runs/${encodeURIComponent(name)}`;
     const late = {}; // part -> its HTML, which stays until there is a newer one
     let wanted = true, busy = false, version = 0;
     const refresh = async () => {

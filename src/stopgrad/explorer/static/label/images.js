@@ -1,5 +1,5 @@
 // Images of the folder, small and enlarged, and the buttons around them.
-import { make } from "../page.js";
+import { make, ROOT } from "../page.js";
 import { address } from "./labels.js";
 
 export const picture = (id, side = 192, around = false) => make("img", { src: address("image", { id, side, around }), alt: id });
@@ -35,7 +35,7 @@ export function enlarge(id, { bands, tiled }) {
       "div", { className: "buttons" }, button("Close", "Escape", close),
       make("label", { hidden: bands === 1 }, "Band ", band), make("label", {}, contrast, " More contrast"),
       make("label", { hidden: !tiled }, around, " Surroundings"),
-      make("a", { href: `/label/search?${new URLSearchParams({ id })}`, textContent: "Similar images" }),
+      make("a", { href: `${ROOT}label/search?${new URLSearchParams({ id })}`, textContent: "Similar images" }),
     ),
     image, make("p", { className: "note", textContent: id }),
   );

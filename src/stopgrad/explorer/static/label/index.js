@@ -1,5 +1,5 @@
 // The part "Label": its tabs, its keys, and the summary beside them.
-import { make } from "../page.js";
+import { make, ROOT } from "../page.js";
 import { Grid } from "./grid.js";
 import { Labels } from "./labels.js";
 import { Progress } from "./progress.js";
@@ -30,7 +30,7 @@ export class Label {
     const { signal } = this.left;
     if (signal.aborted) return;
     const links = TABS.map(([path, textContent]) => make("a", {
-      href: path ? `/label/${path}` : "/label", textContent, ...(path === here && { "aria-current": "page" }),
+      href: path ? `${ROOT}label/${path}` : `${ROOT}label`, textContent, ...(path === here && { "aria-current": "page" }),
     }));
     this.fault = make("p", { className: "wrong", role: "alert" });
     const work = make("section"), act = (action) => this.act(action);

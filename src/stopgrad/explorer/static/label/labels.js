@@ -1,8 +1,8 @@
 // The labels on the server: their summary, saving, and undo.
-import { ask } from "../page.js";
+import { ask, ROOT } from "../page.js";
 
-export const address = (path, query = {}) => `/api/label/${path}?${new URLSearchParams(query)}`;
-export const reviewAddress = (query) => `/label/review?${new URLSearchParams(query)}`;
+export const address = (path, query = {}) => `${ROOT}api/label/${path}?${new URLSearchParams(query)}`;
+export const reviewAddress = (query) => `${ROOT}label/review?${new URLSearchParams(query)}`;
 export const number = (value) => value.toLocaleString("en");
 export const SILENT = "The server does not answer. Start stopgrad label again.";
 
