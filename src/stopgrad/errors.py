@@ -3,10 +3,12 @@
 import errno
 import importlib
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from difflib import get_close_matches
 from importlib.metadata import PackageNotFoundError, requires
+from pathlib import PureWindowsPath
 from types import ModuleType
 
 # A `Path` keeps only one of the two slashes. Then only usual schemes count, because hf:/folder is no URL.
@@ -14,6 +16,7 @@ _SCHEME = r"(?:[a-z0-9]{2}://|\b(?:s3a?|gc?s|az|abfss?|https?|s?ftp):[/\\](?!/))
 # A password may have slashes. Azure's CONTAINER@ACCOUNT is no secret.
 _USER = re.compile(rf"({_SCHEME})(?:[^\s/\\:]*:\S*@|[^\s/\\]+@(?!\w+\.(?:dfs|blob)\.core\.))", re.IGNORECASE)
 _QUERY = re.compile(rf"({_SCHEME}[^\s?]*\?)[\w.-]+=\S*[^\s:]", re.IGNORECASE)
+_DEVICE = re.compile(r"(CON|PRN|AUX|NUL|(COM|LPT)[1-9¹²³]) *(\.|$)", re.IGNORECASE)
 
 
 class UsageError(ValueError):
@@ -108,9 +111,20 @@ def refuse_credentials(place: object) -> None:
 
 
 def local_output(out: object, flag: str = "--out") -> None:
-    """Raise `UsageError` if an output is a URL, which would become a local folder such as ``s3:``."""
+    """Do `check_name`, and refuse a URL, which would become a local folder such as ``s3:``."""
     if is_url(out):
         raise UsageError(f"{flag} {out}: cannot write to a URL; give a path on this machine")
+    check_name(out)
+
+
+def check_name(out: object) -> None:
+    """On Windows, raise `UsageError` if the path of an output has a name that is forbidden there."""
+    path = PureWindowsPath(str(out))
+    for name in path.parts[bool(path.anchor) :] if sys.platform == "win32" else ():
+        if found := re.search(r'[<>:"|?*\x00-\x1f]', name):
+            raise UsageError(f"{out}: Windows forbids {found[0]!r} in names; choose another name")
+        if found := _DEVICE.match(name):
+            raise UsageError(f"{out}: Windows keeps the name {found[1]} for a device; choose another name")
 
 
 def local_input(path: object) -> None:

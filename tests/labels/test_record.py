@@ -16,7 +16,6 @@ from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.data.sources.tracking.content import Contents
 from stopgrad.data.sources.tracking.table import Conflict
 from stopgrad.errors import UsageError
-from stopgrad.jobs.tables import check_result
 
 from .conftest import coin, fill, labels_of, opened, paint, pixels, read, table_of, write
 
@@ -239,17 +238,6 @@ def test_a_kill_between_any_two_writes_loses_nothing(tmp_path, monkeypatch):
         found.append(labels_of(record := opened("l.csv")))
         assert record.lost() == {}
     assert found == [{"1.png": "cat"}] * 2 + [{"1.png": "cat", "0.png": "dog"}]
-
-
-def test_an_output_that_a_spreadsheet_has_locked_is_refused_before_the_work(monkeypatch):
-    def locked(path, *_):
-        raise PermissionError(path)
-
-    Path("classes.csv").touch()
-    monkeypatch.setattr("stopgrad.jobs.tables.check_writable", lambda _: None)
-    monkeypatch.setattr(Path, "open", locked)
-    with pytest.raises(UsageError, match="open in a spreadsheet"):
-        check_result(Path("classes.csv"))
 
 
 @pytest.mark.parametrize(

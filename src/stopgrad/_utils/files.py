@@ -8,7 +8,7 @@ import secrets
 import shutil
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -60,15 +60,18 @@ def scratch_folder(parent: Path, prefix: str) -> Iterator[Path]:
 
 
 def replace_file(new: Path, old: Path) -> None:
-    """Rename a file over another one.
+    """Rename a file over another one."""
+    patiently(lambda: os.replace(new, old))
 
-    Windows refuses while the explorer or a virus scanner reads one of them. So it is tried for five seconds.
-    """
-    for _ in range(50 if sys.platform == "win32" else 0):
+
+def patiently(change: Callable[[], object], seconds: int = 5) -> None:
+    """Change a file. Windows refuses while the explorer or a virus scanner reads it, so try for a while."""
+    for _ in range(10 * seconds if sys.platform == "win32" else 0):
         with suppress(PermissionError):
-            return os.replace(new, old)
+            change()
+            return
         time.sleep(0.1)
-    os.replace(new, old)
+    change()
 
 
 def link_if_equal(original: Path, copy: Path) -> None:

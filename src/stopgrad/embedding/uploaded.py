@@ -10,7 +10,8 @@ from pathlib import Path
 
 from stopgrad._utils.progress import phase
 from stopgrad.data.sources.buckets.clients import Object
-from stopgrad.data.sources.storage import Place, Url, back_up, check_writable
+from stopgrad.data.sources.receipts import _back_up
+from stopgrad.data.sources.storage import Place, Url, check_writable
 from stopgrad.embedding.output_cache import AGAIN, OutputCache
 from stopgrad.embedding.vector_store import Records
 from stopgrad.errors import FileGone, ReadFailure
@@ -61,7 +62,7 @@ class Uploaded(OutputCache):
         record = self._record(new)
         (self._beside / record.name).upload(record)
         if keep:
-            self.backup = back_up(self.url)
+            self.backup = _back_up(self.url)
         self.url.upload(new)
         new.unlink()
         if not keep and self._earlier_record and self._earlier_record != record.name:

@@ -1,15 +1,13 @@
 """Write tables whose text stays text in a spreadsheet."""
 
-import hashlib
-import io
-import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from stopgrad._utils.files import whole_file
 from stopgrad.data.sources.labels.sheet import as_text, csv_text
-from stopgrad.data.sources.storage import Place, back_up, check_writable, open_raw, stamp_of, whole_output
+from stopgrad.data.sources.receipts import NOT_OURS, Receipt
+from stopgrad.data.sources.storage import Place, check_writable
 from stopgrad.errors import ReadFailure, UsageError, local_output, require
 
 
@@ -27,11 +25,6 @@ def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet"), fl
     if path.suffix.lower() == ".parquet":
         require("pyarrow", "data")
     check_writable(path)
-    if isinstance(path, Path) and path.is_file() and os.access(path, os.W_OK):
-        try:
-            path.open("rb+").close()  # on Windows, Excel locks the files that it shows
-        except PermissionError as error:
-            raise UsageError(f"--out {path}: cannot be replaced; is it open in a spreadsheet?") from error
 
 
 def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[str]:
@@ -41,36 +34,14 @@ def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[s
 
 def replace_result(path: Place, write: Callable[[Path], None]) -> list[str]:
     """Write a file. One that anything else has written or changed is kept; a note says where."""
-    notes = []
-    if path.is_file() and stamp_of(path).size and not _is_ours(path):
-        notes.append(f"{path} was written or changed by something else; it is kept as {back_up(path)}")
-    with whole_output(path) as temporary:
-        write(temporary)
-        digest = _digest(temporary)
-    with whole_output(_record_of(path)) as temporary:
-        temporary.write_bytes(digest)
-    return notes
+    kept = Receipt(path).replace(write)
+    return [] if kept is None else [f"{path} {NOT_OURS}; it is kept as {kept}"]
 
 
 def remove_result(path: Place) -> None:
     """Remove an outdated file of `replace_result`, unless anything else has changed it."""
-    with suppress(OSError, ReadFailure):  # many users of a bucket may write, but not delete
-        if path.is_file() and _is_ours(path):
-            path.unlink()
-            _record_of(path).unlink()
-
-
-def _record_of(path: Place) -> Place:
-    return path.with_name(f".{path.name}.sha256")
-
-
-def _is_ours(path: Place) -> bool:
-    return _record_of(path).is_file() and _record_of(path).read_bytes() == _digest(path)
-
-
-def _digest(path: Place) -> bytes:
-    with io.BufferedReader(open_raw(path)) as file:
-        return hashlib.file_digest(file, "sha256").hexdigest().encode()
+    with suppress(OSError, ReadFailure):
+        (receipt := Receipt(path)).remove(is_ours=receipt.origin() is not None)
 
 
 def write_table(path: Path, columns: Mapping[str, Sequence[object]]) -> None:

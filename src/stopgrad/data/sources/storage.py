@@ -6,26 +6,25 @@ the server is asked.
 
 import hashlib
 import io
-import itertools
 import os
 import re
-import shutil
+import stat
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, NamedTuple, cast
 
 from stopgrad._utils import windows
-from stopgrad._utils.files import new_name, whole_file
+from stopgrad._utils.files import new_name, patiently, whole_file
 from stopgrad._utils.shell import WINDOWS
 from stopgrad.data.sources.buckets.clients import LIBRARIES, Object
 from stopgrad.data.sources.buckets.listing import listed
 from stopgrad.data.sources.buckets.reading import ObjectFile
 from stopgrad.data.sources.buckets.url import Url
-from stopgrad.errors import ReadFailure, UsageError, is_url, refuse_credentials
+from stopgrad.errors import ReadFailure, UsageError, check_name, is_url, refuse_credentials
 
 Place = Path | Url
 _STARTS = tuple(f"{scheme}://" for scheme in LIBRARIES)
@@ -175,13 +174,14 @@ def whole_output(place: Place) -> Iterator[Path]:
 
 
 def check_writable(file: Place) -> None:
-    """Raise `UsageError` now, and not after hours of work, if no file can be written beside this one."""
+    """Raise `UsageError` now, and not after hours of work, if this file cannot be written or replaced."""
     if isinstance(file, Url):
         with whole_output(probe := file.with_name(f".{file.name}.writable")) as empty:
             empty.touch()
         with suppress(ReadFailure):  # many users may write, but not delete
             probe.unlink()
         return
+    check_name(file)
     folder = next(filter(os.path.lexists, file.absolute().parents), file.parent)
     try:
         empty = new_name(folder, ".writable-")
@@ -189,16 +189,25 @@ def check_writable(file: Place) -> None:
         empty.unlink()
     except OSError as error:
         raise UsageError(f"cannot write into {folder}: {error.strerror}; choose another place") from error
+    check_replaceable(file)
 
 
-def back_up(place: Place) -> str:
-    """Copy a file to a free name beside it, and return that."""
-    names = (f"{place}.bak{number or ''}" for number in itertools.count())
-    if isinstance(place, Path):
-        shutil.copy2(place, kept := next(name for name in names if not os.path.lexists(name)))
-    else:
-        place.copy(Url(kept := next(name for name in names if not Url(name).is_file())))
-    return kept
+def check_replaceable(file: Path) -> None:
+    """Raise `UsageError` if a file exists, and no other can be renamed over it."""
+    if not file.is_file():
+        return
+    if WINDOWS:
+        try:
+            patiently(partial(windows.claim, str(file)), seconds=1)
+        except PermissionError as error:
+            is_read_only = not file.stat().st_mode & stat.S_IWRITE
+            why = "it is read-only" if is_read_only else "close it if it is open in a spreadsheet or a viewer"
+            raise UsageError(f"{file}: cannot be replaced; {why}, or choose another name") from error
+        return
+    folder = file.parent.stat()
+    only_owners = folder.st_mode & stat.S_ISVTX  # as in /tmp
+    if only_owners and os.geteuid() not in (0, folder.st_uid, file.lstat().st_uid):
+        raise UsageError(f"{file}: cannot be replaced; it is another user's, so choose another name")
 
 
 def _object(path: str | Place) -> Object:

@@ -5,6 +5,7 @@ import hashlib
 import itertools
 import os
 import re
+import secrets
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
@@ -13,8 +14,11 @@ from pathlib import Path
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.identity import pixel_digest
 from stopgrad.data.sources.labels.sheet import as_text
 from stopgrad.data.sources.parts import Part
+from stopgrad.data.sources.receipts import Receipt
+from stopgrad.data.sources.storage import file_digest
 from stopgrad.errors import ReadFailure
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.images import Source
@@ -40,10 +44,11 @@ class OwnTables:
         return cls(source.loaded.folder.path, source.settings, source.own, source.images.part, labels)
 
     def remember(self, table: Path) -> None:
-        """Add a table that was just written."""
-        with suppress(OSError, ReadFailure, UnreadableImage), self._list.open("ab") as file:
-            digest = self._digest(table)
-            file.write(digest + b" " + self._picture_of(_middle_id(table, digest)) + b"\n")
+        """Give the receipt of a table that was just written its origin."""
+        with suppress(OSError, ReadFailure, UnreadableImage):
+            if not self._token.is_file():
+                self._token.write_bytes(secrets.token_hex(32).encode() + b"\n")
+            Receipt(table).write(file_digest(table), self._origin(table))
 
     def name_for(self, wanted: Path) -> Path:
         """Return the first of NAME, NAME-FOLDER, NAME-FOLDER-2, ... that is an own table, or else is free."""
@@ -58,26 +63,35 @@ class OwnTables:
         return next(filter(_is_free, itertools.chain([wanted, second], numbered)))
 
     @property
-    def _list(self) -> Path:
+    def _token(self) -> Path:
+        """The file whose first line stands for this run and these images, also after they have moved."""
         return self.run / f"classes{suffix_of(self.settings, self.own)}.sha256"
 
     def _is_own(self, table: Path) -> bool:
-        written = self._list.read_bytes()
-        if (digest := self._digest(table)) not in written:
-            return False
-        picture = self._picture_of(_middle_id(table, digest))
-        return bool(picture) and digest + b" " + picture in written
+        origin = Receipt(table).origin()
+        return origin == self._origin(table) if origin else self._is_listed(table)
 
-    def _picture_of(self, listed: str) -> bytes:
+    def _origin(self, table: Path) -> bytes:
+        """Return the token, one of the table's images and the labels' name; nothing if the image is gone."""
+        token, picture = self._token.read_bytes().partition(b"\n")[0], self._picture_of(table)
+        return picture and b"\n".join([token, picture, os.fsencode(self.labels)])
+
+    def _is_listed(self, table: Path) -> bool:
+        """Whether a table is an own one from release 0.4, which listed these in the token's file."""
+        names = os.fsencode(f"{self.labels}/{table.name}/")
+        digest = hashlib.sha256(names + table.read_bytes()).hexdigest().encode()
+        if digest not in (lines := self._token.read_bytes()):
+            return False
+        picture = self._picture_of(table)
+        return bool(picture) and digest + b" " + picture in lines
+
+    def _picture_of(self, table: Path) -> bytes:
         """Hash an image of a table, if it is still there. A folder may be emptied and filled again."""
+        listed = _middle_id(table, file_digest(table))
         for row, name in enumerate(self.part.ids):
             if listed.endswith(name) and as_text(name) == listed:  # the quick test first
-                return hashlib.sha256(self.part.decode(row).tobytes()).hexdigest().encode()
+                return pixel_digest(self.part, row).text.encode()
         return b""
-
-    def _digest(self, table: Path) -> bytes:
-        names = os.fsencode(f"{self.labels}/{table.name}/")  # a renamed table is one that the user keeps
-        return hashlib.sha256(names + table.read_bytes()).hexdigest().encode()
 
 
 def labels_name(record: Record) -> str:

@@ -1,23 +1,24 @@
 """The folder of pictures beside a table of classes.
 
-Each picture ends with a hash of its content, its name and the table's name. Only a file whose hash fits is
-replaced or removed, so nothing is lost that the user has added, renamed or edited.
+The `Receipt` of each picture names the table. Only a file whose receipt fits is replaced or removed, so
+nothing is lost that the user has added, renamed or edited.
 """
 
 import hashlib
 import os
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from stopgrad.data.sources.buckets.listing import Listing
 from stopgrad.data.sources.labels.usual_names import some
-from stopgrad.data.sources.storage import Place, back_up, check_writable, whole_output
+from stopgrad.data.sources.receipts import Receipt
+from stopgrad.data.sources.storage import Place, check_replaceable, check_writable
 from stopgrad.errors import ReadFailure
 
 TABLES, LAYERS = (".csv", ".parquet"), (".tif", ".tiff", ".geojson")
 """The formats of a result. All of one name share their pictures."""
-_MARK = b"<!-- stopgrad "
 
 
 class MapFolder:
@@ -26,10 +27,14 @@ class MapFolder:
     def __init__(self, table: Place) -> None:
         self.place, self._table = table.with_name(f"{table.stem}-maps"), table
         self.notes: list[str] = []
+        self._origin = os.fsencode(table.stem)
 
     def check(self) -> None:
-        """Raise `UsageError` if no picture can be written."""
+        """Raise `UsageError` if no picture can be written, or an earlier map cannot be replaced."""
         check_writable(self.place / "map")
+        if isinstance(self.place, Path):
+            for name in (*self.listed(".svg"), *self.listed(self._table.suffix)):
+                check_replaceable(self.place / name)
 
     def replace(self, pictures: Iterable[tuple[str, str]]) -> str | None:
         """Write the SVG of each scene, and remove earlier ones. Return the folder; None without pictures."""
@@ -38,10 +43,8 @@ class MapFolder:
         others = {name for name in earlier if not self._removed(name)}
         for scene, picture in pictures:
             name = "/".join(filter(None, f"{scene}.svg".split("/")))  # a key may have two slashes in a row
-            if (self.place / name).is_file() and not self._is_ours(name):
-                backups.append(back_up(self.place / name))
-            with whole_output(self.place / name) as temporary:
-                temporary.write_bytes(self._marked(name, picture.encode(), self._table.suffix))
+            if (kept := self._write(name, picture)) is not None:
+                backups.append(kept)
             others.discard(name)
             drawn = str(self.place)
         if backups:
@@ -58,18 +61,23 @@ class MapFolder:
             return [file.relative_to(self.place).as_posix() for file in self.place.rglob(f"*{suffix}")]
         return [name for name in Listing(f"{self.place}/").names if name.endswith(suffix)]
 
+    def _write(self, name: str, picture: str) -> str | None:
+        write = partial(Path.write_bytes, data=picture.encode())
+        return Receipt(self.place / name).replace(write, self._origin, keep=lambda: not self._is_ours(name))
+
     def _removed(self, name: str) -> bool:
-        with suppress(OSError, ReadFailure):  # many users of a bucket may write, but not delete
-            if self._is_ours(name):
-                (self.place / name).unlink()
-                return True
+        with suppress(OSError, ReadFailure):
+            return Receipt(self.place / name).remove(self._is_ours(name))
         return False
 
     def _is_ours(self, name: str) -> bool:
-        content = (self.place / name).read_bytes()
-        picture, suffixes = content.rpartition(_MARK)[0], (self._table.suffix, *TABLES, *LAYERS)
-        return any(content == self._marked(name, picture, suffix) for suffix in suffixes)
+        return Receipt(self.place / name).origin() == self._origin or self._is_marked(name)
 
-    def _marked(self, name: str, picture: bytes, suffix: str) -> bytes:
-        digest = hashlib.sha256(os.fsencode(f"{self._table.stem}{suffix}/{name}") + picture).hexdigest()
-        return picture + _MARK + f"{digest} -->\n".encode()
+    def _is_marked(self, name: str) -> bool:
+        """Whether a picture is ours from release 0.4, which ended it with a hash of its content and names."""
+        picture, _, mark = (self.place / name).read_bytes().rpartition(b"<!-- stopgrad ")
+        for suffix in (self._table.suffix, *TABLES, *LAYERS):
+            digest = hashlib.sha256(os.fsencode(f"{self._table.stem}{suffix}/{name}") + picture)
+            if mark == f"{digest.hexdigest()} -->\n".encode():
+                return True
+        return False
