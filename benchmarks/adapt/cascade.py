@@ -26,8 +26,10 @@ from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import Labels
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.space import Space
+from stopgrad.embedding.cache import Options, VectorCache
 from stopgrad.embedding.cheap import CheapHead, CheapNetwork, EarlyLayers, sources_of, with_cheap_encoder
-from stopgrad.embedding.on_demand import FullVectors, VectorCache
+from stopgrad.embedding.on_demand import FullVectors
+from stopgrad.embedding.vector_store import VectorStore
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 
@@ -75,7 +77,8 @@ def speeds(source: Source, head: CheapHead, scratch: Path) -> str:
     files = [Path(part.files(row)[0]) for row in range(8)]
 
     def passes(loaded, count, fast):
-        caches = [VectorCache(loaded, part, Path(mkdtemp(dir=scratch)), fast) for _ in range(ROUNDS)]
+        stores = [VectorStore([Path(mkdtemp(dir=scratch))]) for _ in range(ROUNDS)]
+        caches = [VectorCache(loaded, part, store, Options(fast=fast)) for store in stores]
         return count, lambda: caches.pop().compute(np.arange(count))
 
     sides = {

@@ -10,6 +10,7 @@ import itertools
 import logging
 import multiprocessing
 import os
+import shutil
 import time
 from functools import partial
 from pathlib import Path
@@ -20,6 +21,7 @@ from PIL import Image
 
 import stopgrad as sg
 from benchmarks import harness
+from stopgrad.stored.run import RunFolder
 
 SIDE, FEW = 256, 16
 
@@ -70,6 +72,7 @@ def measure(run, root, seconds, rounds):
     def embed(folder):
         turn = next(turns)
         os.environ["XDG_CACHE_HOME"] = str(root / f"cache{turn}")
+        shutil.rmtree(RunFolder(Path(run)).known_vectors, ignore_errors=True)
         assert not sg.embed(run, f"{folder}-{turn}.npz", folder, quiet=True)["reused"]
 
     trials = {count: paint(root / f"trial{count}", range(100, 100 + count)) for count in (1, 2, 2 + FEW)}

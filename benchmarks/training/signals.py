@@ -9,6 +9,7 @@ goes to the job's whole process group, at a uniformly drawn share of its CPU tim
 import multiprocessing
 import os
 import random
+import shutil
 import signal
 import sys
 import tempfile
@@ -65,6 +66,8 @@ def run(
     arguments: list[str], place: Path, method: str = "fork", number: int = 0, at: float = 0
 ) -> float | None:
     """Run a job, with signal ``number`` after ``at`` CPU seconds. Return its CPU seconds, if it ends."""
+    if arguments[0] == "embed" and not (place / "log").exists():  # each trial begins without vectors
+        shutil.rmtree(Path(arguments[1], "known-vectors"), ignore_errors=True)
     process = multiprocessing.get_context("forkserver").Process(target=job, args=(arguments, place, method))
     process.start()
     group, spent = process.pid, 0.0

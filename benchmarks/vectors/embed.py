@@ -64,6 +64,7 @@ def prepare(work: Path, photos: Path, small: Path) -> None:
 
 def embed(run: Path, images: Path, fast: bool = False) -> torch.Tensor:
     """Embed a folder that stopgrad has never seen."""
+    shutil.rmtree(run / "known-vectors", ignore_errors=True)
     with tempfile.TemporaryDirectory() as place, patch.dict(os.environ, XDG_CACHE_HOME=place):
         sg.embed(run, out := Path(place, "vectors.parquet"), images, device="cpu", fast=fast, quiet=True)
         column = pq.read_table(out)["vector"].combine_chunks()

@@ -8,6 +8,7 @@ of the command's largest process, as Linux or macOS report it.
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -53,6 +54,7 @@ def main() -> None:
         make_folder(images := given.work / f"tiny-{count}", count)
         (added := images / "plate-000/added.jpg").unlink(missing_ok=True)
         with tempfile.TemporaryDirectory(dir=given.work) as place:
+            shutil.rmtree(run / "known-vectors", ignore_errors=True)
             first = peak(run, images, place, 0)
             Image.new("RGB", (16, 16)).save(added)
             peaks[count] = first, peak(run, images, place, count)

@@ -1,5 +1,6 @@
 """`sg.Adapter` is `adapt` and `embed` for objects, and a transformer of scikit-learn."""
 
+import os
 import pickle
 import shutil
 import tempfile
@@ -56,7 +57,9 @@ def test_fit_leaves_no_file_and_ignores_y(adapter, workplace):
 
 
 @pytest.mark.filterwarnings("error::UserWarning")
-def test_known_new_and_repeated_images_keep_their_order(adapter, vectors):
+def test_known_new_and_repeated_images_keep_their_order_and_need_no_file(adapter, vectors, monkeypatch):
+    monkeypatch.delattr(tempfile, "mkdtemp")
+    monkeypatch.delattr(os, "replace")
     rows = [47, 3, 3, 41, *range(39, 20, -1)]
     np.testing.assert_allclose(adapter.transform(IMAGES[rows]), vectors[rows], atol=1e-4)
     assert adapter.embed(IMAGES).reused == 40

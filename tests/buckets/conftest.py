@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import shutil
 import socket
 import threading
 from typing import NamedTuple
@@ -154,8 +155,15 @@ def adapt():
 
 
 @pytest.fixture(scope="module")
-def run(tmp_path_factory, quick_probes):
+def trained(tmp_path_factory, quick_probes):
     folder = tmp_path_factory.mktemp("runs") / "digits"
     data = {"name": "digits", "limit": 64}
     sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", epochs=1, batch_size=16, quiet=True)
     return folder
+
+
+@pytest.fixture
+def run(trained):
+    """The run, without the vectors of other tests."""
+    shutil.rmtree(trained / "known-vectors", ignore_errors=True)
+    return trained

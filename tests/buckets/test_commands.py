@@ -23,6 +23,7 @@ def check(bucket, run):
     """Compares the bucket's v.npz with the vectors of a local folder."""
 
     def compare(folder, **options):
+        shutil.rmtree(run / "known-vectors")
         sg.embed(run, "local.npz", folder, quiet=True, **options)
         with np.load(io.BytesIO(bucket.get("v.npz"))) as found, np.load("local.npz") as wanted:
             assert len(np.unique(wanted["vectors"].round(3), axis=0)) == len(wanted["ids"])
@@ -53,8 +54,9 @@ def test_only_changed_objects_are_read_again(bucket, run, photos, check, draw, f
     bucket.put(changed.as_posix(), changed.read_bytes())
     assert (sg.embed(run, out, url)["reused"], bucket.reads()) == (47, [changed.as_posix()])
     monkeypatch.setenv("XDG_CACHE_HOME", os.path.abspath("other machine"))
+    shutil.rmtree(run / "known-vectors")
     assert sg.embed(run, out, url)["reused"] == 48
-    assert sorted(Path(key).suffix for key in bucket.objects if "v.npz" in key) == [".keys", ".npz"]
+    assert sorted(Path(key).suffix for key in bucket.objects if "v.npz" in key) == [".npz", ".sha256"]
     assert not list(Path("other machine").glob("*/buckets/**/*.npz"))
     check(folder)
 

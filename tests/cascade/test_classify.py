@@ -47,7 +47,7 @@ def test_most_images_are_decided_cheaply_and_alike_whatever_is_cached(cheap_run,
     assert again[columns][24:].equals(first.table[columns][24:])
     assert sg.classify(cheap_run, labels=LABELS).table.equals(first.table)
 
-    for cache in ("vectors", "known-vectors", "cheap-vectors"):
+    for cache in ("known-vectors", "cheap-vectors"):
         shutil.rmtree(cheap_run / cache)
     few = shutil.copytree(waves, tmp_path / "few", ignore=shutil.ignore_patterns("0*"))
     Image.fromarray(np.random.default_rng(0).integers(0, 255, (32, 32, 3), np.uint8)).save(few / "noise.png")

@@ -1,6 +1,7 @@
 """The cheap head, and vectors on demand."""
 
 import shutil
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -11,9 +12,8 @@ from sklearn.model_selection import LeaveOneOut, cross_val_predict
 
 import stopgrad as sg
 from stopgrad.adaptation.cheap_head import ridge_regression
-from stopgrad.embedding import compute
+from stopgrad.embedding import cache, compute
 from stopgrad.embedding.on_demand import FolderVectors
-from stopgrad.embedding.output_cache import OutputCache
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 
@@ -54,15 +54,15 @@ def test_full_vectors_are_those_of_embed_and_are_shared_with_it(cheap_run, waves
     assert sg.embed(cheap_run, tmp_path / "v.npz", waves, quiet=True)["reused"] == 150
 
 
-def test_the_vectors_of_a_stopped_embedding_are_used(cheap_run):
+def test_the_vectors_of_a_stopped_embedding_of_release_0_4_are_used(cheap_run):
     full, before = vectors_of(cheap_run).full, set(cheap_run.glob("known-vectors/*"))
     rows = full.complete(ALL[~full.known][:3])
-    expected, stopped = full.of(rows), OutputCache(cheap_run / "vectors/images.npz")
-    stopped.add(full.records(rows), expected.numpy())
+    expected, stopped = full.of(rows), cheap_run / "vectors/.images.npz.stopgrad"
+    stopped.mkdir(parents=True)
     for piece in set(cheap_run.glob("known-vectors/*")) - before:
-        piece.unlink()
+        piece.rename(stopped / piece.name)
     again = vectors_of(cheap_run).full
-    shutil.rmtree(stopped.folder)
+    shutil.rmtree(stopped)
     assert torch.equal(again.of(rows), expected)
 
 
@@ -93,3 +93,19 @@ def test_moved_changed_and_damaged_files(cheap_run, waves, tmp_path):
     assert (rows.tolist(), ALL[after.computed].tolist(), list(after.unreadable)) == ([0, 1, 3], [1], [2])
     assert torch.equal(after.of(rows[[0, 2]]), before.of(rows[[0, 2]]))
     assert (after.novelty(rows) > 1).tolist() == [False, True, False]
+
+
+def test_a_moved_project_knows_its_vectors_at_once(cheap_run, waves, tmp_path, monkeypatch):
+    """Or else a search would pass all images through the cheap encoder."""
+    monkeypatch.chdir(tmp_path)
+    Source.find(cheap_run, None, "cpu").embedded()
+    vectors_of(cheap_run).cheap.complete(ALL)
+    Path("labels.csv").write_text("id,label\n" + "".join(f"{i:03}.png,{i % 3}\n" for i in range(24)))
+    sg.refit(cheap_run, "labels.csv", "better", quiet=True)
+    moved = shutil.copytree(waves, tmp_path / "moved")
+    assert vectors_of("better", moved).cheap.known.all()
+    vectors = vectors_of(cheap_run, moved)
+    assert vectors.full.known.all()
+    assert vectors.cheap.known.all()
+    monkeypatch.delattr(cache, "content_key")  # the new stamps are remembered
+    assert vectors_of(cheap_run, moved).full.known.all()

@@ -1,6 +1,7 @@
 """A small run, a folder of photos, and the vectors that they should get."""
 
 import os
+import shutil
 import sys
 import tarfile
 from pathlib import Path
@@ -20,13 +21,20 @@ posix = pytest.mark.skipif(sys.platform == "win32", reason="needs fork and ctime
 
 
 @pytest.fixture(scope="module")
-def run(tmp_path_factory, quick_probes):
+def trained(tmp_path_factory, quick_probes):
     folder = tmp_path_factory.mktemp("embedding") / "run"
     data = {"name": "digits", "limit": 64}
     small = {"epochs": 1, "batch_size": 16, "evaluation": {"images": 16, "control": False}}
     with mock.patch("stopgrad.jobs.new_runs.write_report"):
         sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", quiet=True, **small)
     return folder
+
+
+@pytest.fixture
+def run(trained):
+    """The run, without the vectors of other tests."""
+    shutil.rmtree(trained / "known-vectors", ignore_errors=True)
+    return trained
 
 
 @pytest.fixture(autouse=True)

@@ -4,6 +4,7 @@ import errno
 import json
 import os
 import pickle
+import re
 import shutil
 import signal
 import tarfile
@@ -13,7 +14,6 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
-from numpy.lib.recfunctions import repack_fields
 from PIL import Image
 
 import stopgrad as sg
@@ -21,7 +21,7 @@ from stopgrad.data import loaders
 from stopgrad.data.sources import DataSettings, FilePart, load_dataset
 from stopgrad.data.sources.finding.huggingface import Splits
 from stopgrad.data.sources.finding.webdataset import Shards
-from stopgrad.embedding import compute, pipeline
+from stopgrad.embedding import cache, compute
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.errors import UsageError
 from stopgrad.runs.loading import load_run
@@ -47,9 +47,7 @@ def test_only_new_and_changed_images_are_embedded(out, embed, check, photos, dra
     Image.fromarray(draw(20, 24, 101)).save(photos / "0/new.bmp")
     assert embed(out) == 2
     check(out)
-    assert sorted(os.listdir()) == [f".{out}.stopgrad", "photos", out]
-    (left,) = (np.load(file) for file in Path(f".{out}.stopgrad").iterdir() if file.name != "lock")
-    assert (left.shape, left.dtype.names) == ((20,), ("key", "content", "cut", "loss"))
+    assert set(os.listdir()) - {f".{out}.lock"} == {f".{out}.sha256", "photos", out}
 
 
 def stop_at_the_second_batch(done, images):
@@ -69,7 +67,7 @@ def test_vectors_that_were_made_in_another_way_are_not_used(other, embed, check,
         embed(before=stop_at_the_second_batch, **options)
     assert embed() == 20
     check("v.parquet")
-    assert embed(**options) == 20
+    assert embed(**options) == 14
 
 
 def test_a_job_that_says_it_stops_does_so_although_its_shell_ignores_the_signal(embed):
@@ -82,18 +80,18 @@ def test_a_job_that_says_it_stops_does_so_although_its_shell_ignores_the_signal(
     assert embed() == 14
 
 
-def test_a_signal_loses_no_batch_and_a_cut_piece_is_made_again(embed, check, tmp_path):
-    for out, left in (("v.npz", 14), ("cut.npz", 20)):
-        with pytest.raises(KeyboardInterrupt):
-            embed(out, stop_at_the_second_batch)
-        assert not os.path.exists(out)
-        for piece in tmp_path.glob(".cut*/*.piece"):
-            piece.write_bytes(piece.read_bytes()[:-4])
-        assert embed(out) == left
-        check(out)
+@pytest.mark.parametrize(("cut", "left"), [(0, 14), (4, 20)])
+def test_a_signal_loses_no_batch_and_a_cut_piece_is_made_again(cut, left, embed, check, run):
+    with pytest.raises(KeyboardInterrupt):
+        embed("v.npz", stop_at_the_second_batch)
+    assert not os.path.exists("v.npz")
+    (piece,) = run.glob("known-vectors/*")
+    os.truncate(piece, piece.stat().st_size - cut)
+    assert embed("v.npz") == left
+    check("v.npz")
 
 
-def test_a_smaller_selection_does_not_discard_a_stopped_one(embed, check, photos, tmp_path, caplog):
+def test_a_smaller_selection_does_not_discard_a_stopped_one(embed, check, photos):
     with pytest.raises(KeyboardInterrupt):
         embed("v.npz", stop_at_the_second_batch)
     os.mkdir("few")
@@ -101,37 +99,36 @@ def test_a_smaller_selection_does_not_discard_a_stopped_one(embed, check, photos
     embed("v.npz", data="few")
     assert embed("v.npz") == 13
     check("v.npz")
-    assert caplog.text.count("6 vectors of a stopped command") == 1
-    assert not list(tmp_path.glob(".v*/*.piece"))
 
 
 def test_a_full_disk_at_any_write_keeps_the_old_file_and_its_vectors(embed, check, photos, draw, tmp_path):
     embed()
     replace = os.replace
-    for failing in range(7):  # three pieces of old vectors, one of new ones, the file, its keys, its name
+    for failing in range(3):  # the new vector, the file, and its name
         Image.fromarray(draw(20, 24, 100 + failing)).save(photos / "a/00.bmp")
         old, calls = (tmp_path / "v.parquet").read_bytes(), iter(range(failing, -99, -1))
 
         def full(source, target, calls=calls):
-            if "v.parquet" in str(target) and next(calls) == 0:
+            if re.search(r"v\.parquet|piece", str(target)) and next(calls) == 0:
                 raise OSError(errno.ENOSPC, "No space left on device")
             replace(source, target)
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(os, "replace", full)
-            with pytest.raises(UsageError, match=r"^v\.parquet: No space"):
+            with pytest.raises(UsageError, match=r"(^v\.parquet|known-vectors): No space.*continues"):
                 embed()
         assert (tmp_path / "v.parquet").read_bytes() == old
-        assert embed() == (failing < 4)
+        assert embed() == (failing == 0)
         check("v.parquet")
     assert not list(tmp_path.glob("*.bak*"))
 
 
-def test_a_file_that_the_user_wrote_or_changed_is_kept(embed, check, embedding, tmp_path, caplog):
+def test_a_file_that_the_user_wrote_or_changed_is_kept(embed, check, embedding, run, tmp_path, caplog):
     (out := tmp_path / "v.npz").write_bytes(b"my notes")
     embed(out)
     np.savez(out, **embedding(out) | {"vectors": 2 * embedding(out)["vectors"]})
     doubled = out.read_bytes()
+    shutil.rmtree(run / "known-vectors")
     assert embed(out) == 20
     check(out)
     assert [file.read_bytes() for file in sorted(tmp_path.glob("*.bak*"))] == [b"my notes", doubled]
@@ -210,25 +207,13 @@ def test_a_file_that_changes_while_it_is_read_leaves_no_wrong_vector(embed, chec
     check("v.parquet")
 
 
-def test_the_records_of_release_0_3_are_used(embed, check, tmp_path):
-    embed()
-    with pytest.raises(KeyboardInterrupt):
-        embed("v.npz", stop_at_the_second_batch)
-    for file in (*tmp_path.glob(".v*/*.keys"), *tmp_path.glob(".v*/*.piece")):
-        old = np.load(file)["key" if file.suffix == ".keys" else ["key", "vector"]]
-        with file.open("wb") as content:
-            np.save(content, repack_fields(old))
-    assert (embed(), embed("v.npz")) == (0, 14)
-    check("v.npz")
-
-
 @pytest.mark.parametrize("early", [True, False], ids=["after listing", "while embedding"])
 def test_a_folder_that_disappears_costs_no_vector(early, embed, check, photos, monkeypatch):
     embed(layer="z")
-    old, keys_of = Path("v.parquet").read_bytes(), pipeline.keys_of
+    old, keys_of = Path("v.parquet").read_bytes(), cache.keys_of
     with monkeypatch.context() as patch:
         if early:
-            patch.setattr(pipeline, "keys_of", lambda *given: photos.rename("gone") and keys_of(*given))
+            patch.setattr(cache, "keys_of", lambda *given: photos.rename("gone") and keys_of(*given))
         with pytest.raises(UsageError, match="has it been moved"):
             embed(
                 before=lambda done, _: done == 3 and photos.rename("gone"),
@@ -311,8 +296,8 @@ def test_vectors_that_a_run_has_kept_serve_any_output(computed, embed, check, ph
     assert keep_vectors(folder, batches, since) == 19
     Image.fromarray(draw(20, 24, 101)).save(photos / "b/01.bmp")  # after it
     Image.fromarray(draw(20, 24, 102)).save(photos / "b/new.bmp")
-    for out, data in (("v.npz", "photos"), ("v.parquet", shutil.copytree("photos", "copy"))):
-        assert embed(out, run=folder.path, data=data) == 3
+    for out, data, count in (("v.npz", "photos", 3), ("v.parquet", shutil.copytree("photos", "copy"), 0)):
+        assert embed(out, run=folder.path, data=data) == count
         check(out)
     assert embed(run=folder.path, layer="z") == 21
 
@@ -340,7 +325,8 @@ def test_packed_images_are_read_only_after_a_change(kind, store, embed, photos, 
 def test_the_result_gives_the_vectors_and_is_still_a_dictionary(out, run, embedding):
     result = sg.embed(run, out, "photos")
     assert (os.listdir() == ["photos"]) == (out is None)
-    assert json.loads(json.dumps(result)) == sg.embed(run, "v.npz", "photos") | {"out": out}
+    assert (run / "known-vectors").exists() == (out is not None)
+    assert json.loads(json.dumps(result)) == sg.embed(run, "v.npz", "photos") | {"out": out, "reused": 0}
     written, copied = embedding(Path("v.npz")), pickle.loads(pickle.dumps(result))
     assert (copied.images, copied.ids) == (20, written["ids"].tolist())
     np.testing.assert_array_equal(copied.vectors, written["vectors"])

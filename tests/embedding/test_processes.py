@@ -48,7 +48,7 @@ run, rank = sys.argv[1], int(os.environ["RANK"])
 if rank == 0:
     sg.embed(run, "first.npz", "photos")
 assert sg.embed(run, f"{rank}.npz", "photos/" + "ab"[rank], distributed=True)["images"] == 10
-print(sg.embed(run, "both.npz", "photos")["reused"], flush=True)
+print(sg.embed(run, "both.npz", "photos", fast=True)["reused"], flush=True)
 with pytest.raises(ValueError, match="different images"):
     sg.embed(run, "mixed.npz", "photos/" + "ab"[rank], distributed=True)
 """
@@ -104,7 +104,8 @@ def test_under_srun_one_task_lists_and_all_share_the_rest(shards, failing, forks
         "decode": [10, 10],
     }
     assert {name: [err.count(f"<{name} {rank}>") for rank in (0, 1)] for name in wanted} == wanted
-    embed("alone.npz")
+    shutil.rmtree(run / "known-vectors")
+    assert embed("alone.npz") == 20
     np.testing.assert_allclose(np.load("v.npz")["vectors"], np.load("alone.npz")["vectors"], atol=1e-5)
     status, _, err = forks.start(*command, launcher="srun", world=2, FAILING="<_key 0>").wait()
     assert (status, "the disk is gone" in err, "Traceback" in err) == (2, True, False), err

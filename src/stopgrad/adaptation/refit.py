@@ -22,19 +22,19 @@ from stopgrad._utils.progress import phase
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.classifiers.labels import RANDOM
-from stopgrad.data.sources import Dataset, DataSettings, Part, load_dataset
+from stopgrad.data.sources import Dataset, DataSettings, Part, Skipped, load_dataset
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.usual_names import counted
 from stopgrad.data.sources.objects import names_objects
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.cheap import CheapHead
-from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.embedding.on_demand import CheapVectors, FullVectors
 from stopgrad.embedding.run_cache import keep_vectors
-from stopgrad.embedding.run_lookup import RunLookup
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise, measure
 from stopgrad.evaluation.probes import ACCURACIES, NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
+from stopgrad.evaluation.vector_files import rows_at_once
 from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.labels.places import Places
 from stopgrad.labels.record import Record
@@ -84,12 +84,13 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
         late = LateLabels.read(loaded, _record(loaded, data, labels))
     # the vectors that only this command computes outlast a stop, since they may take long
     unfinished = out.resolve().with_name(f".{out.resolve().name}-vectors")
-    with _whole_run(out) as (folder, scratch):
+    with _whole_run(out) as folder:
         run_logger(folder)
         stored = late.save(folder.label_table)
         dataset = load_dataset(stored.but(opened=data.opened), in_memory=False)
-        vectors = RunLookup(loaded, late.found.images, scratch)
-        vectors.complete(late.labels >= 0, unfinished)
+        vectors = FullVectors(loaded, late.found.images, into=[unfinished])
+        vectors.recognise(None)
+        vectors.complete(torch.nonzero(late.labels >= 0)[:, 0].numpy())
         with phase("Solving the head"):
             refit = Refit.solve(loaded, late, vectors)
         dataset = refit.annotated(dataset)
@@ -98,8 +99,7 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
         new = replace(loaded, folder=folder, settings=settings)
         with phase("Saving the encoder"):
             _save(refit, new, dataset)
-            batches = ((part, old @ refit.change.float()) for part, old in vectors.batches())
-            keep_vectors(folder, batches, began)
+            keep_vectors(folder, refit.batches(), began)
             _keep_cheap_vectors(loaded, new, refit)
         with phase("Measuring the encoder"):
             summary = _summarise(refit, new, dataset, began) | {"run": str(out)}
@@ -131,22 +131,20 @@ class Refit:
 
     old: Run
     late: LateLabels
-    vectors: RunLookup
+    vectors: FullVectors
     solved: LabelMap
     change: Tensor
     taught: Tensor
     seen: Tensor
 
     @classmethod
-    def solve(cls, loaded: LoadedRun, late: LateLabels, vectors: RunLookup) -> "Refit":
+    def solve(cls, loaded: LoadedRun, late: LateLabels, vectors: FullVectors) -> "Refit":
         """Undo the old run's labels, and fit the new ones."""
-        old, rows = Run(loaded.folder.path), late.taught(vectors.known)
+        old, rows = Run(loaded.folder.path), late.taught(torch.from_numpy(vectors.known))
         undo = torch.eye(loaded.encoder.width, dtype=torch.float64)
         if old.label_matrix is not None:
             undo = torch.from_numpy(old.label_matrix).double().inverse()
-        plain = (vectors.of(rows).double() @ undo).float()
-        if not plain.isfinite().all():
-            raise UsageError(f"{old.path}: the encoder gives NaN or infinite vectors; see stopgrad diagnose")
+        plain = (vectors.of(rows.numpy()).double() @ undo).float()
         solved = fit_labels(plain, late.labels[rows], None if late.groups is None else late.groups[rows])
         # a choice of layers by labels cannot be undone
         earlier = old.labelled_ids if _chose_by_labels(old) else ()
@@ -160,9 +158,24 @@ class Refit:
         """Whether the vectors know some of the labels even without the label matrix."""
         return bool(self.late.known.inherited[self.taught.numpy()].any())
 
+    @property
+    def known(self) -> Tensor:
+        """Which images have an old vector, bool (N,)."""
+        return torch.from_numpy(self.vectors.known)
+
+    def rows_of(self, part: Part) -> Tensor:
+        """Return the rows of a selection of the images."""
+        row_of = {name: row for row, name in enumerate(self.vectors.part.ids)}
+        return torch.tensor([row_of[name] for name in part.ids], dtype=torch.int64)
+
     def vectors_of(self, part: Part) -> Tensor:
         """Return the new vectors of images that have an old one."""
-        return self.vectors.of(self.vectors.rows_of(part)) @ self.change.float()
+        return self.vectors.of(self.rows_of(part).numpy()) @ self.change.float()
+
+    def batches(self) -> Iterator[tuple[Part, Tensor]]:
+        """Yield all images that have an old vector with their new one, some megabytes at a time."""
+        for rows in torch.nonzero(self.known)[:, 0].split(rows_at_once(len(self.change))):
+            yield self.vectors.part.take(rows), self.vectors.of(rows.numpy()) @ self.change.float()
 
     def annotated(self, dataset: Dataset) -> Dataset:
         """Add what reading has found. Every run has a test part; say if the head has learned from it."""
@@ -172,18 +185,20 @@ class Refit:
                 [*self.late.found.partition.reading_notes, *self.late.known.notes, *dataset.partition.notes]
             )
         )
-        if count := int(self.seen[self.vectors.rows_of(dataset.test)].sum()):
+        if count := int(self.seen[self.rows_of(dataset.test)].sum()):
             notes.append(f"the head has seen the labels of {counted(count)} of the test part")
         lost = self.late.record.rows_without_file()
         partition = replace(dataset.partition, notes=tuple(notes), rows_without_file=lost)
-        return replace(dataset, partition=partition, left_out=(*dataset.left_out, *self.vectors.skipped))
+        name = self.vectors.part.name
+        damaged = [Skipped(name(row), f"damaged: {why}") for row, why in self.vectors.unreadable.items()]
+        return replace(dataset, partition=partition, left_out=(*dataset.left_out, *damaged))
 
     def to_test(self, dataset: Dataset) -> Dataset | None:
         """Return the readable images for the probes; None if no labelled image was held out."""
-        known = self.vectors.known
+        known = self.known
 
         def only(allowed: Tensor, part: Part) -> Part:
-            return part.take(torch.nonzero(allowed[self.vectors.rows_of(part)])[:, 0])
+            return part.take(torch.nonzero(allowed[self.rows_of(part)])[:, 0])
 
         probe, val = only(known, dataset.probe), only(known, dataset.val)
         unseen = ~self.seen & ~torch.from_numpy(self.late.known.inherited)
@@ -203,7 +218,7 @@ class Refit:
             "labels": len(self.taught),
             "held_out": int((self.late.held & (self.late.labels >= 0)).sum()),
             "random": int(self.late.sample.sum()),
-            "embedded": self.vectors.computed,
+            "embedded": int(self.vectors.computed.sum()),
             "with_labels": scores.get(Stretch(**found["stretch"])),
             "without_labels": scores.get(NONE),
         }
@@ -241,14 +256,14 @@ def _chose_by_labels(old: Run) -> bool:
 
 
 @contextmanager
-def _whole_run(out: Path) -> Iterator[tuple[RunFolder, Path]]:
-    """Yield a folder that becomes ``out`` on success, and one for scratch files."""
+def _whole_run(out: Path) -> Iterator[RunFolder]:
+    """Yield a folder that becomes ``out`` on success."""
     out = out.resolve()
     out.parent.mkdir(parents=True, exist_ok=True)
     with scratch_folder(out.parent, ".refit-") as place:
         folder = RunFolder(place / "run")
         folder.path.mkdir()
-        yield folder, place
+        yield folder
         if out.is_dir():
             out.rmdir()  # fails if something has been put there meanwhile
         folder.path.rename(out)
@@ -280,19 +295,20 @@ def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:
 
 def _keep_cheap_vectors(old: LoadedRun, new: LoadedRun, refit: Refit) -> None:
     """Spare the new run a cheap pass over the whole folder."""
-    if not old.folder.cheap_vectors.is_dir():
+    head, part, change = CheapHead.read(old.folder), refit.vectors.part, refit.change.float()
+    if head is None or not old.folder.cheap_vectors.is_dir():
         return
     # in this order, a file that changes in between gets no vector
-    after, before = (FolderVectors(one, refit.vectors.part).cheap for one in (new, old))
-    if after is not None and before is not None:
-        after.take_over(before, refit.change.float())
+    after, before = CheapVectors(new, part, head.then(change)), CheapVectors(old, part, head, into=())
+    before.recognise()
+    after.take_over(before, change)
 
 
 def _save_pictures(refit: Refit, folder: RunFolder, dataset: Dataset) -> tuple[Tensor, list[str]]:
     """Save images for the report, if possible unseen ones. Return their vectors, and a note if not."""
-    rows, notes = torch.nonzero(refit.vectors.known & ~refit.seen)[:, 0], []
+    rows, notes = torch.nonzero(refit.known & ~refit.seen)[:, 0], []
     if len(rows) < FEWEST_IMAGES and refit.seen.any():
-        rows = torch.nonzero(refit.vectors.known)[:, 0]
+        rows = torch.nonzero(refit.known)[:, 0]
         notes.append("The report shows images that the head has learned from; new ones will look less tidy.")
     pictures = materialise(refit.vectors.part.take(rows), SHOWN, THUMBNAIL)
     h = refit.vectors_of(pictures)

@@ -31,11 +31,17 @@ class Embedding(Result):
     skipped: list[dict[str, str]]
     notes: list[str]
 
-    def __init__(self, entries: Mapping[str, Any], file: Place | None = None) -> None:
+    def __init__(
+        self,
+        entries: Mapping[str, Any],
+        file: Place | None = None,
+        *,
+        rows: tuple[list[str], Floats] | None = None,
+    ) -> None:
         super().__init__(entries)
         self._file = file.absolute() if isinstance(file, Path) else file
         self._written = None if file is None else stamp_of(file)[:2]
-        self._rows: tuple[list[str], Floats] | None = None
+        self._rows = rows
         if file is not None and self.out is None:  # the file is about to be deleted
             self._read()
 

@@ -31,9 +31,11 @@ CPU_PIXELS = 8 * 224**2
 class Round(NamedTuple):
     """Vectors (N, D) of the ``new`` images, those that have one already, and why others cannot be read.
 
-    ``failure`` is the error that ended the round. What was computed before it is still worth saving.
+    ``rows`` are those of the new images. ``failure`` is the error that ended the round. What was computed
+    before it is still worth saving.
     """
 
+    rows: list[int]
     new: Records
     vectors: Floats
     recognised: Records
@@ -67,7 +69,8 @@ class Rounds:
         except ReadFailure as error:
             failure = error
         joined = np.concatenate(vectors) if new else np.empty((0, 0), np.float32)
-        made = Round(self._records(new), joined, self._records(self._recognised), self._unreadable, failure)
+        rows, recognised = [seen.row for seen in new], self._records(self._recognised)
+        made = Round(rows, self._records(new), joined, recognised, self._unreadable, failure)
         self._recognised, self._unreadable = [], {}
         return made
 

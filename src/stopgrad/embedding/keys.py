@@ -24,6 +24,8 @@ from stopgrad.runs.loading import Layer, LoadedRun
 COMPUTATION = "0.3.0"
 """The last release that changed the vector of an image, for the same weights and settings. Any other value
 discards all vectors that users have saved."""
+NO_KEY = 0
+"""The key of a vector that `adapt` has kept. The first pass over all images then still checks its file."""
 NO_CONTENT = 0
 """The content key of an image without a stamp: its key comes from its content already."""
 

@@ -1,51 +1,36 @@
-"""A whole `stopgrad embed`: find out which vectors are missing, compute them, and write the file.
-
-Of several processes, each computes a share. Only the first one writes, so they need no common disk for that.
-"""
+"""A pass over all images: complete their vectors, say what reading has shown, and export them for `embed`."""
 
 from collections.abc import Callable, Hashable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import asdict
 from functools import partial
 from typing import Any
 
 import numpy as np
+from torch import Tensor
 
-from stopgrad._utils.progress import note, phase
+from stopgrad._utils.progress import phase
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.sources.describe import crop_notes
-from stopgrad.data.sources.storage import Place
-from stopgrad.embedding.compute import Round, Rounds
+from stopgrad.data.sources.storage import Place, check_writable
+from stopgrad.embedding._result import Embedding
+from stopgrad.embedding.cache import Options, VectorCache
+from stopgrad.embedding.export import Export
 from stopgrad.embedding.images import Images
-from stopgrad.embedding.keys import fingerprint, keys_of
-from stopgrad.embedding.output_cache import AGAIN, OutputCache
-from stopgrad.embedding.squares import Squares
-from stopgrad.embedding.uploaded import cache_for
-from stopgrad.embedding.vector_store import Records
+from stopgrad.embedding.on_demand import FullVectors
+from stopgrad.embedding.vector_store import AGAIN, Records
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.shares import Shares
-from stopgrad.evaluation.vector_files import write_blocks
 from stopgrad.runs.fabric import Fabric
-from stopgrad.runs.loading import Layer, LoadedRun
-from stopgrad.runs.memory import freed_memory_kept
-from stopgrad.runs.processes import found_once, make_fabric, of_all, on_first, peers, to_first
-from stopgrad.runs.signals import noted_signals, obey
-
-
-class NothingReadable(UsageError):
-    """All images that were asked for are damaged."""
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.processes import found_once, make_fabric, of_all, on_first, peers
 
 
 def run(
-    loaded: LoadedRun, find: Callable[[], Images], out: Place, fabric: Fabric | None, *,
-    layer: Layer, precision: str, fast: bool, backup: bool = True, thumbnails: bool = False,
-    temporary: bool = False,
-) -> dict[str, Any]:  # fmt: skip
-    """Embed the images that ``find`` returns. Return the counts; all processes but the first return none.
-
-    ``backup`` says whether an earlier output with more or other images is kept under another name.
-    A ``temporary`` output will be deleted, so a stop gives no advice to continue.
+    loaded: LoadedRun, find: Callable[[], Images], out: Place | None, fabric: Fabric | None, name: str,
+    options: Options, thumbnails: bool = False,
+) -> Embedding:  # fmt: skip
+    """Do `embed` for the run ``name`` and the images that ``find`` returns. Without ``out``, write nothing.
 
     Raises:
         UsageError: if no image can be read, ``out`` cannot be written, or the processes see different input.
@@ -54,31 +39,44 @@ def run(
     if fabric is None or not _agree(fabric, str(out)):  # each process has a file of its own
         fabric = make_fabric("cpu", "fp32")
     with peers(fabric, AGAIN), ExitStack() as stack:
+        if out is not None:
+            on_first(fabric, partial(check_writable, out))
         with phase("Finding the images", kept=False):
             images = found_once(fabric, find, lambda found: found.part)
-        how = fingerprint(loaded, images.part, layer, precision, fast)
-        same_images = _agree(fabric, images.origin) or _agree(fabric, images.listing())
-        if not (same_images and _agree(fabric, how)):
-            raise UsageError("embed: the processes see different images or weights; give all the same files")
-        cache = cache_for(out)
-        on_first(fabric, lambda: stack.enter_context(cache.locked()))
-        keys = on_first(fabric, partial(keys_of, images.part, how))
+        _check_same(_agree(fabric, images.origin) or _agree(fabric, images.listing()))
+        if out is None:
+            return in_memory(images, FullVectors(loaded, images.part, options, into=()), name)
+        export = Export(out)
+        on_first(fabric, lambda: stack.enter_context(export.opened()))
+        cache = FullVectors(loaded, images.part, options, fabric)
+        _check_same(_agree(fabric, cache.how))
         with phase("Looking for saved vectors", kept=False):
-            missing = on_first(fabric, partial(cache.missing, keys, loaded.folder))
-            contents = on_first(fabric, cache.store.contents)
-        own = missing[Shares(fabric.global_rank, fabric.world_size).of(len(missing))]
-        reused = len(images.part) - len(missing)
-        squares = Squares(images.part, own, loaded.embedder.size, loaded.embedder.resize, fast, how, contents)
-        with (
-            phase("Embedding", len(images.part), reused),
-            freed_memory_kept(),
-            closing(Rounds(loaded, layer, squares, keys)) as rounds,
-        ):
-            recognised, unreadable = _compute(rounds, len(missing), cache, keys, fabric, temporary)
+            on_first(fabric, partial(export.import_into, cache))
+        cache.complete(np.arange(len(images.part)))
         with phase("Writing the file", kept=False):
-            written = on_first(fabric, partial(_write, images, unreadable, cache, keys, backup, thumbnails))
-    written["notes"] = [*crop_notes(images.oblong, loaded.embedder.resize.fit), *written["notes"]]
-    return {**written, "reused": reused + recognised} if fabric.is_global_zero else {}
+            counts = on_first(fabric, partial(_write, images, cache, export, thumbnails))
+    about = {"run": name, "out": str(out), "layer": options.layer}
+    return Embedding(about | counts, out) if fabric.is_global_zero else Embedding({})
+
+
+def in_memory(images: Images, cache: VectorCache, name: object) -> Embedding:
+    """Return the result of `embed` without a file, for the run ``name``."""
+    cache.complete(np.arange(len(images.part)))
+    rows, counts = _counted(images, cache)
+    vectors, about = cache.array(rows), {"run": name, "out": None, "layer": cache.options.layer}
+    entries = about | counts | {"width": vectors.shape[1], "backup": None}
+    return Embedding(entries, rows=([images.name(row) for row in rows.tolist()], vectors))
+
+
+def of_all_images(
+    images: Images, cache: VectorCache, title: str = "Embedding"
+) -> tuple[Ints, Tensor, dict[str, Any]]:
+    """Return the rows that can be read, their vectors and the counts; `UsageError` if there are none."""
+    cache.complete(np.arange(len(images.part)), title)
+    rows, counts = _counted(images, cache)
+    vectors = cache.of(rows)
+    cache.store.evict()
+    return rows, vectors, counts
 
 
 def _agree(fabric: Fabric, own: Hashable) -> bool:
@@ -86,55 +84,28 @@ def _agree(fabric: Fabric, own: Hashable) -> bool:
     return len(set(of_all(fabric, own))) == 1
 
 
-def _compute(
-    rounds: Rounds, left: int, cache: OutputCache, keys: Ints, fabric: Fabric, temporary: bool
-) -> tuple[int, dict[int, str]]:
-    """Save the vectors of ``left`` images. A signal or a failure to read waits for the saving.
-
-    Returns:
-        In the first process, how many images were recognised by their content, and why rows were unreadable.
-    """
-    recognised, unreadable = 0, dict[int, str]()
-
-    def save(made: list[Round]) -> int:
-        nonlocal recognised
-        for one in made:
-            cache.add(one.new, one.vectors)
-            cache.add_recognised(one.recognised)
-            recognised += len(one.recognised)
-            unreadable.update(one.unreadable)
-        for one in made:
-            if one.failure is not None:
-                raise one.failure
-        return sum(len(one.new) + len(one.recognised) + len(one.unreadable) for one in made)
-
-    while left:
-        with noted_signals() as stops:
-            made = to_first(fabric, rounds.next(stops))
-            left -= on_first(fabric, partial(save, made))
-        if stops:
-            if fabric.is_global_zero and not temporary:
-                note(f"stopped after {len(keys) - left:,} of {len(keys):,} images; {AGAIN}")
-            obey(stops[0])
-    return recognised, unreadable
+def _check_same(same: bool) -> None:
+    if not same:
+        raise UsageError("embed: the processes see different images or weights; give all the same files")
 
 
-def _write(
-    images: Images, unreadable: dict[int, str], cache: OutputCache, keys: Ints, backup: bool, thumbnails: bool
-) -> dict[str, Any]:
-    check_readable(images, unreadable)
-    kept = np.delete(np.arange(len(keys)), list(unreadable))
-    records = cache.store.records()[cache.store.find(keys[kept])]
-    with cache.replacing(records, backup) as path:
-        width = write_blocks(path, cache.store.blocks(keys[kept]), images.rows(kept, thumbnails))
-    return describe(images, kept, records, unreadable) | {"width": width, "backup": cache.backup}
+def _write(images: Images, cache: VectorCache, export: Export, thumbnails: bool) -> dict[str, Any]:
+    rows, counts = _counted(images, cache)
+    width, backup = export.write(cache, rows, images.rows(rows, thumbnails))
+    cache.store.evict()
+    return counts | {"width": width, "backup": backup}
 
 
-def check_readable(images: Images, unreadable: dict[int, str]) -> None:
-    """Raise `NothingReadable` if all rows are ``unreadable``."""
+def _counted(images: Images, cache: VectorCache) -> tuple[Ints, dict[str, Any]]:
+    """Return the readable rows of a complete cache, and the counts of the result."""
+    unreadable = cache.unreadable
     if len(unreadable) == len(images.part):
         example = f" ({images.part.name(0)}: damaged: {unreadable[0]})" if unreadable else ""
-        raise NothingReadable(f"embed: no image can be read{example}")
+        raise UsageError(f"embed: no image can be read{example}")
+    rows = np.delete(np.arange(len(images.part)), list(unreadable))
+    counts = describe(images, rows, cache.records(rows), unreadable)
+    notes = [*crop_notes(images.oblong, cache.loaded.embedder.resize.fit), *counts["notes"]]
+    return rows, counts | {"notes": notes, "reused": int((~cache.computed[rows]).sum())}
 
 
 def describe(images: Images, kept: Ints, records: Records, unreadable: dict[int, str]) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.data.sources.storage import in_bucket, last_touched, stamp_of
 from stopgrad.embedding.keys import NO_CONTENT, content_key, fingerprint, keys_of
 from stopgrad.embedding.squares import loss_of
-from stopgrad.embedding.vector_store import RECORD, Records, VectorStore
+from stopgrad.embedding.vector_store import RECORD, Records, save_piece, with_vectors
 from stopgrad.errors import ReadFailure, first_line
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.stored.run import RunFolder
@@ -44,7 +44,7 @@ def keep_vectors(
     shutil.rmtree(folder.known_vectors, ignore_errors=True)
     with torch.random.fork_rng(devices=[]):  # building a network draws random weights
         loaded = load_run(folder.path, device, "fp32")
-    store, how = VectorStore(), None
+    count, how = 0, None
     try:
         for part, vectors in batches:
             if len(part) != len(vectors):
@@ -52,15 +52,18 @@ def keep_vectors(
             how = how or fingerprint(loaded, part)
             rows, records = _records(part, how, since)
             vectors = vectors.detach().float().cpu()[rows]
-            if len(rows) and not store and not _agree(loaded, part.take(rows[:CHECKED]), vectors[:CHECKED]):
+            if not len(rows):
+                continue
+            if not count and not _agree(loaded, part.take(rows[:CHECKED]), vectors[:CHECKED]):
                 log.warning("the run's vectors are not kept, because embed gives others")
                 return 0
-            store.add(folder.known_vectors, records, vectors.numpy())
+            save_piece(folder.known_vectors, with_vectors(records, vectors.numpy()))
+            count += len(rows)
     except (OSError, ReadFailure) as error:
         shutil.rmtree(folder.known_vectors, ignore_errors=True)
         log.warning("the run's vectors are not kept for embed: %s", first_line(error))
         return 0
-    return len(store)
+    return count
 
 
 def _records(part: Part, how: bytes, since: float) -> tuple[Tensor, Records]:

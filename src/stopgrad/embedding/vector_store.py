@@ -1,19 +1,31 @@
-"""Files of vectors with their records, from which single vectors are read. They are arrays in NumPy's format.
+"""A folder of vectors, found by their keys. Its files are arrays of records in NumPy's format.
+
+A file ``*.piece`` has records with their vectors. A file ``*.keys`` has only records: it gives new keys to
+the vectors with the same content keys, as after a move.
+
+Files are only ever added, each at once. So several processes can read and write without a lock.
 
 Shapes: N vectors of width D.
 """
 
+import errno
+import io
+import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import whole_file
 from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.embedding.keys import NO_CONTENT
+from stopgrad.data.sources.caches.space import cache_folder
+from stopgrad.embedding.keys import NO_CONTENT, NO_KEY
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.vector_files import Floats, rows_at_once
 
 RECORD: list[Any] = [("key", "<i8"), ("content", "<i8"), ("cut", "?"), ("loss", "<f4", (2,))]
@@ -22,102 +34,233 @@ RECORD: list[Any] = [("key", "<i8"), ("content", "<i8"), ("cut", "?"), ("loss", 
 Records = NDArray[Any]
 By = Literal["key", "content"]
 
+AGAIN = "the vectors so far are saved, and the same command continues"
+DAY = 24 * 3600
+UNUSED_DAYS, UNUSED_BYTES = 30, 2 * 10**9
+"""Files that nothing has read for so many days are deleted, oldest first, until they take so many bytes."""
+
+
+class Piece(NamedTuple):
+    """Records, and the file or the array that they are from."""
+
+    records: Records
+    source: Path | NDArray[Any]
+    has_vectors: bool
+
+    def read(self) -> NDArray[Any]:
+        """Return the array. A file is mapped into memory, and marked as used."""
+        if not isinstance(self.source, Path):
+            return self.source
+        try:
+            array: NDArray[Any] = np.load(self.source, mmap_mode="r")
+        except FileNotFoundError as error:
+            raise UsageError(f"{self.source.parent}: was emptied while in use; start again") from error
+        with suppress(OSError):
+            if self.source.stat().st_mtime < time.time() - DAY:  # a backup would copy it each time
+                self.source.touch()
+        return array
+
+
+class _Index:
+    """The records of some pieces in one array, and the position of the vector of each; -1 if it is gone."""
+
+    def __init__(self, pieces: Iterable[Piece]) -> None:
+        self.pieces = sorted(pieces, key=lambda piece: not piece.has_vectors)
+        self.records = np.concatenate([np.empty(0, RECORD), *(piece.records for piece in self.pieces)])
+        self.starts = np.cumsum([0, *(len(piece.records) for piece in self.pieces)])
+        count = self.starts[sum(piece.has_vectors for piece in self.pieces)]
+        keys, contents = self.records["key"], self.records["content"]
+        vectors = _Sorted(contents, np.flatnonzero(contents[:count] != NO_CONTENT))
+        self.vector_at = np.concatenate([np.arange(count), vectors.find(contents[count:])])
+        usable = np.flatnonzero(self.vector_at >= 0)
+        self.by_key = _Sorted(keys, usable)
+        usable = usable[np.argsort(keys[usable] == NO_KEY, kind="stable")]  # a checked record is found first
+        self.by_content = _Sorted(contents, usable[contents[usable] != NO_CONTENT])
+
+    def piece_at(self, places: Ints) -> Ints:
+        """Return the number of the piece of some records."""
+        return np.searchsorted(self.starts, places, side="right") - 1
+
+
+class _Sorted:
+    """The keys at some ``places``, ready for a binary search."""
+
+    def __init__(self, keys: Ints, places: Ints) -> None:
+        self._places = places[np.argsort(keys[places], kind="stable")]
+        self.keys = keys[self._places]
+
+    def find(self, keys: Ints) -> Ints:
+        """Return the place of each key, or -1."""
+        if not len(self.keys):
+            return np.full(len(keys), -1)
+        at = np.searchsorted(self.keys, keys).clip(max=len(self.keys) - 1)
+        return np.where(self.keys[at] == keys, self._places[at], -1)
+
 
 class VectorStore:
-    """The vectors in some files ``*.piece``. Only their records are kept in memory."""
+    """The vectors in some folders. Only their records are kept in memory.
 
-    def __init__(self) -> None:
-        self._files: dict[Path, Records] = {}
-        self._sorted: dict[By, tuple[Ints, Ints]] = {}
+    New vectors go to the first of the ``own`` folders that can be written, and otherwise stay in memory.
+    Nothing is added to the ``others``.
+    """
 
-    def __len__(self) -> int:
-        return sum(map(len, self._files.values()))
+    def __init__(self, own: Sequence[Path] = (), others: Sequence[Path] = ()) -> None:
+        self._own, self._folders = list(own), [*own, *others]
+        self._files: dict[Path, Piece] = {}
+        self._held: list[Piece] = []
 
-    def collect(self, folder: Path) -> None:
-        """Take in the pieces of a folder, if it exists."""
-        for file in sorted(folder.glob("*.piece")):
-            if file in self._files or file.name.startswith("."):  # a hidden one is still being written
-                continue
-            if (records := load_records(file)) is not None:
-                self._files[file] = records
-                self._sorted.clear()
+    @classmethod
+    def holding(cls, files: Iterable[bytes]) -> "VectorStore":
+        """Return a store in memory, from the contents of a folder's files."""
+        store = cls()
+        for content in files:
+            with suppress(ValueError, EOFError):
+                array = np.load(io.BytesIO(content))
+                store._held.append(_piece(array, array))
+        return store
 
-    def copy(self) -> "VectorStore":
-        """Return the pieces so far. Searching a copy that gets no new ones sorts the keys only once."""
-        other = VectorStore()
-        other._files = dict(self._files)
-        return other
+    @property
+    def saves(self) -> bool:
+        """Whether new vectors outlast the process."""
+        return bool(self._own)
 
-    def add(self, folder: Path, records: Records, vectors: Floats) -> None:
-        """Save vectors (N, D) as a new piece, all or none."""
-        if len(records):
-            piece = np.empty(len(records), [*RECORD, ("vector", "<f4", vectors.shape[1:])])
-            for name, *_ in RECORD:
-                piece[name] = records[name]
-            piece["vector"] = vectors
-            save_array(file := folder / f"{uuid.uuid4().hex}.piece", piece)
-            self._files[file] = records
-            self._sorted.clear()
+    def fall_back(self, fingerprint: bytes) -> None:
+        """Add the folder in the user's cache that serves an encoder whose run is read-only."""
+        self._folders.append(folder := _fallbacks() / fingerprint.hex()[:32])
+        self._own += [folder] if self._own else []
 
+    def refresh(self) -> None:
+        """Take in what other processes have saved, and forget what they have deleted."""
+        found = {file: self._files.get(file) or read_piece(file) for file in _files_in(self._folders)}
+        files = {file: piece for file, piece in found.items() if piece is not None}
+        if files.keys() != self._files.keys():
+            self._files = files
+            vars(self).pop("_index", None)
+
+    def add(self, records: Records, vectors: Floats | None = None, save: bool = True) -> None:
+        """Add vectors (N, D), all or none; `UsageError` if the disk is full.
+
+        Without ``vectors``, the records get those that have their content keys.
+        """
+        if not len(records):
+            return
+        array = records if vectors is None else with_vectors(records, vectors)
+        if (file := self._saved(array) if save else None) is None:
+            self._held.append(_piece(array, array))
+        else:
+            self._files[file] = _piece(array, file)
+        vars(self).pop("_index", None)
+
+    @property
     def records(self) -> Records:
-        """Return all records."""
-        return np.concatenate([np.empty(0, RECORD), *self._files.values()])
+        """All records. Their positions change with `add` and `refresh`."""
+        return self._index.records
 
+    @property
     def contents(self) -> Ints:
-        """Return all content keys, sorted."""
-        return np.setdiff1d(self.records()["content"], [NO_CONTENT])
+        """The content keys of all vectors, sorted."""
+        return self._index.by_content.keys
 
     def find(self, keys: Ints, by: By = "key") -> Ints:
         """Return the position of each key in `records`, or -1."""
-        if by not in self._sorted:
-            own = self.records()[by]
-            order = np.argsort(own)
-            self._sorted[by] = own[order], order
-        among, order = self._sorted[by]
-        if not len(among):
-            return np.full(len(keys), -1)
-        places = np.searchsorted(among, keys).clip(max=len(among) - 1)
-        return np.where(among[places] == keys, order[places], -1)
+        return (self._index.by_key if by == "key" else self._index.by_content).find(keys)
 
-    def blocks(self, keys: Ints, by: By = "key") -> Iterator[Floats]:
-        """Yield the vectors of ``keys`` in order, some megabytes at a time. All must have been saved."""
-        return self.blocks_at(self.find(keys, by))
-
-    def blocks_at(self, places: Ints) -> Iterator[Floats]:
-        """Do `blocks` for positions in `records`."""
-        files = list(self._files)
+    def blocks(self, keys: Ints) -> Iterator[Floats]:
+        """Yield the vectors of ``keys`` in order, some megabytes at a time. All must be there."""
+        index, places = self._index, self.find(keys)
         assert places.min() >= 0
-        starts = np.cumsum([0, *map(len, self._files.values())])
-        numbers = np.searchsorted(starts, places, side="right") - 1
-        width = np.load(files[numbers[0]], mmap_mode="r")["vector"].shape[1]
+        for number in np.unique(index.piece_at(places[index.vector_at[places] != places])):
+            index.pieces[number].read()  # the files of new keys are in use too
+        places = index.vector_at[places]
+        numbers = index.piece_at(places)
+        width = index.pieces[numbers[0]].read()["vector"].shape[1]
         for first in range(0, len(places), step := rows_at_once(width)):
             at, among = places[first : first + step], numbers[first : first + step]
             block = np.empty((len(at), width), np.float32)
             for number in np.unique(among):
                 own = among == number
-                block[own] = np.load(files[number], mmap_mode="r")["vector"][at[own] - starts[number]]
+                block[own] = index.pieces[number].read()["vector"][at[own] - index.starts[number]]
             yield block
 
+    def evict(self) -> None:
+        """Delete unused files, see `UNUSED_DAYS`. Call it after reading the vectors that are needed."""
+        if not self._own:
+            return
+        with suppress(OSError):  # another command may be doing the same
+            folders = {*self._own, *_fallbacks().glob("*")}
+            states = {file: file.stat() for file in _files_in(folders)}
+            # an archive or a copy gives its files old times of modification
+            used = {file: max(state.st_mtime, state.st_ctime) for file, state in states.items()}
+            limit, kept = time.time() - UNUSED_DAYS * DAY, 0
+            for file in sorted(used, key=used.__getitem__, reverse=True):
+                kept += states[file].st_size if used[file] < limit else 0
+                if kept > UNUSED_BYTES:
+                    file.unlink()
 
-def load_records(file: Path) -> Records | None:
-    """Return the records in a file; None if it is missing or cut off. Its vectors are then made again."""
-    try:
-        array = np.load(file, mmap_mode="r")
-    except (FileNotFoundError, ValueError, EOFError):
+    @cached_property
+    def _index(self) -> _Index:
+        return _Index([*self._files.values(), *self._held])
+
+    def _saved(self, array: NDArray[Any]) -> Path | None:
+        while self._own:
+            try:
+                return save_piece(self._own[0], array)
+            except OSError as error:
+                if error.errno in (errno.ENOSPC, errno.EDQUOT):
+                    raise UsageError(f"{self._own[0]}: {error.strerror}; {AGAIN}") from error
+                del self._own[0]
         return None
-    records = np.zeros(len(array), RECORD)
+
+
+def with_vectors(records: Records, vectors: Floats) -> NDArray[Any]:
+    """Return records with the further field ``vector``."""
+    array = np.empty(len(records), [*RECORD, ("vector", "<f4", vectors.shape[1:])])
+    for name, *_ in RECORD:
+        array[name] = records[name]
+    array["vector"] = vectors
+    return array
+
+
+def save_piece(folder: Path, array: NDArray[Any]) -> Path:
+    """Write records, or those of `with_vectors`, as a new file, whole or not at all."""
+    file = folder / f"{uuid.uuid4().hex}.{'piece' if 'vector' in (array.dtype.names or ()) else 'keys'}"
+    with whole_file(file) as temporary:
+        temporary.write_bytes(array_bytes(array))  # np.save would not say that the disk is full
+    return file
+
+
+def array_bytes(array: NDArray[Any]) -> bytes:
+    """Return an array in NumPy's format."""
+    np.save(content := io.BytesIO(), array)
+    return content.getvalue()
+
+
+def read_piece(file: Path) -> Piece | None:
+    """Return a file of any release; None if it is missing or cut off. Its vectors are then made again."""
+    try:
+        return _piece(np.load(file, mmap_mode="r"), file)
+    except (OSError, ValueError, EOFError):
+        return None
+
+
+def _piece(array: NDArray[Any], source: Path | NDArray[Any]) -> Piece:
+    records, fields = np.zeros(len(array), RECORD), array.dtype.names or ()
     records["loss"] = np.nan
-    if array.dtype.names is None:  # release 0.3 stored the keys alone, and its pieces have no other record
+    if not fields:  # release 0.3 stored the keys alone, and its pieces have no other record
         records["key"] = array
-    for name in {name for name, *_ in RECORD} & set(array.dtype.names or ()):
+    for name in {name for name, *_ in RECORD}.intersection(fields):
         records[name] = array[name]
-    if "content" not in (array.dtype.names or ()):  # its keys of images in shards came from their content
+    if "content" not in fields:  # its keys of images in shards came from their content
         records["content"] = records["key"]
-    return records
+    return Piece(records, source, "vector" in fields)
 
 
-def save_array(file: Path, array: NDArray[Any]) -> None:
-    """Write an array, whole or not at all."""
-    with whole_file(file) as temporary, temporary.open("wb") as content:
-        np.lib.format.write_array_header_1_0(content, np.lib.format.header_data_from_array_1_0(array))
-        content.write(array.tobytes())  # np.save would not say that the disk is full
+def _files_in(folders: Iterable[Path]) -> Iterator[Path]:
+    for folder in folders:
+        with suppress(OSError):
+            for pattern in ("[!.]*.piece", "[!.]*.keys"):  # a hidden file is still being written
+                yield from sorted(folder.glob(pattern))
+
+
+def _fallbacks() -> Path:
+    return cache_folder() / "vectors"

@@ -26,6 +26,8 @@ from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.objects import ImagesLike, as_data
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
+from stopgrad.embedding.cache import VectorCache
+from stopgrad.embedding.vector_store import VectorStore
 from stopgrad.errors import UsageError, local_output, names_checked, unknown
 from stopgrad.evaluation.vector_files import Floats
 from stopgrad.jobs.inputs import Temporary
@@ -238,25 +240,24 @@ class Adapter(TransformerMixin, BaseEstimator):
     def _loaded(self) -> LoadedRun:
         device = self.device or "auto"
         if self._network is None or self._network[0] != device:
-            with self._run.unpacked(checkpoint=True) as folder:
+            with self._run.unpacked() as folder:
                 self._network = device, load_run(folder.path, device, "fp32")
         return self._network[1]
 
     def _embed(self, images: ImagesLike, strict: bool) -> Embedding:
         check_is_fitted(self)
-        with self._opened(images, labels="none") as data, self._run.unpacked(checkpoint=False) as folder:
-            loaded, out = replace(self._loaded(), folder=folder), folder.path / "vectors.npz"
+        with self._opened(images, labels="none") as data:
+            loaded = replace(self._loaded(), folder=self._run.in_memory())
             found = jobs.all_images(loaded, data)[1]
             if strict:
                 _refuse_skipped(found.skipped)  # most are known before the work
                 # the other notes are about splits and labels
                 found = replace(found, notes=found.partition.reading_notes if found.partition else ())
-            counts = embedding.run(
-                loaded, lambda: found, out, None, layer="h", precision="fp32", fast=False, temporary=True
-            )
+            cache = VectorCache(loaded, found.part, VectorStore.holding(self._run.vector_files()))
+            result = embedding.in_memory(found, cache, self.summary_["run"])
             if strict:
-                _refuse_skipped([Skipped(**file) for file in counts["skipped"]])
-            return Embedding({"run": self.summary_["run"], "out": None, "layer": "h", **counts}, out)
+                _refuse_skipped([Skipped(**file) for file in result["skipped"]])
+            return result
 
 
 def _refuse_skipped(skipped: Sequence[Skipped]) -> None:

@@ -17,10 +17,9 @@ from stopgrad.classifiers.cascade import Gate, Pairs, fit_cascade, fit_gate
 from stopgrad.classifiers.choice import Lots
 from stopgrad.classifiers.labels import Ints, Mask, lots_of
 from stopgrad.classifiers.model import Model
-from stopgrad.data.sources.describe import crop_notes
-from stopgrad.embedding import pipeline
+from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.cheap import CheapHead
-from stopgrad.embedding.on_demand import CheapVectors, FolderVectors, VectorCache
+from stopgrad.embedding.on_demand import CheapVectors, FolderVectors
 from stopgrad.errors import UsageError
 from stopgrad.evaluation._nearest import nearest
 from stopgrad.jobs.fitting import Answers, Routed, applied, from_fit, stretched_of
@@ -51,17 +50,7 @@ def may_cascade(source: Source, known: Known) -> bool:
 
 def embedded_cheaply(source: Source, cheap: VectorCache) -> Collection:
     """Do `Source.embedded` with cheap vectors."""
-    images = source.images
-    ids = images.part.ids
-    if len(set(ids)) < len(ids):
-        raise UsageError(f"{source.settings.name}: several images have one name; save them in a folder")
-    rows = cheap.complete(np.arange(len(ids)), "Embedding with the cheap encoder")
-    rows = rows[~np.isin(rows, list(cheap.unreadable))]
-    pipeline.check_readable(images, cheap.unreadable)
-    counts = pipeline.describe(images, rows, cheap.records(rows), cheap.unreadable)
-    counts["notes"] = [*crop_notes(images.oblong, source.loaded.embedder.resize.fit), *counts["notes"]]
-    counts["reused"] = int((~cheap.computed[rows]).sum())
-    return Collection(source, [ids[row] for row in rows], cheap.of(rows), rows, counts)
+    return source.embedded(cheap, "Embedding with the cheap encoder")
 
 
 def embedded_for_candidates(source: Source) -> tuple[Collection, FolderVectors | None]:

@@ -1,10 +1,7 @@
 """`stopgrad embed`: the vectors of images."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 from torch import nn
@@ -16,8 +13,9 @@ from stopgrad.data.sources.objects import is_object
 from stopgrad.data.sources.storage import Place, place_of
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
+from stopgrad.embedding.cache import Options
 from stopgrad.embedding.images import Images, PartName
-from stopgrad.errors import UsageError
+from stopgrad.errors import UsageError, check_name
 from stopgrad.evaluation.vectors import check_suffix
 from stopgrad.jobs.inputs import Data, Inputs, job, with_labels
 from stopgrad.runs.loading import Layer
@@ -45,8 +43,8 @@ def embed(
 ) -> Embedding:
     """Compute the vectors of images, and write them to any ``out``, with their paths, labels and splits.
 
-    With ``out``, a second call embeds only the images that are new or have changed, or that a stopped call
-    did not reach.
+    Only images are embedded of which the run has no vector yet. With ``out``, it keeps the new ones, also
+    those of a stopped call.
 
     Args:
         run: a run folder, for the encoder that the run exported; or one of its checkpoints.
@@ -83,31 +81,26 @@ def embed(
     if shared and out is None:
         raise UsageError("embed: processes that share the work need out, the file that they write")
     data = with_labels(data, labels, quiet, dir=data_dir, tile=tile)
-    with _output(out, thumbnails) as path, listed_once():
+    path, options = _output(out, thumbnails), Options(layer, precision, fast)
+    with listed_once():
         fabric = connect(device, precision) if shared else None
         inputs = Inputs.open(run, data, device=device, model=model, precision=precision, fabric=fabric)
-        loaded = inputs.loaded
         with display(not quiet):
-            counts = embedding.run(
-                loaded, partial(Images.find, inputs.settings, "name" in inputs.data, part), path, fabric,
-                layer=layer, precision=precision, fast=fast, thumbnails=thumbnails, temporary=out is None,
-            )  # fmt: skip
-        about = {"run": str(run), "out": None if out is None else str(path), "layer": layer}
-        return Embedding(about | counts, path) if counts else Embedding({})
+            find = partial(Images.find, inputs.settings, "name" in inputs.data, part)
+            return embedding.run(inputs.loaded, find, path, fabric, str(run), options, thumbnails)
 
 
-@contextmanager
-def _output(out: str | Path | None, thumbnails: bool) -> Iterator[Place]:
-    """Provide the file that `embed` writes: ``out``, or a temporary one."""
+def _output(out: str | Path | None, thumbnails: bool) -> Place | None:
+    """Return the file that `embed` writes, if any."""
     if is_object(out):
         raise UsageError("embed: the second argument is the file to write; give images as data=images")
     if thumbnails and (out is None or place_of(out).suffix.lower() != ".parquet"):
         raise UsageError("--thumbnails: needs an --out that ends in .parquet")
     if out is None:
-        with TemporaryDirectory(prefix="stopgrad-") as scratch:
-            yield Path(scratch, "vectors.npz")
-        return
+        return None
     check_suffix(path := place_of(out))
+    if isinstance(path, Path):
+        check_name(path)
     if path.is_dir():
         raise UsageError(f"--out {path}: is a directory; choose the name of a file")
-    yield path
+    return path

@@ -7,7 +7,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-import numpy as np
 import torch
 from torch import Tensor
 
@@ -18,7 +17,9 @@ from stopgrad.data.sources import DataSettings, Part
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.finding.folder_index import listed_once
 from stopgrad.embedding import pipeline
+from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.images import Images
+from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
 from stopgrad.labels.folder import Folder
@@ -89,20 +90,14 @@ class Source:
         """What the run's files for these images have in their names, since folders often share file names."""
         return suffix_of(self.settings, self.own)
 
-    def embedded(self) -> "Collection":
-        """Compute the vectors that are missing; `UsageError` if no image can be read."""
-        out = self.loaded.folder.vectors / f"images{self.suffix}.npz"
-        counts = pipeline.run(
-            self.loaded, lambda: self.images, out, None, layer="h", precision="fp32", fast=False, backup=False
-        )
-        with np.load(out) as file:
-            ids, vectors = file["ids"].tolist(), torch.from_numpy(file["vectors"])
-        if not torch.isfinite(vectors.sum()):
-            raise UsageError(f"{self.run}: the encoder gives NaN or infinite vectors; see stopgrad diagnose")
-        rows = {self.images.name(row): row for row in range(len(self.images.part))}
-        if len(rows) < len(self.images.part):
+    def embedded(self, cache: VectorCache | None = None, title: str = "Embedding") -> "Collection":
+        """Compute the missing vectors, by default full ones; `UsageError` if no image can be read."""
+        ids = self.images.part.ids
+        if len(set(ids)) < len(ids):
             raise UsageError(f"{self.settings.name}: several images have one name; save them in a folder")
-        return Collection(self, ids, vectors, np.array([rows[name] for name in ids]), counts)
+        cache = cache or FullVectors(self.loaded, self.images.part)
+        rows, vectors, counts = pipeline.of_all_images(self.images, cache, title)
+        return Collection(self, [ids[row] for row in rows], vectors, rows, counts)
 
 
 def all_images(loaded: LoadedRun, data: Data) -> tuple[DataSettings, Images]:

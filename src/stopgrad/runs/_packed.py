@@ -5,11 +5,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NamedTuple, cast
 
 from stopgrad._utils.files import link_if_equal, whole_file
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.run import RunFolder
+
+_NOWHERE = Path("<adapter>")
 
 
 @dataclass(frozen=True)
@@ -21,7 +24,7 @@ class PackedRun:
     @classmethod
     def read(cls, folder: RunFolder) -> "PackedRun":
         """Read what `adapt` or `refit` has written, without the report and any cached features."""
-        left_out = {folder.path, folder.report, folder.features, folder.exported}
+        left_out = {folder.path, folder.report, folder.features, folder.exported, folder.vectors}
         places = {
             *vars(folder).values(),
             weights_file(folder.checkpoint),
@@ -42,13 +45,34 @@ class PackedRun:
         link_if_equal(weights_file(folder.checkpoint), export_files(folder.exported)[0])
 
     @contextmanager
-    def unpacked(self, checkpoint: bool) -> Iterator[RunFolder]:
-        """Yield a temporary folder with the run, without its export, and perhaps without its checkpoint."""
+    def unpacked(self) -> Iterator[RunFolder]:
+        """Yield a temporary folder with the run, without its export and its vectors."""
         with TemporaryDirectory(prefix="stopgrad-") as place:
             folder = RunFolder(Path(place))
-            left_out = [folder.exported] if checkpoint else [folder.exported, folder.checkpoint.parent]
             for name, content in self.files.items():
-                if (file := folder.path / name).parent not in left_out:
+                if (file := folder.path / name).parent not in (folder.exported, folder.known_vectors):
                     file.parent.mkdir(parents=True, exist_ok=True)
                     file.write_bytes(content)
             yield folder
+
+    def in_memory(self) -> RunFolder:
+        """Return a folder that is on no disk. It has only the splits, by which the run knows its images."""
+        folder = RunFolder(_NOWHERE)
+        if (splits := self.files.get(folder.splits.name)) is not None:
+            folder.splits = cast(Path, _HeldFile(splits))
+        return folder
+
+    def vector_files(self) -> list[bytes]:
+        """Return the contents of the files in the full encoder's cache."""
+        cache = RunFolder(Path()).known_vectors
+        return [content for name, content in self.files.items() if Path(name).parent == cache]
+
+
+class _HeldFile(NamedTuple):
+    content: bytes
+
+    def is_file(self) -> bool:
+        return True
+
+    def read_bytes(self) -> bytes:
+        return self.content

@@ -19,8 +19,9 @@ from stopgrad.classifiers.labels import RANDOM, Ints, Mask
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.embedding import pipeline
+from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.images import Images
-from stopgrad.embedding.on_demand import CheapVectors, FolderVectors, VectorCache
+from stopgrad.embedding.on_demand import CheapVectors, FolderVectors
 from stopgrad.embedding.vector_store import RECORD
 from stopgrad.errors import UsageError
 from stopgrad.jobs.cascade import held_out_vectors, paired_rows
@@ -46,7 +47,7 @@ class Vectors(Protocol):
     def known(self) -> Mask:
         """Which images (N,) have a vector."""
 
-    def compute(self, rows: Ints, stops: Sized = ()) -> None:
+    def compute(self, rows: Ints, stops: Sized = ()) -> object:
         """Compute vectors in this order, until ``stops`` is no longer empty."""
 
     def of(self, rows: Ints) -> Tensor:
