@@ -125,6 +125,12 @@ def test_labels_of_a_json_key_are_numbers_in_their_order_or_names(tmp_path: Path
     assert load(tmp_path / "n.tar").classes is None  # no .cls
 
 
+def test_minus_one_is_no_label(tmp_path: Path):
+    shard = labelled(tmp_path / "n.tar", lambda i: i % 3 - 1, 48)
+    assert load(shard, label="json.kind").classes == ("0", "1")
+    assert load(shard, label="json.kind", rules=4).classes == ("-1", "0", "1")
+
+
 def test_a_missing_label_is_refused_where_labels_were_asked_for(tmp_path: Path, caplog):
     path = labelled(tmp_path / "a.tar", lambda i: i % 2 if i != 7 else None)
     with pytest.raises(UsageError, match=r"no label .json.kind, the first is .*a.tar/007.png"):

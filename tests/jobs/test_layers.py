@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from xml.etree import ElementTree
 
 import numpy as np
 import pyogrio
@@ -64,6 +65,29 @@ def test_gdal_reads_each_pixel_back(transform):
     np.testing.assert_array_equal(drawn, painted([1, 2, 3, 4, 5]))
     with pytest.raises(UsageError, match="holds predictions"):
         tiles(300, labels="scenes/c.tif")
+
+
+@pytest.mark.parametrize(
+    ("codes", "nodata"),
+    [
+        ([2, 10, 1, 12, 2], 0),
+        ([0, 1, 0, 1, 1], 255),
+        ([0, 255, 311, 0, 0], 2**16 - 1),
+        ([-1, 1, 70000, 1, 1], 0),
+    ],
+)
+def test_numbered_classes_are_the_values_of_the_map(codes, nodata):
+    geotiff("scenes/a.tif", scene())
+    with rasterio.open(write("c.tif", {**COLUMNS, "class": list(map(str, codes))})) as file:
+        assert file.nodata == nodata
+        values = file.read(1, masked=True)
+        np.testing.assert_array_equal(values.mask, painted([1] * 5) == 0)
+        np.testing.assert_array_equal(values.filled(0), painted(codes))
+        assert file.tags(1) == {f"CLASS_{code}": str(code) for code in codes}
+        if min(codes) >= 0:
+            assert [file.colormap(1)[code][3] for code in (nodata, *codes)] == [0] + [255] * 5
+            legend = [one.text for one in ElementTree.parse("c.tif.aux.xml").iter("Category")]
+            assert [legend[code] for code in codes] == list(map(str, codes))
 
 
 @pytest.mark.parametrize("suffix", ["geojson", "gpkg", "shp"])

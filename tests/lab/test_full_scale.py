@@ -14,10 +14,12 @@ import torch
 from filelock import FileLock
 from threadpoolctl import threadpool_limits
 
+from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger import runner
 from stopgrad.lab.ledger.scale import SCALES, listing
 from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.ledger.trials import as_begun
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
@@ -214,6 +216,13 @@ def test_a_claim_that_was_begun_with_the_earlier_recipe_keeps_it(finished, repro
     path.write_text(json.dumps(json.loads(path.read_text()) | {"spec": spec}))
     ended = reproduce("raft2021", "--data-dir=.", "--seeds=1", "--plan", "--json")
     assert (ended.json["reused"], "the earlier recipe" in ended.err) == (finished, True)
+
+
+def test_a_stopped_trial_keeps_its_rules(tmp_path):
+    now = resolve({"method": "byol", "data": {"name": "digits"}})
+    begun = now.but(data=now.data.but(rules=4))
+    (tmp_path / "config.yaml").write_text(json.dumps(begun.model_dump(mode="json")), "utf-8")
+    assert as_begun(now, tmp_path) == begun != now
 
 
 def test_one_merged_trial_does_not_hide_the_finished_table_of_version_0_3(reproduce, ran):

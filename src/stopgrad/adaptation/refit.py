@@ -26,6 +26,7 @@ from stopgrad.data.sources import Dataset, DataSettings, Part, Skipped, load_dat
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.usual_names import counted
 from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import CheapVectors, FullVectors
@@ -35,7 +36,6 @@ from stopgrad.evaluation.measures import materialise, measure
 from stopgrad.evaluation.probes import ACCURACIES, NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
 from stopgrad.evaluation.vector_files import rows_at_once
-from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.labels.places import Places
 from stopgrad.labels.record import Record
 from stopgrad.networks.adapted import Adapted

@@ -19,6 +19,7 @@ from sklearn.utils.validation import check_array, check_is_fitted, column_or_1d,
 from torch import Tensor
 
 from stopgrad._utils.caller import state_kept
+from stopgrad._utils.order import counts_rows, has_index, matched, shares_index, warn_of_index
 from stopgrad.classifiers import choice, trust
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined
 from stopgrad.classifiers.alignment import NO_LABELS, TWICE, aligned, obstacle
@@ -31,6 +32,7 @@ from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.classifiers.shift import Shift, lowered, measure_shift
 from stopgrad.classifiers.space import Space
+from stopgrad.data.sources.labels.interpreter import meanings
 from stopgrad.errors import UsageError
 
 Floats = NDArray[np.float64]
@@ -62,7 +64,9 @@ class _FewLabels:
         if not isinstance(count, Integral) or count < 0:
             raise UsageError(f"count: must be a whole number from 0 on, not {count!r}")
         vectors = check_array(_detached(X), dtype=np.float32, order="C")
-        known, given = self._labelled([None] * len(vectors) if y is None else y, len(vectors))
+        known, given = self._labelled(
+            [None] * len(vectors) if y is None else _in_order(X, y=y)[0], len(vectors)
+        )
         if not isinstance(self, ClassifierMixin):
             given, earlier = np.zeros(len(given), int), None
         lots = _lots(len(vectors))
@@ -90,6 +94,7 @@ class _FewLabels:
     def score(self, X: ArrayLike, y: ArrayLike, sample_weight: ArrayLike | None = None) -> float:
         """Return the accuracy, or the R2 of a regression, on the rows that have a label."""
         predicted = self.predict(X)
+        y, sample_weight = _in_order(X, y=y, sample_weight=sample_weight)
         known, given = self._labelled(y, len(predicted))
         if not known.any():
             raise UsageError("y: no row has a label, so there is nothing to score")
@@ -118,7 +123,9 @@ class _FewLabels:
             raise UsageError(f"{type(self).__name__} requires y to be passed, but the target y is None")
         column = _column(y, "y", count)
         # NumPy turns -1 into text when it stands among names
-        marks = () if self.no_label is None else (self.no_label, str(self.no_label))
+        marks = [] if self.no_label is None else [self.no_label, str(self.no_label)]
+        if self.no_label == -1:
+            marks += ["-1.0", *_marks_of_tables(column)]
         known = np.array([not _is_missing(label) and label not in marks for label in column.tolist()])
         given = column[known]
         if given.dtype == object and not any(isinstance(label, str) for label in given):
@@ -132,7 +139,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
     Vectors are compared by their cosine after centring, which suits the embeddings of any network.
 
     Args:
-        no_label: the value of ``y`` for a row without a label. None, NaN and "" always mean that.
+        no_label: the value of ``y`` for a row without a label. None, NaN and "" always mean that. With the
+            default, so do texts such as "NA" and "unlabeled", as in a table of labels.
 
     Attributes:
         classes_: (T,), sorted.
@@ -175,6 +183,9 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         earlier = copy.copy(earlier)  # it may be this estimator
         vectors = self._training_vectors(X)
         count = len(vectors)
+        if getattr(random, "dtype", None) == np.bool_:
+            [random] = _in_order(X, random=random)
+        y, groups, batches = _in_order(X, y=y, groups=groups, batches=batches)
         known, given = self._labelled(y, count)
         lots = _lots(count)
         names = None if groups is None else _names(groups, "groups", count)
@@ -274,6 +285,7 @@ class Regressor(_FewLabels, RegressorMixin, BaseEstimator):
         """
         vectors = self._training_vectors(X)
         count = len(vectors)
+        y, groups, batches = _in_order(X, y=y, groups=groups, batches=batches)
         known, given = self._labelled(y, count)
         if not known.any():
             raise UsageError("y: no row has a measurement")
@@ -301,6 +313,32 @@ def _detached(values: Any) -> Any:
     return (values.float() if values.dtype == torch.bfloat16 else values).numpy(force=True)
 
 
+def _in_order(X: Any, **given: Any) -> list[Any]:
+    """Return values for the rows of ``X``. A Series is matched to its index, or to an earlier Series."""
+    ordered, table = [], X
+    for name, values in given.items():
+        if has_index(values) and values.shape[1:] == (1,):
+            values = values.iloc[:, 0]
+        if shares_index(values, table) and (table is X or not counts_rows(values.index)):
+            values = matched(name, values, table)
+        elif has_index(values) and not counts_rows(values.index):
+            rows = list(range(len(values)))  # a part of a split has an index that cannot mean these
+            if has_index(table) or (values.index.tolist() != rows and set(values.index) == set(rows)):
+                warn_of_index(name)
+            table = table if has_index(table) else values
+        ordered.append(values)
+    return ordered
+
+
+def _marks_of_tables(column: NDArray[Any]) -> list[str]:
+    """Return the texts that mean no label in a table, and warn of them."""
+    texts = {label for label in column.tolist() if isinstance(label, str) and not _is_missing(label)}
+    marks = sorted(text for text, meant in meanings("label", texts).items() if not meant)
+    if unusual := [text for text in marks if not text.startswith("-1")]:
+        warnings.warn(f"y: read as no label: {', '.join(unusual)}; no_label=None keeps them", stacklevel=2)
+    return marks
+
+
 def _column(values: ArrayLike, name: str, count: int) -> NDArray[Any]:
     """Return one value for each row. Lists stay objects, or NaN among names would become the name "nan"."""
     array = np.array(values, object) if isinstance(values, list | tuple) else _detached(values)
@@ -316,7 +354,7 @@ def _names(values: ArrayLike, name: str, count: int) -> list[str | None]:
 
 def _is_missing(value: Any) -> bool:
     try:
-        return bool(value is None or value != value or value == "")
+        return bool(value is None or value != value or value in ("", "nan"))
     except TypeError:  # pandas.NA is neither true nor false
         return True
 

@@ -8,6 +8,7 @@ from typing import Any
 from torch import nn
 
 from stopgrad._utils.progress import display
+from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.data.sources.settings import NONE
 from stopgrad.errors import is_url
 from stopgrad.explorer.labelling import LabelPage
@@ -15,7 +16,6 @@ from stopgrad.jobs import earlier
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
 from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling.labelling import Labelling
-from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.networks._given import unused_model
 
 

@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from torch import nn
 
     from stopgrad.adaptation.request import Names
+    from stopgrad.data.sources.objects.labels import LabelsLike
     from stopgrad.explorer._access import Access
     from stopgrad.explorer.labelling import LabelPage
     from stopgrad.jobs import Data
-    from stopgrad.labels.in_memory import LabelsLike
 
 HOST = "127.0.0.1"
 _PAGE = "/label"

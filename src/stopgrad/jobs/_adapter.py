@@ -18,11 +18,13 @@ from sklearn.utils.validation import check_is_fitted
 from stopgrad import jobs
 from stopgrad._utils.caller import state_kept
 from stopgrad._utils.files import scratch_folder, to_json, write_text
+from stopgrad._utils.order import warn_of_order
 from stopgrad._utils.progress import display
 from stopgrad.adaptation.request import Names
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.flags import Device
 from stopgrad.data.sources import Skipped
+from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.objects import ImagesLike, as_data
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
@@ -131,7 +133,7 @@ class Adapter(TransformerMixin, BaseEstimator):
         return self
 
     def transform(self, X: ImagesLike) -> Floats:
-        """Return the vectors, float32 (N, D), in the order of the images. A folder's are sorted by path.
+        """Return the vectors, float32 (N, D), in the order of the images, or of a folder's paths as text.
 
         Raises:
             UsageError: if an image cannot be read, because all later rows would be shifted. See `embed`.
@@ -248,9 +250,11 @@ class Adapter(TransformerMixin, BaseEstimator):
         check_is_fitted(self)
         with self._opened(images, labels="none") as data:
             loaded = replace(self._loaded(), folder=self._run.in_memory())
-            found = jobs.all_images(loaded, data)[1]
+            settings, found = jobs.all_images(loaded, data)
             if strict:
                 _refuse_skipped(found.skipped)  # most are known before the work
+                if folder_of(settings) and not settings.tile:
+                    warn_of_order("transform", found.part.ids)
                 # the other notes are about splits and labels
                 found = replace(found, notes=found.partition.reading_notes if found.partition else ())
             cache = VectorCache(loaded, found.part, VectorStore.holding(self._run.vector_files()))

@@ -17,6 +17,8 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.folder_tables import without_label_rasters
 from stopgrad.data.sources.labels.interpreter import one_spelling, same
 from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.sources.objects.labels import LabelsLike, is_in_memory, text_for
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place
 from stopgrad.data.sources.tracking.content import Contents
@@ -25,7 +27,6 @@ from stopgrad.data.sources.tracking.lines import Line, class_name
 from stopgrad.data.sources.tracking.table import Conflict, Said, Scope, Table
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.folder import Folder
-from stopgrad.labels.in_memory import LabelsLike, is_in_memory, table_text
 from stopgrad.labels.known import Known, joined
 from stopgrad.labels.layers import Finder, Layers, columns_of
 from stopgrad.labels.lots import Draw
@@ -57,7 +58,9 @@ class Record:
             for table in (settings.labels, None if is_in_memory(labels) else labels, self._places.added_to):
                 settings = without_label_rasters(settings, None if table is None else str(table), root)
         self.settings = settings.but(labels=NONE) if no_table and root else settings
-        self.folder = Folder.find(self.settings, labels is not None or self._places.last is not None)
+        replaces_own = names_objects(settings) and settings.labels is None and is_in_memory(labels)
+        without_own = self.settings.but(labels=NONE) if replaces_own else self.settings
+        self.folder = Folder.find(without_own, labels is not None or self._places.last is not None)
         self.images, self.own = self.folder.images, own
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of
@@ -247,7 +250,7 @@ class Record:
             return self._finder.named(str(labels))
         with TemporaryDirectory() as folder:
             file = Path(folder, "labels")
-            file.write_bytes(table_text(labels, self.ids).encode("utf-8", "backslashreplace"))
+            file.write_bytes(text_for(labels, self.ids, folder_of(self.settings)).encode())
             try:
                 table = self._finder.table(file, strict=True, tracked=False)
             except UsageError as error:

@@ -12,10 +12,10 @@ from stopgrad._utils.progress import display, warn
 from stopgrad._utils.resize import Fit
 from stopgrad.config import messages
 from stopgrad.data.sources import Dataset, DataSettings, load_all
+from stopgrad.data.sources.caches.space import tables_folder
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
 from stopgrad.data.sources.objects import has_given_labels
-from stopgrad.data.sources.objects.labels import tables_folder
 from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
 from stopgrad.data.sources.storage import is_folder

@@ -18,11 +18,11 @@ from torch import Tensor
 from stopgrad._utils.files import write_text
 from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
 from stopgrad.data.sources.finding.data_names import folder_of, is_own
-from stopgrad.data.sources.identity import checksum_of_values
+from stopgrad.data.sources.identity import OF_PIXELS, checksum_of_values
 from stopgrad.data.sources.labels._other_folders import may_be_copies
 from stopgrad.data.sources.labels.usual_names import composed, counted
 from stopgrad.data.sources.objects import PYTHON
-from stopgrad.data.sources.objects.store import OF_PIXELS, Objects
+from stopgrad.data.sources.objects.store import Objects
 from stopgrad.data.sources.splits.holdout import TRAIN
 from stopgrad.data.sources.splits.partition import Partition
 from stopgrad.data.sources.splits.splits_file import Kept

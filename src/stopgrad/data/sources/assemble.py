@@ -112,6 +112,13 @@ class Found:
             batches=table.columns.get("batch", {}),
         )
 
+    def only_classes(self, meant: Mapping[str, str]) -> "Found":
+        """Take their labels from the images whose class is ``meant`` as "". The others keep their order."""
+        is_class = np.array([bool(meant[name]) for name in self.names], bool)
+        numbers = np.append(np.where(is_class, is_class.cumsum() - 1, -1), -1)
+        names = [name for name in self.names if meant[name]]
+        return replace(self, label=numbers[np.maximum(self.label, -1)], names=names)
+
     @property
     def units(self) -> Ints:
         """For each row of the store a number that it shares only with the other images of its group."""

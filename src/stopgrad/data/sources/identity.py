@@ -10,20 +10,25 @@ A digest is computed once, and remembered for as long as the stamp stays the sam
 
 import hashlib
 import os
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
+import numpy as np
+
 from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable, open_raster
 from stopgrad.data.sources.decoding.failures import raise_if_machine
-from stopgrad.data.sources.decoding.formats.raster import Raster
+from stopgrad.data.sources.decoding.formats.raster import Raster, Values
 from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.objects.store import pixel_checksum
 from stopgrad.data.sources.parts import Part
 from stopgrad.data.sources.storage import Stamp, absolute, exact_stamp, file_digest, stamp_of
 from stopgrad.data.sources.stores import Store
 from stopgrad.errors import UsageError
+
+OF_PIXELS = 1 << 62
+"""Every `pixel_checksum` is at least this, and that of a file is less."""
 
 
 class PixelDigest(NamedTuple):
@@ -102,3 +107,25 @@ def _reading(path: str) -> Iterator[None]:
     except OSError as error:
         raise_if_machine(error, path)
         raise
+
+
+def pixel_checksum(raster: Raster) -> int:
+    """Return a number that is the same for a picture in a file, in Pillow, and in an array or a tensor."""
+    cyclic, summed = 0, raster.width
+    for values in map(raster.frame, range(raster.form.frames)):
+        if factor := factor_to_8_bits(values):
+            values = np.rint(values * factor).astype(np.uint8)
+        is_grey = all(np.array_equal(band, values[0]) for band in values[1:])
+        content = np.ascontiguousarray(values[0] if is_grey else values.transpose(1, 2, 0)).data
+        cyclic, summed = zlib.crc32(content, cyclic), zlib.adler32(content, summed)
+    return OF_PIXELS | cyclic << 30 | summed >> 2
+
+
+def factor_to_8_bits(values: Values) -> int:
+    """Return 255 for 8-bit pixels that were divided by it, 1 for those in a wider type, else 0."""
+    is_float = values.dtype.kind == "f"
+    if not (is_float or values.dtype == np.int64) or not 0 <= values.min() <= values.max() <= 255:
+        return 0
+    factor = 255 if is_float and values.max() <= 1 else 1
+    levels = values * factor
+    return factor if np.abs(levels - np.rint(levels)).max() < 1e-3 else 0

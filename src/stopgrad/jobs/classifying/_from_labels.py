@@ -4,6 +4,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from stopgrad._utils.shell import quote
+from stopgrad.data.sources.objects.labels import is_in_memory
 from stopgrad.data.sources.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
@@ -20,7 +21,6 @@ from stopgrad.jobs.images import Collection, Source
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, Saved, save_model
 from stopgrad.jobs.purpose import Purpose
-from stopgrad.labels.in_memory import is_in_memory
 from stopgrad.labels.known import Known
 
 

@@ -1,6 +1,7 @@
 """Write the classes of tiles as GeoTIFF or GeoJSON, which QGIS and QuPath lay over the scene."""
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -28,6 +29,8 @@ GEOJSON = ".geojson"
 _BLOCK = 512
 _CORNERS = [(0, 1), (0, 3), (2, 3), (2, 1), (0, 1)]
 """A closed ring around a box of left, top, right and bottom."""
+_MOST_NAMED = 2**16
+"""A colour table or a list of names has a line for every value, so larger codes get none."""
 _MEASURED = ("confidence", "doubt", "value", "low", "high")
 
 
@@ -109,8 +112,11 @@ def _write_geotiff(scene: _Scene, colours: Mapping[str, tuple[int, ...]], path: 
         file.descriptions = titles
         file.update_tags(TIFFTAG_SOFTWARE=SOFTWARE)
         if colours:
-            file.write_colormap(1, {0: (0, 0, 0, 0), **dict(enumerate(colours.values(), 1))})
-            file.update_tags(1, **{CLASS_TAG.format(number): name for number, name in enumerate(colours, 1)})
+            code_of = codes_of(list(colours))
+            file.update_tags(1, **{CLASS_TAG.format(code): name for name, code in code_of.items()})
+            if values.dtype in (np.uint8, np.uint16):
+                palette = {code_of[name]: colour for name, colour in colours.items()}
+                file.write_colormap(1, {int(nodata): (0, 0, 0, 0), **palette})
         for top in range(0, scene.height, _BLOCK):
             bottom = min(top + _BLOCK, scene.height)
             strip = np.full((len(titles), bottom - top, scene.width), nodata, values.dtype)
@@ -122,6 +128,18 @@ def _write_geotiff(scene: _Scene, colours: Mapping[str, tuple[int, ...]], path: 
             file.build_overviews(levels)
 
 
+def codes_of(classes: Sequence[str]) -> dict[str, int]:
+    """Return the value of each class in a raster: its own if all are whole numbers, else its place from 1.
+
+    >>> codes_of(["10", "2"]), codes_of(["10", "water"])
+    ({'10': 10, '2': 2}, {'10': 1, 'water': 2})
+    """
+    codes = {name: int(name) for name in classes if re.fullmatch(r"[-+]?\d{1,9}", name)}
+    if len(set(codes.values())) == len(classes):
+        return codes
+    return {name: number for number, name in enumerate(classes, 1)}
+
+
 def _bands(
     columns: Mapping[str, Sequence[Any]], classes: Sequence[str]
 ) -> tuple[list[str], np.ndarray, float]:
@@ -129,18 +147,25 @@ def _bands(
     if not classes:
         titles = [name for name in _MEASURED if name in columns]
         return titles, np.array([columns[name] for name in titles], np.float32), np.nan
-    number_of = {name: number for number, name in enumerate(classes, 1)}
-    numbers = [number_of[name] for name in columns["class"]]
-    percent = [0 if share is None else max(1, round(100 * share)) for share in columns["confidence"]]
-    return ["class", "confidence in %"], np.array([numbers, percent], np.min_scalar_type(len(classes))), 0
+    code_of = codes_of(classes)
+    low, high = min(code_of.values()), max(code_of.values())
+    kind = (
+        np.int32 if low < 0 or high >= _MOST_NAMED - 1 else np.uint8 if high + (low == 0) < 256 else np.uint16
+    )
+    nodata = int(np.iinfo(kind).max) if 0 in code_of.values() else 0
+    codes = [code_of[name] for name in columns["class"]]
+    percent = [nodata if share is None else max(1, round(100 * share)) for share in columns["confidence"]]
+    return ["class", "confidence in %"], np.array([codes, percent], kind), nodata
 
 
 def _write_legend(file: Place, classes: Sequence[str]) -> None:
     """Write the sidecar from which GDAL takes the names of values. It replaces outdated statistics too."""
     root = ElementTree.Element("PAMDataset")
     names = ElementTree.SubElement(ElementTree.SubElement(root, "PAMRasterBand", band="1"), "CategoryNames")
-    for name in ("", *classes) if classes else ():
-        ElementTree.SubElement(names, "Category").text = name
+    name_of = {code: name for name, code in codes_of(classes).items()}
+    if name_of and 0 <= min(name_of) <= max(name_of) < _MOST_NAMED:
+        for code in range(max(name_of) + 1):
+            ElementTree.SubElement(names, "Category").text = name_of.get(code, "")
     with whole_output(file) as temporary:
         temporary.write_bytes(ElementTree.tostring(root, "utf-8"))
 

@@ -19,6 +19,7 @@ from stopgrad.classifiers.sample import RandomSample
 from stopgrad.data.sources import listed_once
 from stopgrad.data.sources.describe import crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.cascade import may_cascade
@@ -29,7 +30,6 @@ from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._first_look import MOST, FirstLook
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task, drawable
-from stopgrad.labels.in_memory import LabelsLike
 from stopgrad.labels.known import Known
 from stopgrad.labels.record import Record
 from stopgrad.stored.run import Run

@@ -13,6 +13,7 @@ from stopgrad.classifiers import choice
 from stopgrad.classifiers.labels import CHOSEN, RANDOM
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.data.sources.labels.sheet import Sheet
+from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import place_of
 from stopgrad.errors import UsageError
@@ -23,7 +24,6 @@ from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
-from stopgrad.labels.in_memory import LabelsLike
 
 CANDIDATES, SECONDS = 3, 15.0
 """Least number of images with a vector for each that is chosen, and the time in which more get one."""

@@ -72,17 +72,19 @@ def train(
 def as_begun(settings: "RunSettings", kept: Path | None) -> "RunSettings":
     """Replace "auto" in precision and threads by the values of the stopped run in ``kept``, if there is one.
 
-    A trial may resume on another kind of GPU, which would choose other values.
+    A trial may resume on another kind of GPU, which would choose other values. It also keeps its
+    ``data.rules``, which a later release may have raised.
     """
     from stopgrad.config.parse import read_yaml
     from stopgrad.config.schema import validate
     from stopgrad.stored.run import RunFolder
 
     automatic = [name for name in ("precision", "threads") if getattr(settings, name) == "auto"]
-    if not automatic or kept is None or not RunFolder(kept).config.exists():
+    if kept is None or not RunFolder(kept).config.exists():
         return settings
     before = validate(read_yaml(RunFolder(kept).config))
-    return settings.but(**{name: getattr(before, name) for name in automatic})
+    data = settings.data.but(rules=before.data.rules)
+    return settings.but(data=data, **{name: getattr(before, name) for name in automatic})
 
 
 def numbers_of(summary: Mapping[str, Any]) -> dict[str, float]:

@@ -17,6 +17,11 @@ def cache_folder() -> Path:
     return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "stopgrad"
 
 
+def tables_folder() -> Path:
+    """Return where labels from Python are written. A run must copy them, since a cache may be deleted."""
+    return cache_folder() / "labels"
+
+
 def limit() -> float:
     """Return the size of a cache in bytes; `UsageError` if the variable is no number."""
     given = os.environ.get(LIMIT) or USUAL_LIMIT

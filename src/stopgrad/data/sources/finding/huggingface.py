@@ -17,6 +17,7 @@ import io
 import logging
 import os
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -26,13 +27,15 @@ import numpy as np
 import torch
 
 from stopgrad.data.sources.assemble import FEWEST, PART_NAMES, Found, grouped, skipped_rows
-from stopgrad.data.sources.caches.file_checks import Checks, Ints, read_cache, write_cache
+from stopgrad.data.sources.caches.file_checks import Checks, read_cache, write_cache
 from stopgrad.data.sources.dataset import Loaded
 from stopgrad.data.sources.decoding.choose_reading import settle
 from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image
 from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
+from stopgrad.data.sources.labels.interpreter import interpret, named_classes
+from stopgrad.data.sources.objects.labels import Cells, cell_of, other_labels, usual_columns
 from stopgrad.data.sources.parts import FilePart, held_out_count
 from stopgrad.data.sources.settings import DataSettings, fit_of
 from stopgrad.data.sources.skipped import Skipped
@@ -100,7 +103,7 @@ def _splits(found: Mapping[str, Any], place: str, settings: DataSettings) -> dic
 
 
 def _columns(place: str, data: Any, settings: DataSettings) -> tuple[str, str | None]:
-    """Return the columns of images and labels: those in the settings, else the first of the right type."""
+    """Return the columns of images and labels: those in the settings, else the usual ones."""
     library, features = require("datasets", "data"), data.features or {}
     found: list[str | None] = []
     for chosen, kind in ((settings.image, library.Image), (settings.label, library.ClassLabel)):
@@ -109,6 +112,9 @@ def _columns(place: str, data: Any, settings: DataSettings) -> tuple[str, str | 
         usual = (str(name) for name, feature in features.items() if isinstance(feature, kind))
         found.append(next(usual, None) if chosen is None else chosen)
     image, label = found
+    if settings.label is None and settings.options.one_meaning:
+        of_stream = "label" if isinstance(features.get("label"), library.ClassLabel) else label
+        label = next(iter(usual_columns(data, "label")), of_stream)
     if image is None:
         raise UsageError(
             f"data hf: {place}: found no column with images; choose one with --set data.image=COLUMN. "
@@ -212,30 +218,40 @@ def _find_rows(place: str, splits: dict[str, tuple[str, Any]], settings: DataSet
     checks.complete(
         store, "Checking images", settings.workers, lambda: write_cache("hf", key, checks.columns())
     )
-    group, names = _labels(place, [data for _, data in splits.values()], label)
     rows, part = checks.readable, np.repeat(list(splits), [len(data) for _, data in splits.values()])
     by_part = {name: rows[part[rows] == name] for name in ("train", "val", "test")}
-    return Found(store, checks, by_part, group, names, tuple(skipped_rows(store, checks)))
+    found = Found.unlabelled(store, checks, rows, tuple(skipped_rows(store, checks)))
+    if label is not None:
+        found = _labelled(found, [data for _, data in splits.values()], label, settings)
+    return replace(found, rows=by_part)
 
 
-def _labels(place: str, splits: list[Any], column: str | None) -> tuple[Ints, list[str]]:
-    """Return the label number of each row of all splits (-1 without a label), and the label names."""
-    if column is None:
-        return np.full(sum(map(len, splits)), -1), []
+def _labelled(found: Found, splits: list[Any], column: str, settings: DataSettings) -> Found:
+    """Attach the labels in a column of all splits."""
+    is_new = settings.options.one_meaning
+    if is_new and settings.label is None:
+        found = replace(found, notes=tuple(other_labels(usual_columns(splits[0], "label"))))
     cells: list[Any] = []
     for data in splits:
         cells += (
             data.select_columns([column])[column][:] if column in data.column_names else [None] * len(data)
         )
     names = getattr(splits[0].features[column], "names", None)
-    if names is not None:
-        return np.array([-1 if cell is None else cell for cell in cells], dtype=np.int64), list(names)
-    odd = next((cell for cell in cells if not isinstance(cell, int | str | None)), None)
+    if names is not None:  # the classes keep their numbers
+        numbers = np.array([-1 if cell is None else cell for cell in cells], dtype=np.int64)
+        found = replace(found, label=numbers, names=list(names))
+        return found.only_classes(named_classes(names)) if is_new else found
+    odd = next((cell for cell in cells if not isinstance(cell, int | float | str | None)), None)
     if odd is not None:
         raise UsageError(
-            f"data hf: {place}: column {column} has a {type(odd).__name__}; labels are whole numbers or text"
+            f"data hf: {found.store.place}: column {column} has a {type(odd).__name__}; labels are "
+            "numbers or text"
         )
-    return grouped((None if cell is None else str(cell) for cell in cells), numbers=True)
+    if is_new:
+        rows = Cells(list(map(cell_of, cells)), column if settings.label is None else "label").rows("label")
+        return found.labelled(interpret(rows, settings.label_kind))
+    numbers, names = grouped((None if cell is None else str(cell) for cell in cells), numbers=True)
+    return replace(found, label=numbers, names=names)
 
 
 # ---- rows in fixed order

@@ -39,6 +39,7 @@ from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
 from stopgrad.data.sources.finding.bucket_shards import find_bucket_shards
+from stopgrad.data.sources.labels.interpreter import meanings
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.skipped import Skipped
@@ -86,7 +87,8 @@ def find_webdataset(settings: DataSettings) -> Found:
     part = np.repeat(_parts(paths), [len(shard.names) for shard in shards])[rows]
     by_part = {name: rows[part == name] for name in ("train", "val", "test")}
     skipped += skipped_rows(store, checks)
-    return Found(store, checks, by_part, group, names, tuple(skipped))
+    found = Found(store, checks, by_part, group, names, tuple(skipped))
+    return found.only_classes(meanings("label", set(names))) if settings.options.one_meaning else found
 
 
 def find_shards(pattern: str) -> list[str]:

@@ -9,6 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from stopgrad.data.sources.labels.interpreter import named_classes
 from stopgrad.data.sources.labels.usual_names import (
     GROUPS,
     IMAGES,
@@ -59,7 +60,8 @@ def stated_layout(tree: Tree, pattern: str) -> Layout:
         if not names and level not in ("flat", "any"):
             raise UsageError(f"data.layout={pattern}: no image lies {counted(depth + 1, 'folder')} deep")
         if level == "class":
-            layout.label = {folder: name for folder, name in names.items() if core(name) not in UNLABELLED}
+            classes = named_classes(names.values())
+            layout.label = {folder: name for folder, name in names.items() if classes[name]}
         elif level == "group":
             layout.group = names
         elif level == "split":
@@ -83,7 +85,7 @@ def guessed_layout(tree: Tree) -> Layout:
     for folder in tree:
         if top := next((top for top in _path(folder) if top in tops), None):
             layout.split[folder], depths[folder] = tops[top], len(top) - 1
-    named = [folder for folder in tree if not any(core(name) in UNLABELLED for name in folder)]
+    named = [folder for folder in tree if all(named_classes(folder).values())]
     inside, outside = ([folder for folder in named if (folder in depths) == want] for want in (True, False))
     if "train" not in layout.split.values():  # the images outside are the training images
         inside, outside = named, []

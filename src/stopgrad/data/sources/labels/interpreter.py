@@ -19,14 +19,16 @@ from stopgrad.data.sources.labels.label_kinds import (
     reach_minus_one,
 )
 from stopgrad.data.sources.labels.match_files import MISSING
-from stopgrad.data.sources.labels.usual_names import UNLABELLED, counted, some, splits_among
+from stopgrad.data.sources.labels.usual_names import UNLABELLED, core, counted, some, splits_among
 from stopgrad.errors import UsageError
 
 EMPTY = UNLABELLED | {"", "na", "n/a", "#n/a", "<na>", "nan", "null", "\\n", "?", "-", "–", "—"}
 """Cells that stand for no value. "none" and "unknown" are often classes."""
 FEW_LISTS = 0.1
 """Up to this share of the images may have several labels. The labels of the others are then classes."""
-_MINUS_ONE = re.compile(r"-1([.,]0*)?")
+_MINUS_ONE = re.compile(r"-1([.,]0*|[eE]\+00)?")
+_WHOLE_POWER = re.compile(r"-?\d[eE]\+0\d")
+_FAILED_FORMULA = re.compile(r"#(DIV/0|VALUE|REF|NUM|NULL|SPILL)!|#NAME\?")
 _GRADE = re.compile(r"[-+]?\d+([.,]\d+)?")
 Value = TypeVar("Value")
 
@@ -82,10 +84,10 @@ class LabelTable:
         """The images with the label -1."""
         return [image for image, cell in self.blank.items() if _MINUS_ONE.fullmatch(plain(cell))]
 
-    def add(self, rows: Rows) -> None:
-        """Add the meaning of each cell; `UsageError` for a wrong split, or contradicting rows."""
+    def add(self, rows: Rows, one_meaning: bool = True) -> None:
+        """Add the `meanings` of the cells; `UsageError` for a wrong split, or contradicting rows."""
         for role, cells in rows.cells.items():
-            column, meant = self.columns.setdefault(role, {}), meanings(role, set(cells))
+            column, meant = self.columns.setdefault(role, {}), meanings(role, set(cells), one_meaning)
             if role == "label":
                 meant, self.title = {**meant, **rows.classes}, rows.title
             for at, (image, cell) in enumerate(zip(rows.images, cells, strict=True)):
@@ -158,11 +160,29 @@ def interpret(rows: Rows, kind: str | None, lists: bool = True) -> LabelTable:
     return table
 
 
-def meanings(role: str, cells: set[str]) -> dict[str, str]:
-    """Return the value that each cell stands for, "" for none. Cells that are no split are left out."""
+def named_classes(names: Iterable[str]) -> dict[str, str]:
+    """Return the class for each name that subfolders or a data set define; "" for one like "unlabeled".
+
+    >>> named_classes(["NA", "Unlabeled_images"])
+    {'NA': 'NA', 'Unlabeled_images': ''}
+    """
+    return {name: "" if core(name) in UNLABELLED else name for name in names}
+
+
+def meanings(role: str, cells: set[str], one_meaning: bool = True) -> dict[str, str]:
+    """Return the value that each cell stands for, "" for none. Cells that are no split are left out.
+
+    With ``one_meaning``, a mark for subfolders such as "no_label" holds for cells too, #REF! is no label,
+    and 1E+00 is 1.
+    """
     if role == "split":
         return splits_among(cells) | {cell: "" for cell in cells if cell.casefold() in EMPTY}
     meant = {cell: plain(cell) for cell in cells}
+    if role == "label" and one_meaning:
+        meant |= {cell: f"{float(cell):.15g}" for cell in cells if _WHOLE_POWER.fullmatch(cell)}
+        meant |= {cell: "" for cell in cells if _FAILED_FORMULA.fullmatch(cell)}
+        classes = named_classes(meant.values())
+        meant = {cell: classes[value] for cell, value in meant.items()}
     empty = set(EMPTY) - ({"-"} if "+" in cells else set())
     if (
         role == "label"

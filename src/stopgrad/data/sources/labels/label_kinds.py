@@ -41,6 +41,11 @@ def are_many_numbers(cells: Collection[str]) -> bool:
     return len(distinct) > MOST_GRADES and all(map(_NUMBER.fullmatch, distinct))
 
 
+def names_measurement(title: str) -> bool:
+    """Whether a heading is that of a measurement, such as an age."""
+    return not _OF_MEASUREMENTS.isdisjoint(words(title))
+
+
 def are_measurements(cells: Collection[str], title: str) -> bool:
     """Whether the labels in a column are measurements. Whole numbers may also be the numbers of classes.
 
@@ -60,7 +65,7 @@ def are_measurements(cells: Collection[str], title: str) -> bool:
         return False
     whole = sorted(map(float, numbers))
     counted_through = whole[0] in (0, 1) and whole[-1] <= 1.1 * len(whole)
-    return bool(said & _OF_MEASUREMENTS) or (len(whole) > MOST_GRADES and not counted_through)
+    return names_measurement(title) or (len(whole) > MOST_GRADES and not counted_through)
 
 
 def measured(cells: Collection[str]) -> dict[str, float]:

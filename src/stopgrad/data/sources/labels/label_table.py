@@ -11,6 +11,7 @@ from itertools import chain, islice
 from pathlib import Path
 
 from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.caches.space import tables_folder
 from stopgrad.data.sources.decoding.decode import SUFFIXES, printable
 from stopgrad.data.sources.labels._positions import ANY_SCENE, MICRONS, PIXELS, Positions, read_shapes
 from stopgrad.data.sources.labels._scene_files import SUFFIXES as OF_SCENES
@@ -56,7 +57,7 @@ def read_tables(
     """
     table, names = LabelTable(), FileNames(root, paths, owners, tiles)
     for file in files:
-        below = relative(file.parent, root) or ""
+        below, is_given = relative(file.parent, root) or "", file.parent == tables_folder()
         reader = _Reader(root, paths, owners or range(len(paths)), names.seen_from(below), settings)
         try:
             notes = reader.add_file(table, file)
@@ -66,9 +67,10 @@ def read_tables(
             is_one_of_many = len(files) > 1 and isinstance(error, NoSuchScene | _NoFeatures)
             if not is_one_of_many and (settings.labels is not None or not isinstance(error, Unusable)):
                 way_out = "" if settings.labels and exists(file) else " (--labels none reads no table)"
-                raise UsageError(f"{file}: {error}{way_out}") from error
+                raise UsageError(f"{'labels' if is_given else file}: {error}{way_out}") from error
             notes = [f"not used: {error}"]
-        table.notes += [f"{some([f'{below}/{file.name}'.lstrip('/')])}: {note}" for note in notes]
+        shown = "labels" if is_given else some([f"{below}/{file.name}".lstrip("/")])
+        table.notes += [f"{shown}: {note}" for note in notes]
     if settings.labels is not None and len(files) > 1 and not table.columns:
         raise UsageError(f"{settings.labels}: no file has labels for these scenes; {table.notes[0]}")
     for role in ("label", "group", "batch"):
@@ -237,7 +239,7 @@ def _add(
         notes.append(f"{counted(len(lost), 'row')} without a file: {some(lost)}")
     table.keys.update((row, name) for row, name in zip(images, names, strict=True) if row != MISSING)
     title = columns.titles[columns.places["label"]] if "label" in columns.places else "category"
-    table.add(Rows(images, values, title, names=names, lines=lines))
+    table.add(Rows(images, values, title, names=names, lines=lines), settings.options.one_meaning)
     return notes
 
 

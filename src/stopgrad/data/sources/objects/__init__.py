@@ -6,24 +6,32 @@ name into ``data.opened``, where `find_objects` finds them.
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeAlias
 
 import numpy as np
+from pydantic import ValidationError
 
 from stopgrad.data.sources.assemble import Found
-from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.sources.finding.folder import find_folder
 from stopgrad.data.sources.labels._batches import batches_in_paths
-from stopgrad.data.sources.labels.interpreter import LabelTable
-from stopgrad.data.sources.labels.label_table import read_tables
 from stopgrad.data.sources.objects.axes import checked
+from stopgrad.data.sources.objects.given import GivenImages, table_about
 from stopgrad.data.sources.objects.items import columns_of, items_of
-from stopgrad.data.sources.objects.labels import Cell, as_table, by_position, names_images
+from stopgrad.data.sources.objects.labels import (
+    Cells,
+    by_position,
+    cached_table,
+    is_in_memory,
+    names_images,
+    table_text,
+    text_for,
+)
 from stopgrad.data.sources.objects.store import Listed, Objects
 from stopgrad.data.sources.settings import NONE, DataSettings, Opened
-from stopgrad.data.sources.storage import Url, place_of
+from stopgrad.data.sources.storage import Url, is_folder, place_of
 from stopgrad.errors import UsageError
 
 PYTHON = "python"
@@ -42,7 +50,8 @@ class Images:
             needed unless images are grey, or have up to four channels in their first or last axis.
         column: which column or key holds the images, if several could.
         labels: one for each image, or the name of a column. None, NaN and -1 mean no label. A mapping, a
-            DataFrame or a file may name only some images. By default a data set's own; "none" uses none.
+            DataFrame or a file may name only some images, and a Series is matched by its index. By default a
+            data set's own, or a column such as ``label``; "none" uses none.
         groups: the patient, slide or clip of each image, or the name of a column. A group stays in one split.
         batches: likewise its lab, plate or day. `adapt` and `classify` compare the batches.
 
@@ -63,17 +72,6 @@ class Images:
     batches: Any = field(default=None, repr=False)
 
 
-@dataclass(frozen=True)
-class GivenImages:
-    """The opened `Images`. Each list is empty, or has an entry for each image."""
-
-    store: Objects | Listed
-    labels: list[Cell]
-    groups: list[Cell]
-    batches: list[Cell]
-    labels_given: bool
-
-
 def is_object(images: ImagesLike) -> bool:
     """Whether these are the images themselves, and not a place or settings that name them."""
     if is_settings(images):
@@ -88,7 +86,7 @@ def names_objects(settings: DataSettings) -> bool:
 
 def has_given_labels(settings: DataSettings) -> bool:
     """Whether a label was given with each of these images. These replace a run's table."""
-    return (given := settings.opened.images) is not None and given.labels_given
+    return (given := settings.opened.images) is not None and given.labels is not None
 
 
 def is_settings(images: ImagesLike) -> bool:
@@ -107,7 +105,7 @@ def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
     images = settings.pop("name", None)
     given = images if isinstance(images, Images) else Images(images)
     given = replace(given, **{key: value for key, value in about.items() if value is not None})
-    if (table := _table_of(given)) is not None:
+    if (table := _table_of(given, settings)) is not None:
         settings["labels"], given = table, replace(given, labels=None)
     name = given.images
     if is_object(given.images):
@@ -115,8 +113,8 @@ def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
         name, settings["opened"] = f"{PYTHON}:{opened.store.digest[:16]}", Opened(opened)
     elif given.labels is not None or given.groups is not None:
         raise UsageError(
-            "labels and groups: for a folder they must name their files; give a DataFrame or a mapping of "
-            "labels, or give the images as a list of paths"
+            "labels and groups: for these images they must name their files; give a DataFrame or a mapping "
+            "of labels, or give the images as a list of paths"
         )
     elif given.batches is not None:
         raise UsageError("batches: for a folder, name a column or a level of subfolders with batch=")
@@ -131,27 +129,30 @@ def labels_in_order(labels: Any, images: ImagesLike, data: Mapping[str, Any]) ->
     images = images.images if isinstance(images, Images) else images
     if labels is None or not is_object(images) or _is_table(labels, images):
         return labels
-    if not isinstance(labels, str | Mapping) and not names_images(labels):
-        return labels  # an array, which is in order already
-    store = data["opened"].images.store
-    files = map(store.name, range(len(store)))
-    return by_position("labels", labels, images, len(store), files)
+    return _in_order("labels", labels, images, data["opened"].images.store)
 
 
 def _is_table(labels: Any, images: Any) -> bool:
     """Whether labels name their images, and are not in their order."""
     if isinstance(labels, str | os.PathLike | Url):
         return labels not in columns_of(images)
-    if hasattr(labels, "iloc") and labels.ndim == 1 and labels.index.equals(getattr(images, "index", 0)):
-        return False  # a column of the images' own table
-    return names_images(labels)
+    return names_images(labels, images if is_object(images) else None)
 
 
-def _table_of(given: Images) -> str | None:
-    """Return ``data.labels``, unless the labels are in the order of the images."""
-    if not _is_table(labels := given.labels, given.images):
+def _table_of(given: Images, settings: Mapping[str, Any]) -> str | None:
+    """Return ``data.labels``, unless the labels are in the order of some objects."""
+    if _is_table(labels := given.labels, given.images):
+        return str(cached_table(table_text(labels)) if is_in_memory(labels) else labels)
+    if labels is None or given.images is None or is_object(given.images):
         return None
-    return str(labels if isinstance(labels, str | os.PathLike | Url) else as_table(labels))
+    if not is_folder(root := place_of(settings.get("dir") or given.images)):
+        return None
+    chosen = {key: settings[key] for key in ("exclude", "layout", "channel_files", "tile") if key in settings}
+    with suppress(ValidationError):  # the caller says which setting is wrong
+        found = find_folder(DataSettings(name="folder", dir=Path(str(root)), labels=NONE, **chosen))
+        rows = np.sort(np.concatenate(list(found.rows.values())))
+        return str(cached_table(text_for(labels, list(map(found.store.name, rows.tolist())), root)))
+    return None
 
 
 def _open(given: Images) -> GivenImages:
@@ -159,15 +160,26 @@ def _open(given: Images) -> GivenImages:
     items = items_of(given.images, axes, given.column)
     if not items.count:
         raise UsageError("images: there are none")
+    store = Listed(items.paths) if items.paths else Objects(items, axes)
     labels, groups, batches = (
-        [] if values is None else by_position(what, values, given.images, items.count, items.paths)
+        None if values is None else _in_order(what, values, given.images, store)
         for what, values in (("labels", given.labels), ("groups", given.groups), ("batches", given.batches))
     )
-    if items.paths:
-        return GivenImages(Listed(items.paths), labels, groups, batches, bool(labels))
-    store = Objects(items, axes)
-    are_ids = len(set(store.labels)) == len(store)  # some data sets give an index or a name with each image
-    return GivenImages(store, labels or ([] if are_ids else store.labels), groups, batches, bool(labels))
+    table = given.images if columns_of(given.images) else None
+    return GivenImages(store, table, _own_labels(store), labels, groups, batches)
+
+
+def _in_order(what: str, values: Any, images: Any, store: Objects | Listed) -> Cells:
+    ids = list(map(store.name, range(len(store))))
+    return by_position(what, values, images, ids, store.root if isinstance(store, Listed) else None)
+
+
+def _own_labels(store: Objects | Listed) -> Cells | None:
+    """Return the labels that came with the items. Some data sets give an index or a name there instead."""
+    if isinstance(store, Listed) or (distinct := set(store.labels)) == {None}:
+        return None
+    are_ids = len(distinct) == len(store) and not store.classes
+    return None if are_ids else Cells(store.labels, classes=sorted(store.classes))
 
 
 def find_objects(settings: DataSettings) -> Found:
@@ -183,33 +195,5 @@ def find_objects(settings: DataSettings) -> Found:
         raise UsageError(f"data.{refused[0]}: needs a folder of images, not a Python object")
     store = opened.store.for_range(settings.range) if isinstance(opened.store, Objects) else opened.store
     rows = np.arange(len(store))
-    found = Found.unlabelled(store, store.checks, rows).labelled(_labels(opened, settings))
-    batches = {row: str(name) for row, name in enumerate(opened.batches) if name is not None}
-    return replace(
-        found, batches=batches or found.batches or batches_in_paths(store, rows.tolist(), settings)
-    )
-
-
-def _labels(opened: GivenImages, settings: DataSettings) -> LabelTable:
-    """Return the table that the settings name, or the labels that came with the images; and their groups."""
-    store, table = opened.store, LabelTable()
-    if settings.labels is None:
-        known = {row: label for row, label in enumerate(opened.labels) if label is not None}
-        kinds = set(map(type, known.values()))
-        measured = float in kinds if settings.label_kind == "auto" else settings.label_kind == "measurements"
-        if measured and str not in kinds:
-            table.measurements = {row: float(value) for row, value in known.items()}
-            table.notes.append("the labels are measurements, not classes (see data.label_kind)")
-        else:
-            table.columns["label"] = {row: str(label) for row, label in known.items() if str(label) != "-1"}
-    elif settings.labels != NONE:
-        root = store.root if isinstance(store, Listed) else Path()
-        names = Texts(map(store.name, range(len(store))))
-        table = read_tables([place_of(settings.labels)], root, names, settings)
-    if opened.groups and settings.group != NONE:
-        table.columns["group"] = {
-            row: str(name) for row, name in enumerate(opened.groups) if name is not None
-        }
-    if settings.group not in (None, NONE, *GROUP_TAGS) and "group" not in table.columns:
-        raise UsageError(f"data.group={settings.group}: needs a folder; write sg.Images(images, groups=...)")
-    return table
+    found = Found.unlabelled(store, store.checks, rows).labelled(table_about(opened, settings))
+    return replace(found, batches=found.batches or batches_in_paths(store, rows.tolist(), settings))

@@ -2,13 +2,14 @@
 
 import os
 import sys
+from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 import torch
-from torch.utils.data import IterableDataset
+from torch.utils.data import ConcatDataset, IterableDataset, Subset
 
 from stopgrad.data.sources.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.sources.objects.axes import check_stack
@@ -17,14 +18,15 @@ from stopgrad.errors import UsageError, unknown
 
 @dataclass(frozen=True)
 class Items:
-    """``count`` images. ``get(i)`` returns one with its label or None, and ``classes`` names the labels.
+    """``count`` images. ``get(i)`` returns one with its label or None.
 
-    ``paths`` is given if all images are files.
+    ``names(i)`` has the names of the numbers that this label may be. ``paths`` is given if all images are
+    files.
     """
 
     count: int
     get: Callable[[int], tuple[Any, Any]]
-    classes: Sequence[str] = ()
+    names: Callable[[int], Mapping[int, str]] = lambda _: {}
     paths: Sequence[str] = ()
 
 
@@ -55,7 +57,7 @@ def items_of(images: Any, axes: str | None, column: str | None) -> Items:
     paths = []
     if isinstance(images, list | tuple | np.ndarray) and all(map(_is_path, images)):
         paths = [os.path.abspath(os.path.expanduser(path)) for path in images]
-    return Items(len(images), lambda i: _unpacked(images[i], column), _classes_of(images), paths)
+    return Items(len(images), lambda i: _unpacked(images[i], column), _names_by_image(images), paths)
 
 
 def _holds_numbers(images: Any) -> bool:
@@ -72,14 +74,43 @@ def _check_indexed(images: Any) -> None:
         raise UsageError(f"images: {kind} has no images by position; {advice}")
 
 
-def _classes_of(dataset: Any) -> Sequence[str]:
-    """Return the names that torchvision's data sets have for their labels."""
-    while isinstance(dataset, torch.utils.data.Subset):
-        dataset = dataset.dataset
-    names = getattr(dataset, "classes", None)
-    if not isinstance(names, list | tuple) or getattr(dataset, "target_transform", None):
-        return ()
-    return [str(name) for name in names]
+def _names_by_image(dataset: Any) -> Callable[[int], Mapping[int, str]]:
+    """Return the function `Items.names`. Each of the data sets that were joined has its own numbers."""
+    names = {id(part): _names_of(part) for part in _parts_of(dataset)}
+    first, *others = [own for own in names.values() if own] or [{}]
+    usual = first if all(own == first for own in others) else {}  # for parts that have only numbers
+    return lambda i: names[id(_part_with(dataset, i))] or usual
+
+
+def _parts_of(dataset: Any) -> list[Any]:
+    if isinstance(dataset, ConcatDataset):
+        return [part for joined in dataset.datasets for part in _parts_of(joined)]
+    return _parts_of(dataset.dataset) if isinstance(dataset, Subset) else [dataset]
+
+
+def _part_with(dataset: Any, i: int) -> Any:
+    """Return the innermost data set that gives an item."""
+    if isinstance(dataset, ConcatDataset):
+        at = bisect_right(starts := [0, *dataset.cumulative_sizes], i % len(dataset)) - 1
+        return _part_with(dataset.datasets[at], i % len(dataset) - starts[at])
+    return _part_with(dataset.dataset, int(dataset.indices[i])) if isinstance(dataset, Subset) else dataset
+
+
+def _names_of(dataset: Any) -> dict[int, str]:
+    """Return the names that a data set has for its numbers, as those of torchvision or Hugging Face do."""
+    if is_a(dataset, "datasets", "Dataset"):
+        return dict(enumerate(getattr(dataset.features.get("label"), "names", ())))
+    if getattr(dataset, "target_transform", None):
+        return {}
+    classes, number_of = getattr(dataset, "classes", None), getattr(dataset, "class_to_idx", None)
+    classes = classes if isinstance(classes, list | tuple) else ()
+    # ImageNet has a tuple of synonyms for each class
+    if not isinstance(number_of, Mapping) or any(isinstance(name, tuple) for name in classes):
+        return dict(enumerate(map(str, classes)))
+    names: dict[int, str] = {}
+    for name, number in number_of.items():  # several folders may be one class
+        names[number] = f"{names[number]}+{name}" if number in names else str(name)
+    return names
 
 
 def _is_path(value: object) -> bool:
@@ -125,24 +156,21 @@ def _of_huggingface(data: Any, column: str | None) -> Items:
     def columns(*kinds: type) -> list[str]:
         return [name for name, feature in data.features.items() if isinstance(feature, kinds)]
 
-    label = next(iter(columns(library.ClassLabel)), None)
-    classes = data.features[label].names if label else ()
     if data.format["type"] == "custom" or not len(data):  # its transform decides what an image is
-        return Items(len(data), lambda i: _unpacked(data[i], column), classes if label == "label" else ())
+        return Items(len(data), lambda i: _unpacked(data[i], column), _names_by_image(data))
     suitable = columns(library.Image, library.Array2D, library.Array3D) or _with_images(data[0])
     image = _chosen(data.column_names, suitable, column)
     feature = data.features[image]
-    rows = data.with_format(None).select_columns([image, label] if label else [image])
+    rows = data.with_format(None).select_columns([image])
     if isinstance(feature, library.Image) and feature.mode is None:  # Pillow would drop bits and bands
         rows = rows.cast_column(image, library.Image(decode=False))
 
     def get(i: int) -> tuple[Any, Any]:
-        row = rows[i]
-        cell = row[image]
+        cell = rows[i][image]
         if isinstance(cell, Mapping):
             cell = cell["bytes"] or cell["path"]
         elif isinstance(cell, list):
             cell = np.array(cell, getattr(feature, "dtype", None))
-        return cell, row.get(label)
+        return cell, None
 
-    return Items(len(rows), get, classes)
+    return Items(len(rows), get)

@@ -1,89 +1,295 @@
-"""Labels and groups that are given as Python objects."""
+"""Turn labels, groups and batches that are given as Python objects into rows."""
 
 import csv
 import hashlib
 import io
 import math
+import os
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from numbers import Integral
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import ArrayLike
 
 from stopgrad._utils.files import write_text
-from stopgrad.data.sources.caches.space import cache_folder
-from stopgrad.data.sources.objects.items import columns_of
+from stopgrad._utils.order import counts_rows, has_index, matched, shares_index, warn_of_index, warn_of_order
+from stopgrad.data.sources.blobs import Texts
+from stopgrad.data.sources.caches.space import tables_folder
+from stopgrad.data.sources.labels.interpreter import Rows, named_classes
+from stopgrad.data.sources.labels.match_files import MISSING, FileNames
+from stopgrad.data.sources.labels.spreadsheet import clean
+from stopgrad.data.sources.labels.table_columns import HEADINGS, heading
+from stopgrad.data.sources.objects.items import columns_of, is_a
+from stopgrad.data.sources.storage import Place, Url
+from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.errors import UsageError, unknown
 
+LabelsLike: TypeAlias = str | Path | Mapping[Any, Any] | ArrayLike | None
+"""The path of a table, a label for each image in their order, labels by id, or a DataFrame."""
 Cell = str | int | float | None
+
+
+@dataclass(frozen=True)
+class Cells:
+    """A value or None for each image, their heading, and the names of classes that a data set defines."""
+
+    values: Sequence[Cell]
+    title: str = "label"
+    classes: Sequence[str] = ()
+
+    @property
+    def texts(self) -> list[str]:
+        """The values as the cells of a table."""
+        return ["" if value is None else clean(str(value)) for value in self.values]
+
+    def rows(self, role: str) -> Rows:
+        """Return them as the labels, groups or batches of their images."""
+        return Rows(
+            range(len(self.values)), {role: self.texts}, self.title, named_classes(map(clean, self.classes))
+        )
+
+
+def is_in_memory(labels: LabelsLike) -> bool:
+    """Whether labels are given themselves, and not by the name of a file."""
+    return labels is not None and not isinstance(labels, str | os.PathLike | Url)
 
 
 def cell_of(value: Any) -> Cell:
     """Return a value of NumPy, torch or pandas as a plain one, or None if it is missing."""
     if hasattr(value, "item") and math.prod(value.shape) == 1:
-        value = value.item()
+        value = None if np.ma.is_masked(value) else value.item()
     if isinstance(value, bytes):  # text in HDF5
         value = value.decode("utf-8", "backslashreplace")
     if value is None or type(value).__name__ in ("NAType", "NaTType"):
         return None
     if isinstance(value, float):
         return None if math.isnan(value) else int(value) if value.is_integer() else value
-    if isinstance(value, Iterable) and not isinstance(value, str):
-        raise UsageError(f"labels: expected one number or text for each image, got {type(value).__name__}")
     return value if isinstance(value, int) else str(value) or None
 
 
-def label_of_item(value: Any, classes: Sequence[str]) -> Cell:
+def label_of_item(value: Any, names: Mapping[int, str]) -> Cell:
     """Return the label that a data set gives with an image. Masks, boxes and second views are none."""
     is_single = math.prod(getattr(value, "shape", [0])) == 1
     label = cell_of(value) if is_single or isinstance(value, str | int | float) else None
-    return classes[label] if isinstance(label, int) and 0 <= label < len(classes) else label
+    return names.get(label, label) if isinstance(label, int) else label
 
 
-def by_position(what: str, given: Any, images: Any, count: int, files: Iterable[str]) -> list[Cell]:
-    """Return a value for each image, from a sequence, a mapping of positions, or the name of a column."""
+def column_of(table: Any, name: Any, what: str = "labels") -> Cells:
+    """Return a column of a DataFrame or a Hugging Face data set, whose numbers may have names."""
+    if name not in columns_of(table):
+        raise unknown(f"{what}: column", name, list(map(str, columns_of(table))))
+    if not is_a(table, "datasets", "Dataset"):
+        return Cells(_cells(what, table[name]), str(name))
+    classes = getattr(table.features[name], "names", ())
+    names, cells = dict(enumerate(classes)), _cells(what, table.with_format(None)[name][:])
+    return Cells([label_of_item(cell, names) for cell in cells], name, classes)
+
+
+def labels_in_columns(table: Any, named: str | None) -> tuple[Cells | None, list[str]]:
+    """Return the column that is ``named``, or else the usual one, with a note if another could be meant."""
+    if not (columns := [named] if named else usual_columns(table, "label")):
+        return None, []
+    return column_of(table, columns[0]), other_labels(columns)
+
+
+def other_labels(columns: Sequence[Any]) -> list[str]:
+    """Return a note if the first of some columns was taken for the labels, and there is a second."""
+    return [f"labels are from '{columns[0]}', not '{other}' (see data.label)" for other in columns[1:2]]
+
+
+def usual_columns(table: Any, role: str) -> list[Any]:
+    """Return the columns of single values that may have a role, the most certain first, as in a table."""
+    found = [name for usual in HEADINGS[role] for name in columns_of(table) if heading(str(name)) == usual]
+    if not is_a(table, "datasets", "Dataset"):
+        return [name for name in found if all(map(_is_single, table[name]))]
+    found = [
+        name
+        for name in found
+        if is_a(table.features[name], "datasets", "Value") or name in class_columns(table)
+    ]
+    if role != "label":
+        return found
+    # a column that is made for classes is more certain than a heading such as "category"
+    plainest = [name for name in found if heading(name) in ("label", "labels")]
+    with_names = [name for name in found if name in class_columns(table)]
+    return list(dict.fromkeys([*plainest, *with_names, *class_columns(table), *found]))
+
+
+def class_columns(table: Any) -> list[str]:
+    """Return the columns of a Hugging Face data set that have the type ClassLabel."""
+    features = table.features.items() if is_a(table, "datasets", "Dataset") else ()
+    return [name for name, feature in features if is_a(feature, "datasets", "ClassLabel")]
+
+
+def by_position(what: str, given: Any, images: Any, ids: Sequence[str], root: Place | None) -> Cells:
+    """Return a value for each image, from a sequence, a mapping, a Series or the name of a column.
+
+    Args:
+        what: the name of the argument, for messages.
+        given: the argument.
+        images: the object that holds the images; None for a folder.
+        ids: their names.
+        root: their folder, if they are files.
+    """
     if isinstance(given, str):
-        if given not in columns_of(images):
-            raise unknown(f"{what}: column", given, [str(name) for name in columns_of(images)])
-        classes = getattr(getattr(images, "features", {}).get(given), "names", ())
-        return [label_of_item(cell_of(value), classes) for value in images[given]]
-    if isinstance(given, Mapping):
-        for row, file in enumerate(map(Path, files)):
-            if file.stem.isdecimal() and (number := int(file.stem)) != row and number in given:
-                raise UsageError(
-                    f"{what}: the key {number} may mean a position or {file.name}; give a list, with one "
-                    "value or None for each image"
-                )
-        if outside := [key for key in given if not isinstance(key, Integral) or not 0 <= int(key) < count]:
-            raise UsageError(f"{what}: {outside[0]!r} is not the position of one of the {count:,} images")
-        return [cell_of(given.get(row)) for row in range(count)]
-    values = list(map(cell_of, given)) if hasattr(given, "__getitem__") else []
-    if len(values) != count:
-        raise UsageError(f"{what}: got {len(values):,} for {count:,} images; give one for each image")
+        return column_of(images, given, what)
+    given = _as_series(given)
+    if shares_index(given, images):
+        values = _cells(what, matched(what, given, images))
+    elif isinstance(given, Mapping):
+        values = _of_mapping(what, given, ids, root)
+    elif has_index(given) and (rows := _rows_of_index(given.index, ids, root)):
+        values = _spread(what, rows, given, ids)
+    else:
+        values = _cells(what, given)
+        if len(values) == len(ids) and has_index(given) and not counts_rows(given.index):
+            warn_of_index(what)
+        elif len(values) == len(ids) and images is None and root is not None and not parsed(ids[0]):
+            warn_of_order(what, ids, numbers=True)
+    if len(values) != len(ids):
+        raise UsageError(
+            f"{what}: got {len(values):,} for {len(ids):,} images; give a value or None for each of the "
+            f"{len(ids):,} images, or a mapping from their ids"
+        )
+    return Cells(values, _title(given))
+
+
+def _as_series(given: Any) -> Any:
+    return given.iloc[:, 0] if has_index(given) and given.shape[1:] == (1,) else given
+
+
+def _cells(what: str, column: Any) -> list[Cell]:
+    if hasattr(column, "tolist"):
+        column = column.tolist()
+    elif hasattr(column, "__array__"):  # HDF5, Zarr and Arrow are read at once
+        column = np.asarray(column).tolist()
+    if not hasattr(column, "__getitem__"):
+        return []
+    values = [value[0] if isinstance(value, list) and len(value) == 1 else value for value in column]
+    for value in values:
+        are_names = isinstance(value, list) and all(isinstance(name, str) for name in value)
+        if not (are_names or _is_single(value)):
+            raise UsageError(
+                f"{what}: expected one number or text for each image, got {type(value).__name__}"
+            )
+    return list(map(cell_of, values))
+
+
+def _is_single(value: Any) -> bool:
+    if hasattr(value, "shape"):
+        return bool(math.prod(value.shape) == 1)
+    return isinstance(value, str | bytes) or not isinstance(value, Iterable)
+
+
+def _title(given: Any) -> str:
+    """Return the name of a Series, unless a table would take a column of that name for something else."""
+    name = given.name if has_index(given) else None
+    others = (*HEADINGS["image"], *HEADINGS["split"], *HEADINGS["group"], "asked", "")
+    return name if isinstance(name, str) and heading(name) not in others else "label"
+
+
+def _of_mapping(what: str, given: Mapping[Any, Any], ids: Sequence[str], root: Place | None) -> list[Cell]:
+    """Read a mapping whose keys are the names of files, or positions."""
+    if root is not None and _has_text_keys(given):
+        rows = FileNames(root, Texts(ids)).rows(list(map(str, given)), range(1, len(given) + 1))
+        if set(rows) != {MISSING}:
+            return _spread(what, rows, list(given.values()), ids)
+    for row, file in enumerate(map(Path, ids if root else ())):
+        if file.stem.isdecimal() and (number := int(file.stem)) != row and number in given:
+            raise UsageError(
+                f"{what}: the key {number} may mean a position or {file.name}; give a list, with one "
+                "value or None for each image"
+            )
+    if outside := [key for key in given if not isinstance(key, Integral) or not 0 <= int(key) < len(ids)]:
+        raise UsageError(f"{what}: {outside[0]!r} is not the position of one of the {len(ids):,} images")
+    return _cells(what, [given.get(row) for row in range(len(ids))])
+
+
+def _rows_of_index(index: Any, ids: Sequence[str], root: Place | None) -> list[int]:
+    """Return the file that each entry of an index names; none if the index may just number rows."""
+    if root is None or counts_rows(index) or (index.name is None and set(index) == set(range(len(ids)))):
+        return []
+    names, keys = FileNames(root, Texts(ids)), list(map(str, index))
+    if any(map(names.is_ambiguous, keys)):
+        return []
+    rows = names.rows(keys, range(1, len(keys) + 1))
+    # numbers fit by chance unless all do
+    return rows if MISSING not in rows or (index.dtype.kind not in "iuf" and max(rows) >= 0) else []
+
+
+def _spread(what: str, rows: Sequence[int], column: Any, ids: Sequence[str]) -> list[Cell]:
+    """Put the values of a column into their ``rows``."""
+    values: list[Cell] = [None] * len(ids)
+    for row, cell in zip(rows, _cells(what, column), strict=True):
+        if row == MISSING or cell is None:
+            continue
+        if values[row] not in (None, cell):
+            raise UsageError(f"{what}: {ids[row]} has both '{values[row]}' and '{cell}'; keep one")
+        values[row] = cell
     return values
 
 
-def names_images(labels: Any) -> bool:
-    """Whether labels say which file each belongs to: a DataFrame, or a mapping or Series with such keys."""
-    keys = labels.keys() if hasattr(labels, "keys") else ()
-    return bool(columns_of(labels)) or any(isinstance(key, str | Path) for key in keys)
+def names_images(labels: Any, images: Any = None) -> bool:
+    """Whether labels are a table that names files, and have neither the order nor the index of ``images``."""
+    labels = _as_series(labels)
+    if columns_of(labels):
+        return True
+    if isinstance(labels, Mapping) and images is None:  # a folder's files may be called 1.png
+        return True
+    return not shares_index(labels, images) and _has_text_keys(labels)
 
 
-def as_table(labels: Any) -> Path:
-    """Write labels that name their images into the cache. Equal labels get the same file, so runs resume."""
-    if hasattr(labels, "reset_index") and columns_of(labels) and labels.index.dtype.kind not in "iu":
-        labels = labels.reset_index()
-    if columns := columns_of(labels):
-        rows = [columns, *zip(*(labels[name] for name in columns), strict=True)]
-    else:
-        rows = [("file", "label"), *labels.items()]
+def _has_text_keys(labels: Any) -> bool:
+    return hasattr(labels, "keys") and any(isinstance(key, str | Path) for key in labels.keys())  # noqa: SIM118
+
+
+def table_text(labels: Any) -> str:
+    """Return labels for which `names_images` holds as CSV."""
+    if not (columns := columns_of(labels := _as_series(labels))):
+        return _csv([("file" if len(labels) else "id", _title(labels)), *labels.items()])
+    if has_index(labels) and (any(labels.index.names) or labels.index.dtype.kind not in "iu"):
+        labels = labels.reset_index(drop=any(name in columns for name in labels.index.names if name))
+    with_names = {name: column_of(labels, name).values for name in class_columns(labels)}
+    cells = (with_names.get(name) or labels[name] for name in columns_of(labels))
+    return _csv([columns_of(labels), *zip(*cells, strict=True)])
+
+
+def text_for(labels: Any, ids: Sequence[str], root: Place | None) -> str:
+    """Return any labels in memory as CSV, for the images ``ids``, which may lie in a folder ``root``.
+
+    >>> text_for([1, -1], "ab", None).split()
+    ['id,label', 'a,1', 'b,']
+    """
+    if names_images(labels):
+        return table_text(labels)
+    cells = labels if isinstance(labels, Cells) else by_position("labels", labels, None, ids, root)
+    return _csv([("id", cells.title), *zip(ids, without_lone_mark(cells).values, strict=True)])
+
+
+def without_lone_mark(labels: Cells) -> Cells:
+    """Read -1 as no label even beside the only class 1. In a table, these are two classes."""
+    if not set(labels.texts) <= {"", "1", "-1"}:
+        return labels
+    return Cells([1 if text == "1" else None for text in labels.texts], labels.title)
+
+
+def _csv(rows: Iterable[Iterable[Any]]) -> str:
+    def kept(cell: Cell) -> Cell:
+        """Double an apostrophe that the reader of tables would remove."""
+        is_marked = isinstance(cell, str) and cell[0] == "'" and cell.lstrip("'").startswith(tuple("=+-@"))
+        return f"'{cell}" if is_marked else cell
+
     text = io.StringIO()
-    csv.writer(text, lineterminator="\n").writerows(map(cell_of, row) for row in rows)
-    path = tables_folder() / f"{hashlib.sha256(text.getvalue().encode()).hexdigest()[:32]}.csv"
+    csv.writer(text, lineterminator="\n").writerows([kept(cell_of(value)) for value in row] for row in rows)
+    return text.getvalue().encode("utf-8", "backslashreplace").decode()
+
+
+def cached_table(text: str) -> Path:
+    """Write a table into the cache. Equal labels get the same file, so runs resume."""
+    path = tables_folder() / f"{hashlib.sha256(text.encode()).hexdigest()[:32]}.csv"
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_text(path, text.getvalue())
+    write_text(path, text)
     return path
-
-
-def tables_folder() -> Path:
-    """Return the folder of `as_table`. A run must copy a table from there, since a cache may be deleted."""
-    return cache_folder() / "labels"

@@ -5,7 +5,6 @@ import hashlib
 import io
 import os
 import threading
-import zlib
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,16 +20,15 @@ from stopgrad.data.sources.caches.file_checks import Checks, Ints
 from stopgrad.data.sources.decoding.decode import Source, UnreadableImage, open_raster, read_header
 from stopgrad.data.sources.decoding.formats.arrays import from_array
 from stopgrad.data.sources.decoding.formats.pillow import from_pillow
-from stopgrad.data.sources.decoding.formats.raster import Raster, Values
+from stopgrad.data.sources.decoding.formats.raster import Raster
 from stopgrad.data.sources.decoding.reading import Range
+from stopgrad.data.sources.identity import factor_to_8_bits, pixel_checksum
 from stopgrad.data.sources.objects import axes
 from stopgrad.data.sources.objects.items import Items, is_a
 from stopgrad.data.sources.objects.labels import label_of_item
 from stopgrad.data.sources.stores import Files, Store
 from stopgrad.errors import ReadFailure, UsageError, first_line
 
-OF_PIXELS = 1 << 62
-"""Every `pixel_checksum` is at least this, and that of a file is less."""
 TRIED = 16
 """So many images show the order of the axes, and whether a data set changes its images at random."""
 _locks: defaultdict[int, threading.Lock] = defaultdict(threading.Lock)
@@ -74,6 +72,7 @@ class Objects(Store):
     Attributes:
         checks: their sizes and number types.
         labels: those that came with them.
+        classes: the names that their data set has for labels.
         digest: a hash of all of them.
     """
 
@@ -85,7 +84,7 @@ class Objects(Store):
         self._items, self._order = items, order
         first = range(min(TRIED, items.count))
         self._usual = axes.common(getattr(self._item(row)[0], "shape", ()) for row in first)
-        self.checks, self.labels = Checks.none(items.count), list[Any]()
+        self.checks, self.labels, self.classes = Checks.none(items.count), list[Any](), set[str]()
         self._digests, self._checksums = np.zeros((2, items.count), np.int64)
         self._factors, self._brightest = np.zeros(items.count, np.uint8), 0.0
         with phase("Checking images", items.count, kept=False) as going:
@@ -150,7 +149,10 @@ class Objects(Store):
         image, label = self._item(row)
         source = self._source(row, image)
         self._digests[row] = _digest_of(source)
-        self.labels.append(label_of_item(label, self._items.classes))
+        number, name = label_of_item(label, {}), label_of_item(label, self._items.names(row))
+        self.labels.append(name)
+        if name != number:
+            self.classes.add(str(name))
         try:
             with open_raster(source) as raster:
                 self.checks.record(row, read_header(raster))
@@ -158,7 +160,7 @@ class Objects(Store):
         except UnreadableImage as error:
             raise UsageError(f"image {row}: {error}") from error
         if isinstance(source, Raster) and source.form.frames == 1:
-            self._factors[row] = factor = _factor_to_8_bits(values := source.frame(0))
+            self._factors[row] = factor = factor_to_8_bits(values := source.frame(0))
             if factor:
                 self._brightest = max(self._brightest, factor * float(values.max()))
 
@@ -218,28 +220,6 @@ def _digest_of(source: Raster | io.BytesIO) -> int:
     else:
         digest = hashlib.sha256(source.getvalue())
     return int.from_bytes(digest.digest()[:8]) >> 1
-
-
-def pixel_checksum(raster: Raster) -> int:
-    """Return a number that is the same for a picture in a file, in Pillow, and in an array or a tensor."""
-    cyclic, summed = 0, raster.width
-    for values in map(raster.frame, range(raster.form.frames)):
-        if factor := _factor_to_8_bits(values):
-            values = np.rint(values * factor).astype(np.uint8)
-        is_grey = all(np.array_equal(band, values[0]) for band in values[1:])
-        content = np.ascontiguousarray(values[0] if is_grey else values.transpose(1, 2, 0)).data
-        cyclic, summed = zlib.crc32(content, cyclic), zlib.adler32(content, summed)
-    return OF_PIXELS | cyclic << 30 | summed >> 2
-
-
-def _factor_to_8_bits(values: Values) -> int:
-    """Return 255 for 8-bit pixels that were divided by it, 1 for those in a wider type, else 0."""
-    is_float = values.dtype.kind == "f"
-    if not (is_float or values.dtype == np.int64) or not 0 <= values.min() <= values.max() <= 255:
-        return 0
-    factor = 255 if is_float and values.max() <= 1 else 1
-    levels = values * factor
-    return factor if np.abs(levels - np.rint(levels)).max() < 1e-3 else 0
 
 
 def _opened_here(digest: str, given: Range | None) -> Objects:

@@ -1,16 +1,19 @@
 """Read the table of a data set with its history, or with what a run knows of its images."""
 
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from stopgrad.data.sources.assemble import Found, build_parts
 from stopgrad.data.sources.labels.interpreter import LabelTable
+from stopgrad.data.sources.labels.sheet import Sheet
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.storage import Place, place_of
 from stopgrad.data.sources.tracking.content import Contents
 from stopgrad.data.sources.tracking.history import files_in, folder_beside
 from stopgrad.data.sources.tracking.table import Said, Scope, Table
+from stopgrad.errors import UsageError
 from stopgrad.stored.run import RunFolder
 
 
@@ -26,7 +29,8 @@ def read_by_content(
     hidden, kept = folder_beside(place), settings.opened.splits
     has_history = any(file.is_file() for file in files_in(hidden))
     splits = None if kept is None or settings.opened.exactly else kept.file
-    if not has_history and splits is None:
+    has_answers = settings.options.one_meaning and _has_answers(place)
+    if not has_history and not has_answers and splits is None:
         return None
     run = RunFolder(hidden if splits is None else splits.parent)  # without a run, only the history counts
     found = found.settled(settings)
@@ -35,8 +39,16 @@ def read_by_content(
     contents = Contents(part, place_of(str(settings.dir)), run.splits)
     scope = Scope(contents, run, splits is not None, classes, writing=False)
     said = Table(place, scope, settings, tracked=has_history).read()
-    has_answers = has_history and said.sheet is not None
+    # a table that is about none of the images is refused when it is read by name
+    has_answers = said.sheet is not None and (has_history or (has_answers and bool(said.lines)))
     return _placed(said, contents) if has_answers or said.placed.moved or said.placed.replaced else None
+
+
+def _has_answers(place: Path) -> bool:
+    """Whether a table has the column ``asked``, as the page and --suggest write it."""
+    with suppress(UsageError):  # reading the table says what is wrong, with its name
+        return (sheet := Sheet.read(place)) is not None and "asked" in sheet.headings
+    return False
 
 
 def _placed(said: Said, contents: Contents) -> LabelTable:

@@ -1,0 +1,81 @@
+"""Notice where the order of some values may not be that of their images. pandas is not imported."""
+
+import re
+import warnings
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Any
+
+
+def has_index(values: Any) -> bool:
+    """Whether this is a Series or a DataFrame of pandas."""
+    return hasattr(values, "iloc") and hasattr(values, "index")
+
+
+def counts_rows(index: Any) -> bool:
+    """Whether an index is the one that pandas gives by default, which says no more than the position."""
+    return index.name is None and index.tolist() == list(range(len(index)))
+
+
+def shares_index(series: Any, table: Any) -> bool:
+    """Whether both are of pandas, and one index is a part of the other."""
+    if not has_index(series) or not has_index(table):
+        return False
+    ours, theirs = series.index, table.index
+    if ours.equals(theirs):
+        return True
+    are_unique = ours.is_unique and (theirs.is_unique or len(ours) != len(theirs))
+    return bool(are_unique and (ours.isin(theirs).all() or theirs.isin(ours).all()))
+
+
+def matched(what: str, series: Any, table: Any) -> Any:
+    """Return a Series in the order of a table with which it `shares_index`. Missing rows get NaN.
+
+    A default index may as well mean positions. Unless the table's own column tells which is meant, the Series
+    then stays as it is, with a warning.
+    """
+    if series.index.equals(table.index):
+        return series
+    by_index = series.astype(object).reindex(table.index)
+    if series.name in list(getattr(table, "columns", ())):
+        own = table[series.name].astype(object)
+        if own.where(by_index.notna()).equals(by_index.where(by_index.notna())):
+            return by_index
+        if own.reset_index(drop=True).equals(series.astype(object).reset_index(drop=True)):
+            return series
+    fewest = min(len(series), len(table))
+    if any(len(one) == fewest and counts_rows(one.index) for one in (series, table)):
+        if len(series) == len(table):
+            warn_of_index(what)
+        return series
+    return by_index
+
+
+def warn_of_index(what: str) -> None:
+    """Warn that a Series is taken by position, although its index says something else."""
+    warnings.warn(
+        f"{what}: the index of the Series differs from that of the images, and is not used; reorder it with "
+        ".loc[...], or give its .to_numpy() if its order is right",
+        stacklevel=2,
+    )
+
+
+def warn_of_order(what: str, ids: Sequence[str], numbers: bool = False) -> None:
+    """Warn if a folder's ``ids`` are not in the order of sorted `Path` objects, or of their ``numbers``."""
+    for key in (_by_parts, _by_numbers) if numbers else (_by_parts,):
+        for at, (first, second) in enumerate(pairwise(map(key, ids))):
+            if second < first:
+                warnings.warn(
+                    f"{what}: the order of a folder is that of its paths as text, so {ids[at]} comes before "
+                    f"{ids[at + 1]}; for another order, give the images as a list of paths",
+                    stacklevel=2,
+                )
+                return
+
+
+def _by_parts(path: str) -> list[str]:
+    return path.split("/")
+
+
+def _by_numbers(path: str) -> list[str]:
+    return _by_parts(re.sub(r"\d+", lambda number: number[0].zfill(20), path))

@@ -1,0 +1,409 @@
+"""One table of cases through every way in. All must give the same labels, groups and notes."""
+
+import re
+import warnings
+from pathlib import Path
+from typing import NamedTuple
+
+import datasets
+import h5py
+import numpy as np
+import pandas as pd
+import pytest
+import torch
+from PIL import Image
+from torch.utils.data import Subset, TensorDataset
+from torchvision.datasets import ImageFolder
+
+import stopgrad as sg
+from stopgrad.data.sources import DataSettings, load_all
+from stopgrad.data.sources.objects import as_data, labels_in_order
+from stopgrad.errors import UsageError
+from stopgrad.labels.record import Record
+
+from .conftest import pixels
+
+COUNT = 12
+PIXELS = np.stack([pixels(i) for i in range(COUNT)])
+NAMES = [f"img{i:02}.png" for i in range(COUNT)]
+PATIENTS = [f"P{i // 2}" for i in range(COUNT)]
+KINDS = list("aabcbcaccbba")
+SHUFFLED = np.random.default_rng(0).permutation(COUNT)
+
+
+class Read(NamedTuple):
+    labels: list
+    groups: list | None
+    notes: list
+
+
+def saved(names=NAMES):
+    paths = [Path("data", name) for name in names]
+    for path, values in zip(paths, PIXELS, strict=True):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(values).save(path)
+    return list(map(str, paths))
+
+
+def said(notes):
+    """The notes on labels, without the name of their source."""
+    return sorted(re.sub(r"^(labels|\w+\.csv): ", "", note) for note in notes if "label" in note)
+
+
+def as_adapt(images, labels=None, **settings):
+    """Read as `adapt`, `pretrain`, `probe` and `embed` do."""
+    found = load_all(DataSettings(**as_data({"name": images, "workers": 0, **settings}, labels=labels))).found
+    values = [[*found.names, None][number] for number in found.label]
+    if found.measurements is not None:
+        values = [None if np.isnan(value) else value for value in found.measurements]
+    groups = None if found.group is None else [[*found.group_names, None][number] for number in found.group]
+    return Read(values, groups, said(found.notes))
+
+
+def as_classify(images, labels=None, **settings):
+    """Read as `classify`, `label`, `suggest` and `refit` do."""
+    data = as_data({"name": images, "workers": 0, **settings})
+    labels = data.pop("labels", labels_in_order(labels, images, data))
+    record = Record(DataSettings(**data), Path("no-run"), labels=labels)
+    known = record.read()
+    values = [[*known.labels.classes, None][number] for number in known.labels.index]
+    if known.values is not None:
+        values = [None if np.isnan(value) else value for value in known.values]
+    return Read(values, known.group_names, said([*record.images.notes, *known.notes]))
+
+
+readers = pytest.mark.parametrize("read", [as_adapt, as_classify])
+
+
+def frame(cells, **more):
+    return pd.DataFrame({"path": saved(), "label": pd.Series(cells, dtype=object), **more})
+
+
+def written(table, name="labels.csv"):
+    table.to_csv(name, index=False)
+    return name
+
+
+def sheet(cells, **more):
+    return written(frame(cells, **more).drop(columns="path").assign(id=NAMES, asked=""))
+
+
+def hugging(cells, **more):
+    texts = [None if pd.isna(cell) else str(cell) for cell in cells]
+    columns = {"image": [str(Path(path).resolve()) for path in saved()], "label": texts, **more}
+    return datasets.Dataset.from_dict(columns).cast_column("image", datasets.Image())
+
+
+def on_disk(data):
+    data.save_to_disk("saved")
+    return "hf:saved"
+
+
+def in_hdf5(values):
+    return h5py.File("all.h5", "w").create_dataset(None, data=values)
+
+
+def folder():
+    saved()
+    return "data"
+
+
+def with_metadata(cells, **more):
+    written(frame(cells, **more), "data/metadata.csv")
+    return "data", None
+
+
+TABLES = {
+    "CSV": lambda cells, **more: ("data", written(frame(cells, **more))),
+    "CSV with answers": lambda cells, **more: ("data", sheet(cells, **more)),
+    "metadata.csv": with_metadata,
+    "DataFrame for a folder": lambda cells, **more: ("data", frame(cells, **more)[::-1]),
+    "DataFrame for paths": lambda cells, **more: (saved(), frame(cells, **more)[::-1]),
+    "DataFrame of images": lambda cells, **more: (frame(cells, **more), None),
+    "column": lambda cells, **more: (frame(cells, **more), "label"),
+    "Series for a DataFrame": lambda cells, **more: (frame(cells, **more), frame(cells)["label"][::-1]),
+    "Hugging Face": lambda cells, **more: (hugging(cells, **more), None),
+}
+"""The ways in that can have groups."""
+WAYS = {
+    **TABLES,
+    "list for a folder": lambda cells: (folder(), cells),
+    "mapping for a folder": lambda cells: (folder(), dict(zip(NAMES, cells, strict=True))),
+    "Series of files": lambda cells: (folder(), pd.Series(cells, NAMES, object)[::-1]),
+    "list for paths": lambda cells: (saved(), cells),
+    "list for an array": lambda cells: (PIXELS, cells),
+    "mapping of positions": lambda cells: (PIXELS, dict(enumerate(cells))),
+    "array of text": lambda cells: (PIXELS, np.array(["" if cell is None else str(cell) for cell in cells])),
+    "HDF5": lambda cells: (
+        PIXELS,
+        in_hdf5(np.array([str(cell or "") if cell != 0 else "0" for cell in cells], "S")),
+    ),
+    "sg.Images": lambda cells: (sg.Images(PIXELS, labels=cells), None),
+    "items": lambda cells: (list(zip(PIXELS, cells, strict=True)), None),
+    "Hugging Face on disk": lambda cells: (on_disk(hugging(cells)), None),
+}
+SIZES = [i * 1.5 + 0.25 for i in range(10)]
+CASES = {
+    "names": (["cat", "dog", None] * 4, ["cat", "dog", None] * 4, []),
+    "marks": (
+        ["cat", "dog", "NA", "?", "unlabeled", "no_label"] * 2,
+        ["cat", "dog", None, None, None, None] * 2,
+        ["read as no label: ?, NA, no_label and 1 more"],
+    ),
+    "none is a class": (["none", "unknown"] * 6, ["none", "unknown"] * 6, []),
+    "codes": ([0, 2.0, 10, -1] * 3, ["0", "2", "10", None] * 3, ["read as no label: -1"]),
+    "powers": (
+        ["0E+00", "1E+01", "10", "-1E+00"] * 3,
+        ["0", "10", "10", None] * 3,
+        ["read as no label: -1E+00"],
+    ),
+    "formulas": (["a", "#REF!", "b"] * 4, ["a", None, "b"] * 4, ["read as no label: #REF!"]),
+    "grades": ([0, 0.5, 1] * 4, ["0", "0.5", "1"] * 4, []),
+    "signs": (["+", "-"] * 6, ["+", "-"] * 6, []),
+    "spellings": (
+        ["Cat", "cat", " cat ", "big  dog"] * 3,
+        ["cat", "cat", "cat", "big dog"] * 3,
+        ["labels that differ only in letter case or leading zeros are one: read 'Cat' as 'cat'"],
+    ),
+    "measurements": (
+        [*SIZES, None, None],
+        [*SIZES, None, None],
+        [
+            "the column 'label' holds measurements from 0.25 to 13.75, not classes (see data.label_kind); "
+            "`stopgrad classify` fits a regression"
+        ],
+    ),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("case", CASES)
+def test_every_way_in_gives_the_same_labels_and_notes(case, way):
+    cells, labels, notes = CASES[case]
+    given = WAYS[way](cells)
+    for read in (as_adapt, as_classify):
+        assert read(*given) == (labels, None, notes), read.__name__
+
+
+@readers
+@pytest.mark.parametrize("way", [*TABLES, "groups="])
+def test_every_way_in_gives_the_same_groups(way, read):
+    patients = ["p0", "P0", "P0", "NA", *PATIENTS[4:]]
+    if way == "groups=":
+        given = sg.Images(PIXELS, groups=patients), KINDS
+    else:
+        given = TABLES[way](KINDS, patient=patients)
+    assert read(*given)[:2] == (KINDS, ["P0", "P0", "P0", None, *PATIENTS[4:]])
+
+
+# ---- names and numbers
+
+FOLDERS = ["NA"] * 3 + ["cat"] * 4 + ["unlabeled images"] * 5
+
+
+def class_label(names, numbers, **more):
+    features = datasets.ClassLabel(names=names)
+    return hugging(numbers, **more).remove_columns("label").add_column("label", numbers, feature=features)
+
+
+def sorted_into(folders=FOLDERS):
+    saved([f"{one}/{name}" for one, name in zip(folders, NAMES, strict=True)])
+    return "data"
+
+
+def named_numbers():
+    names = ["cat", "unlabeled images", "NA"]
+    return class_label(names, [names.index(one) for one in FOLDERS])
+
+
+@readers
+@pytest.mark.parametrize(
+    "images",
+    [
+        sorted_into,
+        lambda: ImageFolder(sorted_into()),
+        lambda: Subset(whole := ImageFolder(sorted_into()), range(5)) + Subset(whole, range(5, COUNT)),
+        named_numbers,
+        lambda: on_disk(named_numbers()),
+    ],
+)
+def test_a_source_that_names_its_classes_is_read_as_subfolders_are(images, read):
+    assert read(images()) == (["NA"] * 3 + ["cat"] * 4 + [None] * 5, None, [])
+
+
+def test_joined_data_sets_keep_their_own_names():
+    sorted_into(["x/a", "x/b", "x/c"] * 2 + ["y/b", "y/c"] * 3)
+    joined = ImageFolder("data/x") + ImageFolder("data/y")
+    names = list("aabbccbbbccc")
+    assert as_adapt(joined).labels == names
+    assert as_adapt(Subset(joined, SHUFFLED)).labels == [names[i] for i in SHUFFLED]
+    renumbered = ImageFolder("data/y", target_transform=lambda number: number + 1)
+    assert as_adapt(ImageFolder("data/x") + renumbered).labels == names
+
+
+@pytest.mark.parametrize(
+    ("numbers", "names"), [({"a": 2, "b": 0, "c": 1}, "abc"), ({"a": 0, "b": 0, "c": 7}, ["a+b", "a+b", "c"])]
+)
+def test_class_to_idx_says_what_the_numbers_mean(numbers, names):
+    class Own(ImageFolder):
+        def find_classes(self, _):
+            return sorted(numbers), numbers
+
+    assert as_adapt(Own(sorted_into("aaaabbbbcccc"))).labels == [name for name in names for _ in range(4)]
+
+
+@readers
+@pytest.mark.parametrize("given", [lambda data: data, on_disk])
+def test_the_column_called_label_wins(given, read):
+    data = hugging(KINDS).remove_columns("label")
+    data = data.add_column("site", [0, 1] * 6, feature=datasets.ClassLabel(names=["north", "south"]))
+    data = data.add_column("label", [1, 0, 0] * 4, feature=datasets.ClassLabel(names=["x", "y"]))
+    note = "labels are from 'label', not 'site' (see data.label)"
+    assert read(images := given(data)) == (list("yxx" * 4), None, [note])
+    assert read(images, label="site").labels == ["north", "south"] * 6
+    assert read(images, rules=4).labels == ["north", "south"] * 6
+
+
+@readers
+@pytest.mark.parametrize(
+    "labels",
+    [
+        lambda: in_hdf5(np.arange(COUNT) % 3 - 1),
+        lambda: in_hdf5((np.arange(COUNT)[:, None] % 3 - 1).astype("f4")),
+        lambda: torch.arange(COUNT) % 3 - 1,
+        lambda: np.ma.masked_equal([9, 0, 1] * 4, 9),
+        lambda: pd.Categorical([None, 0, 1] * 4),
+        lambda: pd.DataFrame({"label": [np.nan, 0, 1] * 4}),
+    ],
+)
+def test_numbers_in_any_array(labels, read):
+    assert read(PIXELS, labels()).labels == [None, "0", "1"] * 4
+
+
+def test_a_run_of_the_fourth_rules_keeps_its_labels():
+    cells = ["Cat", "cat", "unlabeled", -1] * 3
+    assert as_adapt(PIXELS, cells, rules=4).labels == ["Cat", "cat", "unlabeled", None] * 3
+    assert as_adapt(frame(KINDS, patient=PATIENTS), rules=4) == ([None] * COUNT, None, [])
+    assert as_adapt("data", written(frame(["no label", "a"] * 6)), rules=4).labels == ["no label", "a"] * 6
+    grades = TensorDataset(torch.from_numpy(PIXELS), torch.tensor([0, 0.5] * 6))
+    assert as_adapt(grades, rules=4).labels == [0, 0.5] * 6
+
+
+@readers
+def test_answers_mean_the_same_for_all_commands(read):
+    table = frame([-1, 0, 1] * 4).drop(columns="path").assign(id=NAMES, asked="chosen")
+    assert read("data", written(table)).labels == ["-1", "0", "1"] * 4
+
+
+@readers
+def test_messages_do_not_name_the_file_that_holds_labels_from_python(read):
+    with pytest.raises(UsageError, match=r"^labels: no row names an image"):
+        read(folder(), {"other.png": "cat"})
+
+
+# ---- order and index
+
+
+def shuffled(values):
+    return [values[i] for i in SHUFFLED]
+
+
+@pytest.fixture
+def silent():
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", UserWarning)
+        yield
+
+
+@readers
+@pytest.mark.parametrize("index", [range(COUNT), [f"s{i}" for i in range(COUNT)], range(100, 100 + COUNT)])
+def test_a_series_is_matched_to_the_index_of_the_images(index, read, silent):
+    table = frame(KINDS, who=PATIENTS).set_axis(index)
+    images = sg.Images(table.iloc[SHUFFLED], groups=table["who"])
+    assert read(images, table["label"])[:2] == (shuffled(KINDS), shuffled(PATIENTS))
+    assert read(images, table[["label"]]).labels == shuffled(KINDS)
+    assert read(images, table["label"].iloc[SHUFFLED].reset_index(drop=True)).labels == shuffled(KINDS)
+    assert read(table["path"], table["label"].iloc[[7, 2]]).labels == [
+        kind if i in (2, 7) else None for i, kind in enumerate(KINDS)
+    ]
+    assert read(table["path"].iloc[SHUFFLED[:9]], table["label"]).labels == shuffled(KINDS)[:9]
+
+
+@readers
+@pytest.mark.parametrize("first", [0, 1])
+def test_an_index_of_file_numbers_names_the_files(first, read, silent):
+    saved(names := [f"{i + first}.png" for i in range(COUNT)])
+    table = pd.DataFrame({"id": range(first, first + COUNT), "label": KINDS}).set_index("id")
+    wanted = [kind for _, kind in sorted(zip(names, KINDS, strict=True))]
+    for images in ("data", sorted(Path("data").iterdir())):
+        assert read(images, table["label"]).labels == wanted
+        assert read(images, table.assign(patient=PATIENTS)).labels == wanted
+        assert read(images, table["label"][5:7]).labels.count(None) == COUNT - 2
+
+
+def test_groups_and_batches_may_name_their_files(silent):
+    by_file = pd.Series(PATIENTS, NAMES)[::-1]
+    data = as_data(sg.Images(saved(), groups=by_file, batches=by_file.to_dict()))
+    found = load_all(DataSettings(**data)).found
+    assert [found.group_names[number] for number in found.group] == PATIENTS
+    assert found.batches == dict(enumerate(PATIENTS))
+
+
+@readers
+@pytest.mark.parametrize("images", [lambda: PIXELS, saved, folder, lambda: frame(KINDS)["path"]])
+def test_an_index_that_is_not_used_gets_a_warning(images, read):
+    with pytest.warns(UserWarning, match="labels: the index of the Series differs"):
+        assert read(images(), pd.Series(KINDS, SHUFFLED)).labels == KINDS
+
+
+@pytest.mark.parametrize("what", ["groups", "batches"])
+def test_so_does_that_of_groups_and_batches(what):
+    with pytest.warns(UserWarning, match=f"{what}: the index"):
+        as_data(PIXELS, **{what: pd.Series(PATIENTS, SHUFFLED)})
+
+
+@readers
+@pytest.mark.parametrize(
+    ("names", "pair"),
+    [
+        ([f"{i}.png" for i in range(COUNT)], "11.png comes before 2.png"),
+        ([f"{('p', 'p-2')[i % 2]}/{i:02}.png" for i in range(COUNT)], "p-2/11.png comes before p/00.png"),
+    ],
+)
+def test_labels_by_position_warn_of_a_folders_surprising_order(names, pair, read):
+    saved(names)
+    with pytest.warns(UserWarning, match=pair):
+        assert read("data", KINDS).labels == KINDS
+
+
+# ---- the estimators
+
+TRUTH = np.array(KINDS * 5)
+VECTORS = np.random.default_rng(0).normal(TRUTH[:, None] == np.array(list("abc")), 0.05)
+
+
+def test_the_classifier_takes_nan_among_names_for_no_label(silent):
+    fitted = sg.Classifier().fit(VECTORS, np.array([*TRUTH[:21], *[np.nan] * 39]))
+    assert fitted.predict(VECTORS).tolist() == TRUTH.tolist()
+
+
+def test_the_classifier_knows_the_marks_of_tables():
+    labels = [*TRUTH[:21], *["unlabeled", "NA", "-1.0"] * 13]
+    with pytest.warns(UserWarning, match="no label: NA, unlabeled"):
+        assert sg.Classifier().fit(VECTORS, labels).classes_.tolist() == list("abc")
+    assert len(sg.Classifier(no_label=None).fit(VECTORS, labels).classes_) == 6
+
+
+def test_the_estimators_match_indexes(silent):
+    table = pd.DataFrame(VECTORS, range(100, 160))
+    labels, values = pd.Series(TRUTH, table.index)[::-1], table[0][::-1]
+    fitted = sg.Classifier().fit(table, labels)
+    assert fitted.predict(table).tolist() == TRUTH.tolist()
+    assert fitted.score(table, labels) == 1
+    assert sg.Regressor().fit(table, values).score(table, VECTORS[:, 0]) > 0.9
+    groups = pd.Series(np.arange(60) // 7, table.index)
+    figures = [sg.Classifier().fit(table, labels, one).figures_ for one in (groups.to_numpy(), groups[::-1])]
+    assert figures[0] == figures[1]
+    sg.Classifier().fit(VECTORS[::-1], labels)  # as after train_test_split
+    with pytest.warns(UserWarning, match="y: the index"):
+        sg.Classifier().fit(VECTORS, pd.Series(TRUTH)[::-1])
