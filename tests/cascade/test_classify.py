@@ -23,8 +23,9 @@ LABELS = {f"{i:03}.png": "abc"[i % 3] for i in range(24)}
 
 @pytest.fixture(autouse=True)
 def _small_folders_are_large(monkeypatch):
-    for name, value in {"LARGE": 100, "PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
+    for name, value in {"PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
         monkeypatch.setattr(cascade, name, value)
+    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 100)
     monkeypatch.setattr("stopgrad.jobs.classifying._shift.COMPARED", 10)
 
 
