@@ -468,3 +468,12 @@ def mixed_folder(tmp_path: Path) -> tuple[Path, list[str]]:
         name, kind = kinds[i % len(kinds)]
         kind.write(root / f"{i:03}-{name}.{kind.suffix}", _draw(24 + i % 7, 30 + i % 11, i))
     return root, _damage(root)
+
+
+@pytest.fixture
+def prepared(monkeypatch: pytest.MonkeyPatch) -> Callable[..., Path]:
+    """Return ``write_run(images, out)``, whose runs need no network in this process; see ``prepared.py``."""
+    from .prepared import load_run, write_run
+
+    monkeypatch.setattr("stopgrad.jobs.inputs.load_run", load_run)
+    return write_run

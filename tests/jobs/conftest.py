@@ -61,3 +61,10 @@ def first_run(photos, tmp_path_factory):
 def run(first_run, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     return shutil.copytree(first_run, tmp_path / "run")
+
+
+@pytest.fixture
+def prepared_run(prepared, photos, tmp_path, monkeypatch):
+    """Like ``run``, without a network."""
+    monkeypatch.chdir(tmp_path)
+    return prepared(photos, tmp_path / "run")

@@ -84,13 +84,13 @@ def test_subfolders_are_labels_and_a_wrong_one_is_marked(run, tmp_path):
     assert all(row["class"] == as_text(kind(row["id"])) for row in rows_of("c.csv"))
 
 
-def test_an_edited_table_and_a_better_classifier_are_kept(run):
-    sg.classify(run, "c.csv", labels=table())
+def test_an_edited_table_and_a_better_classifier_are_kept(prepared_run):
+    sg.classify(prepared_run, "c.csv", labels=table())
     Path("c.csv").write_bytes(edited := Path("c.csv").read_bytes().replace(b"red", b"pink", 1))
-    better = (run / "classifier.safetensors").read_bytes()
-    sg.classify(run, "c.csv", labels=table(3))
+    better = (prepared_run / "classifier.safetensors").read_bytes()
+    sg.classify(prepared_run, "c.csv", labels=table(3))
     assert Path("c.csv.bak").read_bytes() == edited
-    assert (run / "classifier-1.safetensors").read_bytes() == better
+    assert (prepared_run / "classifier-1.safetensors").read_bytes() == better
 
 
 def test_measurements_get_a_regression(run, stopgrad):
@@ -129,7 +129,7 @@ def test_one_onnx_file_gives_the_table(run, photos):
         ("embed run --out v.npz --thumbnails", ".parquet"),
     ],
 )
-def test_bad_input_gets_one_line(words, message, run, stopgrad):
+def test_bad_input_gets_one_line(words, message, prepared_run, stopgrad):
     before = Path(table(3, lambda _: "cat")).read_bytes()
     ended = stopgrad(*words.split())
     assert (ended.status, ended.err.count("stopgrad: ")) == (2, 1)
@@ -139,9 +139,9 @@ def test_bad_input_gets_one_line(words, message, run, stopgrad):
 
 
 @pytest.mark.parametrize("head", ["file,label", "id,label,asked"])
-def test_a_label_for_a_missing_file_gets_one_line(head, run, stopgrad):
+def test_a_label_for_a_missing_file_gets_one_line(head, prepared_run, stopgrad):
     Path("l.csv").write_text(f"{head}\n000.png,a\n001.png,b\ngone.png,b\n")
-    out = stopgrad("classify", run, "--labels", "l.csv", "--out", "c.csv").out
+    out = stopgrad("classify", prepared_run, "--labels", "l.csv", "--out", "c.csv").out
     assert out.partition("note: ")[2] == "l.csv: 1 row without a file: gone.png (line 4)\n"
 
 
@@ -175,9 +175,9 @@ def test_duplicates_across_splits_come_first_and_nothing_is_lost(run, tmp_path, 
     assert len(rows_of("labels.csv.bak")) == 18
 
 
-def test_thumbnails_belong_to_their_rows(run, tmp_path):
+def test_thumbnails_belong_to_their_rows(prepared_run, tmp_path):
     folder = paint(tmp_path / "few", range(5))
-    sg.embed(run, "v.parquet", folder, thumbnails=True)
+    sg.embed(prepared_run, "v.parquet", folder, thumbnails=True)
     for row in pq.read_table("v.parquet").to_pylist():
         shown = np.asarray(Image.open(io.BytesIO(row["image"])), float)
         assert np.abs(shown - Image.open(folder / row["id"])).mean() < 4

@@ -16,53 +16,53 @@ from stopgrad.jobs.model_files import Saved
 from .conftest import KINDS, kind, paint, rows_of, write_rows
 
 
-def test_the_table_without_a_file_and_counts_for_groups_and_subfolders(run):
+def test_the_table_without_a_file_and_counts_for_groups_and_subfolders(prepared_run):
     rows = [(f"{i:03}.png", KINDS[i % 3] if i < 30 else "", "abc"[min(i // 15, 2)]) for i in range(135)]
     write_rows(Path("l.csv"), [("id", "label", "patient"), *rows])
-    result = sg.classify(run, labels="l.csv")
+    result = sg.classify(prepared_run, labels="l.csv")
     assert (result.out, result.table["class"].tolist()) == (None, [*KINDS] * 45)
     assert [sizes["red"] for sizes in result.counts["group"].values()] == [5, 5, 35]
     assert ["c", "35", "35", "35"] in [line.split() for line in lines_of(result)]
     paint(Path("later/monday"), [300, 301, 303])
     paint(Path("later/tuesday"), [304])
-    sg.classify(run, data="later", classifier=run, counts="n.csv")
+    sg.classify(prepared_run, data="later", classifier=prepared_run, counts="n.csv")
     red = [(row["by"], row["name"], row["images"]) for row in rows_of("n.csv") if row["class"] == "red"]
     assert red == [("all", "", "2"), ("subfolder", "monday", "2"), ("subfolder", "tuesday", "0")]
     with pytest.raises(UsageError, match=r"--counts l\.csv: this is your table of labels"):
-        sg.classify(run, labels="l.csv", counts="l.csv")
+        sg.classify(prepared_run, labels="l.csv", counts="l.csv")
 
 
 @pytest.mark.parametrize("label", [lambda i: KINDS[i % 3], lambda i: str(i % 3 + i / 1000)])
 @pytest.mark.parametrize(
     ("patients", "note"), [(6, "of which 6 have labels"), (1, "labels are in one group")]
 )
-def test_patients_who_are_filed_twice_are_counted_once(run, label, patients, note):
+def test_patients_who_are_filed_twice_are_counted_once(prepared_run, label, patients, note):
     rows = []
     for place in "ab":
         paint(Path("twice", place), range(24))
         rows += [(f"{place}/{i:03}.png", label(i), f"{place}{i % patients}") for i in range(24)]
     write_rows(Path("l.csv"), [("id", "label", "patient"), *rows])
-    result = sg.classify(run, data="twice", labels="l.csv")
+    result = sg.classify(prepared_run, data="twice", labels="l.csv")
     notes = " ".join(result.notes)
     assert ("Remove the copies" in notes + result.verdict) == (patients == 1)
     assert note in notes
     assert "copies of each other's images" in notes
     has_classes = label(0) in KINDS
     assert (result.classes is not None) == has_classes
-    again = sg.classify(run, data="twice", classifier=result["classifier"])
+    again = sg.classify(prepared_run, data="twice", classifier=result["classifier"])
     assert ("no label could test" in " ".join(again.notes)) == (has_classes and patients == 1)
     if has_classes:
         assert Saved.read(Path(result["classifier"])).model.tested == (24 if patients > 1 else 0)
 
 
-def test_the_page_says_that_copies_connect_most_groups(run):
+def test_the_page_says_that_copies_connect_most_groups(prepared_run):
     rows = []
     for place in "ab":
         paint(Path("twice", place), range(90))
         rows += [(f"{place}/{i:03}.png", KINDS[i % 3] if i < 6 else "", place) for i in range(90)]
     write_rows(Path("l.csv"), [("id", "label", "patient"), *rows])
-    sg.classify(run, data="twice", labels="l.csv")
-    work = Labelling.open(Inputs.open(run, "twice", "l.csv", "cpu"))
+    sg.classify(prepared_run, data="twice", labels="l.csv")
+    work = Labelling.open(Inputs.open(prepared_run, "twice", "l.csv", "cpu"))
     for _ in range(6):
         for row, asked, _ in work.offers(True):
             work.record.save({row: Entry(kind(work.record.ids[row]), asked)}, {})

@@ -155,7 +155,7 @@ def test_no_scene_and_no_edited_map_is_lost():
     assert Path("c.geojson.bak").read_bytes() == b"edited"
 
 
-def test_from_polygons_to_a_map_and_on_to_a_finer_scene(run, photos):
+def test_from_polygons_to_a_map_and_on_to_a_finer_scene(prepared_run, photos):
     images = [np.asarray(Image.open(photos / f"{number:03}.png")) for number in range(54)]
     values = np.vstack([np.hstack(images[at : at + 9]) for at in range(0, 54, 9)]).transpose(2, 0, 1)
     geotiff("scenes/a.tif", values, ROTATED)
@@ -164,21 +164,27 @@ def test_from_polygons_to_a_map_and_on_to_a_finer_scene(run, photos):
         layer("l.shp", columns, ROTATED, "EPSG:4326"),
         {"name": "scenes", "tile": 40, "pixel_size": 10},
     )
-    groups = Source.labelled(Inputs.open(run, data, labels, "cpu"))[1].read().groups.reshape(6, 9)[:4, :6]
+    groups = (
+        Source.labelled(Inputs.open(prepared_run, data, labels, "cpu"))[1].read().groups.reshape(6, 9)[:4, :6]
+    )
     assert (groups == groups[0]).all()
     assert len(groups.unique()) >= 3
-    assert sg.classify(run, "a.tif", data, labels=labels, quiet=True)["labels"] == 24
+    assert sg.classify(prepared_run, "a.tif", data, labels=labels, quiet=True)["labels"] == 24
     for name in ("a.geojson", "a.csv"):
-        sg.classify(run, name, data, labels=labels, quiet=True)
-        groups = Source.labelled(Inputs.open(run, data, name, "cpu"))[1].read().groups.reshape(6, 9)[:4, :6]
+        sg.classify(prepared_run, name, data, labels=labels, quiet=True)
+        groups = (
+            Source.labelled(Inputs.open(prepared_run, data, name, "cpu"))[1]
+            .read()
+            .groups.reshape(6, 9)[:4, :6]
+        )
         assert (groups == groups[0]).all()
         assert len(groups.unique()) >= 3
     geotiff("finer/b.tif", values.repeat(2, 1).repeat(2, 2), ROTATED @ ROTATED.scale(0.5))
-    sg.classify(run, "b.tif", "finer", classifier=run, quiet=True)
+    sg.classify(prepared_run, "b.tif", "finer", classifier=prepared_run, quiet=True)
     for name, side in (("a.tif", 40), ("b.tif", 80)):
         with rasterio.open(name) as file:
             assert (file.read(1) == np.repeat([1, 2, 3] * 3, side)).all()
-    sg.embed(run, "v.npz", data, quiet=True)
+    sg.embed(prepared_run, "v.npz", data, quiet=True)
     with np.load("v.npz") as file:
         assert (file["map_x"][1], file["map_y"][1]) == pytest.approx(ROTATED @ (60, 20), abs=1e-6)
         assert set(file["crs"]) == {UTM}

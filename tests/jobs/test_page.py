@@ -34,8 +34,8 @@ def open_page(run, labels=FILE, data=None):
 
 
 @pytest.fixture
-def page(run):
-    return open_page(run)
+def page(prepared_run):
+    return open_page(prepared_run)
 
 
 def save(page, name, label, asked="chosen", before="", **request):
@@ -50,8 +50,8 @@ def answer(page, rounds, **query):
         page.post("labels", json=[{**one, "label": kind(one["id"])} for one in offers]).raise_for_status()
 
 
-def test_suggestions_are_right_and_never_saved(page, run, photos):
-    answer(page, 4)
+def test_suggestions_are_right_and_never_saved(run, photos):
+    answer(page := open_page(run), 4)
     assert all(one["suggestion"] == kind(one["id"]) for one in page.get("next").json())
     first, *others = page.post("grid", json={"name": "red"}).json()
     assert {kind(name) for name in others} == {"red"}
@@ -61,8 +61,8 @@ def test_suggestions_are_right_and_never_saved(page, run, photos):
     assert set(np.load("v.npz")["classes"]) == set(KINDS)
 
 
-def test_a_second_tab_neither_overwrites_nor_undoes_a_label(page, run):
-    other = open_page(run)
+def test_a_second_tab_neither_overwrites_nor_undoes_a_label(page, prepared_run):
+    other = open_page(prepared_run)
     save(page, "000.png", "cat")
     assert (
         save(other, "000.png", "dog").status_code == save(other, "000.png", "", "", "dog").status_code == 409
@@ -97,29 +97,29 @@ def test_a_broken_file_is_left_alone(lines, page):
     assert FILE.read_text() == text
 
 
-def test_names_read_back_unchanged_or_are_refused(page, run):
+def test_names_read_back_unchanged_or_are_refused(page, prepared_run):
     for name in ("NA", "?", "1.0", " ", "a\0b"):
         assert save(page, "000.png", name).status_code == 422
     names = ["@SUM(A1)", "'=1", "+", "007", "0.5", "a;b", "猫", '="x"']
     for i, name in enumerate(names):
         save(page, f"00{i}.png", name).raise_for_status()
     assert not [row for row in rows_of(FILE) if row["label"][0] in "=+-@"]
-    assert [one["name"] for one in sg.classify(run, "c.csv", labels=FILE)["classes"]] == names
+    assert [one["name"] for one in sg.classify(prepared_run, "c.csv", labels=FILE)["classes"]] == names
 
 
-def test_a_table_of_another_form_is_only_read(run):
+def test_a_table_of_another_form_is_only_read(prepared_run):
     FILE.write_text(text := "file,species\n000.png,cat\n")
-    save(open_page(run), "001.png", "dog")
+    save(open_page(prepared_run), "001.png", "dog")
     assert FILE.read_text() == text
-    assert sg.classify(run, "c.csv", labels=FILE)["labels"] == 2
+    assert sg.classify(prepared_run, "c.csv", labels=FILE)["labels"] == 2
 
 
-def test_the_pages_table_is_the_default_but_takes_no_measurements(page, run):
+def test_the_pages_table_is_the_default_but_takes_no_measurements(page, prepared_run):
     FILE.write_text("id,label\n" + "".join(f"{i:03}.png,{i}.25\n" for i in range(25)))
     assert "holds measurements" in save(page, "100.png", "3.3").json()["detail"]
     FILE.unlink()
     answer(page, 1)
-    assert sg.classify(run, "c.csv")["labels"] == 4
+    assert sg.classify(prepared_run, "c.csv")["labels"] == 4
 
 
 def test_other_sites_cannot_write_and_other_files_are_not_given_out(page, photos, tmp_path):
@@ -155,8 +155,8 @@ def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch):
     assert page.post("search", content=b"no picture").status_code == 422
 
 
-def test_the_button_solves_a_head_that_never_sees_the_random_sample(page, run):
-    answer(page, 5)
+def test_the_button_solves_a_head_that_never_sees_the_random_sample(run):
+    answer(page := open_page(run), 5)
     answer(page, 5, only_random=True)
     assert page.post("refit").json() is None
     summary, chosen = page.get("summary").json(), {row["id"] for row in rows_of(FILE)[:20]}
@@ -175,7 +175,8 @@ def members(page, name, **wanted):
     return page.post("members", json={"name": name, **wanted}).json()
 
 
-def test_a_review_shows_the_whole_class_with_a_wrong_label_first(page):
+def test_a_review_shows_the_whole_class_with_a_wrong_label_first(run):
+    page = open_page(run)
     for number in range(45):
         save(page, name := f"{number:03}.png", "red" if number == 31 else kind(name))
     first, *others = members(page, "red")["images"]
@@ -214,11 +215,11 @@ def test_classes_are_renamed_and_merged_and_a_merge_is_taken_back(page):
 
 
 @pytest.fixture
-def tile_page(run):
+def tile_page(prepared_run):
     Path("scenes").mkdir()
     scene = np.random.default_rng(0).integers(0, 200, (96, 128, 3), np.uint8)
     Image.fromarray(scene).save("scenes/a.png")
-    return open_page(run, data={"name": "scenes", "tile": 32, "bands": [3, 2, 1]}), scene[..., ::-1]
+    return open_page(prepared_run, data={"name": "scenes", "tile": 32, "bands": [3, 2, 1]}), scene[..., ::-1]
 
 
 def test_the_command_has_the_settings_of_the_images(tile_page):

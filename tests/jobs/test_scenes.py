@@ -100,17 +100,19 @@ def test_a_mosaic_of_digits_is_classified_as_they_are(run):
     assert not Path("files-maps").exists()
 
 
-def test_label_only_reads_a_table_of_pixels(run, scenes):
+def test_label_only_reads_a_table_of_pixels(prepared_run, scenes):
     rows = [("north.tif", *corner(number), KINDS[number % 3]) for number in range(9)]
     write_rows(path := Path("points.csv"), [("id", "x", "y", "label"), *rows])
     before, data = path.read_bytes(), {"name": str(scenes), "tile": SIDE}
-    work = Labelling.open(Inputs.open(run, data, path, "cpu"))
+    work = Labelling.open(Inputs.open(prepared_run, data, path, "cpu"))
     assert np.flatnonzero(work.record.read().labels.known).tolist() == list(range(9))
     assert work.record.path != path
     with pytest.raises(UsageError, match="name scenes"):
-        suggest(run, 2, path, data, labels=path, quiet=True)
+        suggest(prepared_run, 2, path, data, labels=path, quiet=True)
     assert path.read_bytes() == before
-    assert Labelling.open(Inputs.open(run, data, table(KINDS), "cpu")).record.path == Path("labels.csv")
+    assert Labelling.open(Inputs.open(prepared_run, data, table(KINDS), "cpu")).record.path == Path(
+        "labels.csv"
+    )
 
 
 def painted(picture):
@@ -125,9 +127,9 @@ def painted(picture):
     return names
 
 
-def test_classify_draws_the_classes_of_a_scene(run, scenes, stopgrad):
+def test_classify_draws_the_classes_of_a_scene(prepared_run, scenes, stopgrad):
     given = "--data", scenes, "--tile", SIDE, "--labels", table(KINDS * 5)
-    assert "classes-maps" in stopgrad("classify", run, *given, "--out", "classes.csv").out
+    assert "classes-maps" in stopgrad("classify", prepared_run, *given, "--out", "classes.csv").out
     truth = {corner(number): KINDS[number % 3] for number in range(COUNT)}
     rows = rows_of("classes.csv")
     assert {(int(row["x"]), int(row["y"])): row["class"].lstrip("'") for row in rows} == truth
@@ -139,10 +141,10 @@ def test_classify_draws_the_classes_of_a_scene(run, scenes, stopgrad):
     assert np.asarray(overview).argmax(2).ravel()[:COUNT].tolist() == [0, 1, 2] * 45
 
 
-def test_the_map_paints_each_pixel_once_where_tiles_overlap(run, scenes):
+def test_the_map_paints_each_pixel_once_where_tiles_overlap(prepared_run, scenes):
     Path("cut").mkdir()
     tifffile.imwrite("cut/north.tif", tifffile.imread(scenes / "north.tif")[:95, :270])
-    sg.classify(run, "c.csv", "cut", labels=table(KINDS * 2), tile=SIDE, quiet=True)
+    sg.classify(prepared_run, "c.csv", "cut", labels=table(KINDS * 2), tile=SIDE, quiet=True)
     times = np.zeros((120, 280), int)
     for box in re.findall(
         r"M(\d+) (\d+)H(\d+)V(\d+)", Path("c-maps/north.tif.svg").read_text(encoding="utf-8")
@@ -153,9 +155,9 @@ def test_the_map_paints_each_pixel_once_where_tiles_overlap(run, scenes):
     assert times.sum() == 95 * 270
 
 
-def test_classify_draws_measurements(run, scenes):
+def test_classify_draws_measurements(prepared_run, scenes):
     values = table([number % 3 + number / 1000 for number in range(30)])
-    sg.classify(run, "values.csv", scenes, labels=values, tile=SIDE, quiet=True)
+    sg.classify(prepared_run, "values.csv", scenes, labels=values, tile=SIDE, quiet=True)
     shown = painted(ElementTree.parse("values-maps/north.tif.svg"))
     for row in rows_of("values.csv"):
         low, high = map(float, shown[int(row["x"]), int(row["y"])].split(" to "))
@@ -198,19 +200,19 @@ def test_pretrain_and_probe_on_tiles(scenes, stopgrad, tmp_path, monkeypatch):
     assert sg.probe("run")["read"]["splits"] == read["splits"]
 
 
-def test_old_maps_go_and_the_users_files_stay(run, scenes):
+def test_old_maps_go_and_the_users_files_stay(prepared_run, scenes):
     Path("few").mkdir()
     for name in "abcde":
         tifffile.imwrite(f"few/{name}.tif", tifffile.imread(scenes / "north.tif")[:40, :120])
     options = {"labels": table("pq", lambda at: f"a.tif/x{40 * at}_y0_s40"), "tile": SIDE, "quiet": True}
-    maps = Path(sg.classify(run, "c.csv", "few", **options)["maps"])
+    maps = Path(sg.classify(prepared_run, "c.csv", "few", **options)["maps"])
     shutil.copy(maps / "a.tif.svg", maps / "copy.svg")
     for file in (maps / "b.tif.svg", maps / "c.tif.svg"):
         file.write_bytes(file.read_bytes().replace(b"white", b"ivory"))
     edited = (maps / "b.tif.svg").read_bytes()
     for name in "cd":
         Path(f"few/{name}.tif").unlink()
-    notes = sg.classify(run, "c.csv", "few", **options)["notes"]
+    notes = sg.classify(prepared_run, "c.csv", "few", **options)["notes"]
     wanted = {"copy.svg", "b.tif.svg.bak", *(f"{name}.tif.svg" for name in "abce")}
     wanted |= {f".{name}.tif.svg.sha256" for name in "abe"}
     assert {file.name for file in maps.iterdir()} == wanted
@@ -219,11 +221,11 @@ def test_old_maps_go_and_the_users_files_stay(run, scenes):
 
 
 @pytest.mark.parametrize("out", ["c.csv", "c-maps/below/d.csv"])
-def test_a_place_that_cannot_be_written_fails_before_the_work(out, run, scenes, monkeypatch):
+def test_a_place_that_cannot_be_written_fails_before_the_work(out, prepared_run, scenes, monkeypatch):
     Path("c-maps").touch()
     monkeypatch.delattr("stopgrad.jobs.images.Source.embedded")
     with pytest.raises(UsageError, match=r"cannot write into .*c-maps"):
-        sg.classify(run, out, scenes, labels=table(KINDS), tile=SIDE)
+        sg.classify(prepared_run, out, scenes, labels=table(KINDS), tile=SIDE)
 
 
 def test_cross_validation_holds_out_whole_scenes(run, photos):

@@ -33,20 +33,22 @@ def press_write(run, data=None, labels=None):
     return background.classified["out"]
 
 
-def test_the_page_replaces_only_its_own_table(run):
-    other_run = shutil.copytree(run, "other run")
-    assert press_write(run) == press_write(run) == "classes.csv"
+def test_the_page_replaces_only_its_own_table(prepared_run):
+    other_run = shutil.copytree(prepared_run, "other run")
+    assert press_write(prepared_run) == press_write(prepared_run) == "classes.csv"
     before = Path("classes.csv").read_bytes()
-    assert press_write(run, paint(Path("lab"), range(20))) == "classes-lab.csv"  # with the same file names
-    assert press_write(run, paint(Path("lab"), range(20, 50))) == "classes-lab.csv"
+    assert (
+        press_write(prepared_run, paint(Path("lab"), range(20))) == "classes-lab.csv"
+    )  # with the same file names
+    assert press_write(prepared_run, paint(Path("lab"), range(20, 50))) == "classes-lab.csv"
     assert len(rows_of("classes-lab.csv")) == 50
     assert press_write(other_run, "lab") == "classes-lab-2.csv"
-    assert press_write(run, "lab", "question.csv") == "classes-lab-3.csv"
+    assert press_write(prepared_run, "lab", "question.csv") == "classes-lab-3.csv"
     shutil.rmtree("lab")
-    assert press_write(run, paint(Path("lab"), range(60, 80))) == "classes-lab-4.csv"
+    assert press_write(prepared_run, paint(Path("lab"), range(60, 80))) == "classes-lab-4.csv"
     for file in paint(Path("camera"), range(160, 180)).iterdir():  # its numbers start again
         file.replace(f"lab/0{file.name[1:]}")
-    assert press_write(run, "lab") == "classes-lab-5.csv"
+    assert press_write(prepared_run, "lab") == "classes-lab-5.csv"
     assert Path("classes.csv").read_bytes() == before
 
 
@@ -58,9 +60,9 @@ def test_a_file_of_the_users_stays_where_it_is(run):
     assert shifted.shift["next"][0].endswith("--align --out classes-lab.csv")
 
 
-def test_a_page_waits_while_another_is_writing(run):
+def test_a_page_waits_while_another_is_writing(prepared_run):
     with FileLock(".classes.csv.lock"):
-        assert press_write(run) is None
+        assert press_write(prepared_run) is None
 
 
 def test_a_few_labels_do_not_hide_a_shift(run):
@@ -72,15 +74,15 @@ def test_a_few_labels_do_not_hide_a_shift(run):
         assert ("These images differ" in verdict) == (name == "shifted")
 
 
-def test_a_small_folder_is_checked_by_a_sample_of_the_users_own(run):
-    sg.classify(run, labels=LABELS)
-    answer(page := open_page(run, FILE, paint(Path("small"), range(200, 250))), 4)
+def test_a_small_folder_is_checked_by_a_sample_of_the_users_own(prepared_run):
+    sg.classify(prepared_run, labels=LABELS)
+    answer(page := open_page(prepared_run, FILE, paint(Path("small"), range(200, 250))), 4)
     assert {row["asked"] for row in rows_of(FILE)} == {"chosen"}
-    table = sg.classify(run, data="small").table
+    table = sg.classify(prepared_run, data="small").table
     drawn = table[table["label"].isna()].sample(25, random_state=0)[["id"]]
     drawn = drawn.assign(label=drawn["id"].map(kind), asked="random")
     drawn.to_csv(FILE, mode="a", header=False, index=False)
-    for figures in (sg.classify(run, data="small"), page.get("summary").json()):
+    for figures in (sg.classify(prepared_run, data="small"), page.get("summary").json()):
         assert figures["accuracy"]["images"] == 25
         assert "unchecked" not in figures["verdict"]
         assert "too small" not in str(figures["notes"])
@@ -91,24 +93,24 @@ def keys(page):
 
 
 @pytest.mark.parametrize("by_hand", [True, False])
-def test_a_correction_changes_no_key(run, by_hand):
-    page = open_page(run)
+def test_a_correction_changes_no_key(prepared_run, by_hand):
+    page = open_page(prepared_run)
     for number, name in enumerate("cabc"):
         save(page, f"00{number}.png", name)
     if by_hand:
         FILE.write_text(FILE.read_text().replace("000.png,c", "000.png,b"))
-        assert "the table is used as it is" in str(sg.classify(run).notes)
+        assert "the table is used as it is" in str(sg.classify(prepared_run).notes)
         page.post("lost", params={"restore": False})
     else:
         save(page, "000.png", "b", before="c")
-    assert keys(open_page(run)) == list("cab")
+    assert keys(open_page(prepared_run)) == list("cab")
     page.post("rename", json={"old": "a", "new": "z"})
     save(page, "009.png", "a")
-    assert keys(open_page(run)) == list("czba")
+    assert keys(open_page(prepared_run)) == list("czba")
 
 
-def test_earlier_classes_keep_their_keys(run):
-    sg.classify(run, labels=LABELS)
-    before = keys(page := open_page(run, None, paint(Path("new"), range(200, 210))))
+def test_earlier_classes_keep_their_keys(prepared_run):
+    sg.classify(prepared_run, labels=LABELS)
+    before = keys(page := open_page(prepared_run, None, paint(Path("new"), range(200, 210))))
     save(page, "200.png", before[-1])
     assert keys(page) == before

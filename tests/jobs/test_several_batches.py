@@ -67,16 +67,16 @@ def test_a_run_reports_its_batches_and_passes_them_on(photos, tmp_path):
     assert any(line.startswith("warning: Classes and batches coincide") for line in lines_of(result))
 
 
-def test_batches_of_objects_and_of_a_saved_classifier(run, photos, tmp_path):
+def test_batches_of_objects_and_of_a_saved_classifier(prepared_run, photos, tmp_path):
     paths = sorted(photos.glob("*.png"))[:30]
     images = sg.Images(paths, batches=[1] * 15 + [2] * 15)
-    result = sg.classify(run, data=images, labels=[kind(path.name) for path in paths], quiet=True)
+    result = sg.classify(prepared_run, data=images, labels=[kind(path.name) for path in paths], quiet=True)
     assert result.batches["left_out"]["value"] == 1
     for day in ("mon", "tue"):
         (tmp_path / "new" / day).mkdir(parents=True)
         shutil.copy(paths.pop(), tmp_path / "new" / day)
-    assert list(sg.classify(run, data="new", batch=1, quiet=True).table["batch"]) == ["mon", "tue"]
+    assert list(sg.classify(prepared_run, data="new", batch=1, quiet=True).table["batch"]) == ["mon", "tue"]
     with pytest.raises(UsageError, match="--batch site: neither"):
-        sg.classify(run, data="new", batch="site", quiet=True)
+        sg.classify(prepared_run, data="new", batch="site", quiet=True)
     with pytest.raises(UsageError, match="no image lies 32 folders deep"):
         adapt(photos, "no", batch=32)

@@ -111,3 +111,9 @@ def study(tmp_path_factory):
 @pytest.fixture
 def run(study):
     return shutil.copytree(study / "run", Path("run"))
+
+
+@pytest.fixture
+def prepared_run(prepared):
+    """A run without a network, for its own folder ``data``."""
+    return prepared(paint("data", range(COUNT)).absolute(), "run")

@@ -67,28 +67,32 @@ def test_random_sample_lost_neither_in_a_workbook_nor_in_refit(run, asked):
     assert sg.classify("better", "c.csv")["accuracy"]["images"] == 20
 
 
-def test_second_measurement_and_any_other_classifier_leave_a_copy(run):
-    sg.classify(run, "length.csv", labels=table_of(range(30), lambda i: i / 3, headings=("file", "length")))
+def test_second_measurement_and_any_other_classifier_leave_a_copy(prepared_run):
+    sg.classify(
+        prepared_run, "length.csv", labels=table_of(range(30), lambda i: i / 3, headings=("file", "length"))
+    )
     weights = table_of(range(30), lambda i: 7.5 * i, headings=("file", "weight"))
-    result = sg.classify(run, "c.csv", labels=weights)
+    result = sg.classify(prepared_run, "c.csv", labels=weights)
     assert any("earlier classifier for 'length'" in note for note in result["notes"])
-    assert sg.classify(run, "c.csv", labels=weights)["replaced"] is None
-    assert sg.classify(run, "c.csv", classifier=result["replaced"])["question"] == "length"
+    assert sg.classify(prepared_run, "c.csv", labels=weights)["replaced"] is None
+    assert sg.classify(prepared_run, "c.csv", classifier=result["replaced"])["question"] == "length"
     assert column("value") == column("value", "length.csv")
 
 
-def test_classifier_forgets_tile_size_no_more(run):
+def test_classifier_forgets_tile_size_no_more(prepared_run):
     Path("scenes").mkdir()
     scene = np.vstack([np.hstack([pixels(8 * y + x) for x in range(8)]) for y in range(4)])
     tifffile.imwrite("scenes/s.tif", scene)
     Path("points.csv").write_text("file,x,y,label\ns.tif,1,1,field\ns.tif,99,1,vines\n", encoding="utf-8")
-    sg.classify(run, "fitted.csv", "scenes", labels="points.csv", tile=32)
-    for named in (run, None):
-        sg.classify(run, "c.csv", "scenes", classifier=named)
+    sg.classify(prepared_run, "fitted.csv", "scenes", labels="points.csv", tile=32)
+    for named in (prepared_run, None):
+        sg.classify(prepared_run, "c.csv", "scenes", classifier=named)
         assert column("class") == column("class", "fitted.csv")
-    assert any("data.tile=32" in note for note in sg.classify(run, "c.csv", "scenes", tile=16)["notes"])
+    assert any(
+        "data.tile=32" in note for note in sg.classify(prepared_run, "c.csv", "scenes", tile=16)["notes"]
+    )
     Path("scenes/s.tif").rename("scenes/north.tif")
-    sg.classify(run, "c.csv", "scenes", labels="points.csv", tile=32)
+    sg.classify(prepared_run, "c.csv", "scenes", labels="points.csv", tile=32)
     assert column("label")["north.tif/x96_y0_s32"] == "vines"
 
 
@@ -102,16 +106,23 @@ def stained(folder, order, numbers=range(12), names=("DAPI", "GFP", "RFP")):
     return folder
 
 
-def test_channels_in_another_order(run):
+def test_channels_in_another_order(prepared_run):
     truth = {f"{i}.ome.tif": ("GFP", "RFP")[i % 2] for i in range(12)}
-    sg.classify(run, "c.csv", stained("today", [0, 1, 2]), labels=truth)
-    notes = sg.classify(run, "c.csv", stained("tomorrow", [0, 2, 1]), classifier=run)["notes"]
+    sg.classify(prepared_run, "c.csv", stained("today", [0, 1, 2]), labels=truth)
+    notes = sg.classify(prepared_run, "c.csv", stained("tomorrow", [0, 2, 1]), classifier=prepared_run)[
+        "notes"
+    ]
     assert column("class") == truth
     assert any("data.bands=1,3,2" in note for note in notes)
     with pytest.raises(UsageError, match="each order separately"):
-        sg.classify(run, "c.csv", stained("tomorrow", [0, 1, 2], [20]), classifier=run)
+        sg.classify(prepared_run, "c.csv", stained("tomorrow", [0, 1, 2], [20]), classifier=prepared_run)
     with pytest.raises(UsageError, match="give their order"):
-        sg.classify(run, "c.csv", stained("other", [0, 1, 2], [0], ("DAPI", "Cy5", "GFP")), classifier=run)
+        sg.classify(
+            prepared_run,
+            "c.csv",
+            stained("other", [0, 1, 2], [0], ("DAPI", "Cy5", "GFP")),
+            classifier=prepared_run,
+        )
 
 
 def test_channels_of_imagej_and_gdal():
