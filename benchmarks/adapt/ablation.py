@@ -73,7 +73,7 @@ CHOICE = {"preferring uncertain images": {"UNCERTAIN": 1e9}}
 KERNEL: dict[str, dict[str, Any]] = {
     "the graph": {"GRAPH": 0.0},
     "the Gaussian kernel": {"DIRECT": 0.0},
-    "Gaussian instead of linear": {"closeness": lambda cosines: space.DIRECT * cosines + space.CONSTANT},
+    "Gaussian instead of linear": {"closeness": lambda cosines, *_: space.DIRECT * cosines + space.CONSTANT},
 }
 HEAD_TASKS = {
     "300 images": "kNN / five labels a class / kNN on standardised vectors",

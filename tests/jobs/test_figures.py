@@ -79,3 +79,10 @@ def test_a_refit_on_coin_flips_is_calibrated_by_folds(run, monkeypatch):
     result = sg.classify("again", labels="l.csv")
     assert (result.calibrated, result.cross_validated) == (True, None)
     assert result.column("confidence")[80:].mean() < 0.62
+
+
+def test_a_saved_classifier_keeps_its_kernel(run, monkeypatch):
+    monkeypatch.setattr("stopgrad.classifiers._locality.Judge.best", lambda *_: 0.2)
+    write_rows(Path("l.csv"), [("id", "label"), *((f"{i:03}.png", KINDS[i % 3]) for i in range(30))])
+    result = sg.classify(run, labels="l.csv")
+    assert Saved.read(Path(result["classifier"])).model.locality == 0.2

@@ -221,7 +221,8 @@ def _predicted(examples: Examples, rows: Ints, queries: Tensor) -> Floats:
     if examples.values is not None:
         return fit_values(space, truth)[0].predict(queries)["value"].double().numpy()
     labels = Labels(examples.labels.classes, examples.labels.index[rows], examples.labels.asked[rows])
-    space = space_for(space, labels)
+    unseen = None if examples.learned is None else ~examples.learned[rows]
+    space = space_for(space, labels, unseen, None if examples.groups is None else examples.groups[rows])
     solution = solve_classes(space, labels, in_turns(labels.index))
     taught = torch.from_numpy(np.unique(labels.index[labels.known]))
     kernels = (space.kernel_of(part, solution.support) for part in queries.split(COMPARED))

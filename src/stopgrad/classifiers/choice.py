@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad.classifiers.earlier import prior_of
-from stopgrad.classifiers.held_out import solve_classes
+from stopgrad.classifiers.held_out import solve_classes, with_best_locality
 from stopgrad.classifiers.labels import CHOSEN, GIVEN, RANDOM, RESERVED, SKIPPED, Ints, Labels
 from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.ridge import in_turns
@@ -122,6 +122,7 @@ def _scores(space: Space, labels: Labels, rows: Tensor, fewest: int) -> Tensor |
         return prior.scores(space.vectors[rows])
     if len(teachers) < fewest or len(set(labels.index[teachers.numpy()])) < 2:
         return None
+    space = with_best_locality(space, labels, teachers)
     scores = solve_classes(space, labels, teachers).scores(space, rows)
     taught = np.isin(np.arange(len(labels.classes)), labels.index[teachers.numpy()])
     return scores.where(torch.from_numpy(taught), -torch.inf)

@@ -18,8 +18,8 @@ from torch.nn.functional import normalize, one_hot
 
 from stopgrad.classifiers.labels import Earlier, Labels
 from stopgrad.classifiers.model import Model
-from stopgrad.classifiers.ridge import Prior, in_turns
-from stopgrad.classifiers.space import Space, closeness
+from stopgrad.classifiers.ridge import Prior, in_turns, ridge_for
+from stopgrad.classifiers.space import LOCAL, Space, closeness
 
 MOST = 500
 """Most earlier images that are used."""
@@ -41,7 +41,10 @@ def group_hashes(labels: Labels, names: Sequence[str | None] | None) -> frozense
 def examples_in(model: Model, groups: Iterable[str] = ()) -> Earlier:
     """Return the labelled images of a classifier. In a ridge regression, target = score + ridge x weight."""
     vectors = model.support + model.mean
-    index = (model.scores(vectors) + LEAST_RIDGE * model.weights).argmax(1).numpy()
+    ridge = LEAST_RIDGE
+    if model.locality != LOCAL:  # it has no prior, and its weights are too large for an approximate ridge
+        ridge = ridge_for(len(vectors), len(model.classes), model.locality)
+    index = (model.scores(vectors) + ridge * model.weights).argmax(1).numpy()
     kept = in_turns(index)[:MOST].numpy()
     return Earlier(vectors[kept].float().numpy(), np.array(model.classes)[index[kept]], frozenset(groups))
 

@@ -14,8 +14,10 @@ from torch.nn.functional import one_hot
 
 from stopgrad.classifiers._copies import one_of_each
 from stopgrad.classifiers._joined_groups import are_most_joined, joined_groups
+from stopgrad.classifiers._locality import Judge
 from stopgrad.classifiers.earlier import LEAST_RIDGE, prior_of
 from stopgrad.classifiers.labels import RANDOM, Labels, Mask
+from stopgrad.classifiers.model import lead
 from stopgrad.classifiers.ridge import (
     SUPPORT,
     Prior,
@@ -24,14 +26,13 @@ from stopgrad.classifiers.ridge import (
     from_other_folds,
     group_folds,
     in_turns,
+    ridge_for,
     solve,
 )
 from stopgrad.classifiers.space import Space
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.cross_validation import folds
 
-RIDGE, RIDGES = 0.04, (0.2, 1.0)
-"""The ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
 BALANCE, PLENTY = 1 / 3, 30
 """A label weighs the size of its class, at most PLENTY, to the power -BALANCE. Without class weights, the
 large classes win wherever the evidence is weak."""
@@ -74,10 +75,37 @@ class HeldOut(NamedTuple):
     """Whether copies connect most groups with labels, so that no score stands for a new group."""
 
 
-def space_for(space: Space, labels: Labels) -> Space:
-    """Return `Space.without_islands` for all labels."""
+def space_for(
+    space: Space, labels: Labels, unseen: Mask | None = None, groups: Tensor | None = None
+) -> Space:
+    """Return the space in which `hold_out` fits all labels: without islands, and with their locality."""
+    return with_best_locality(_without_islands(space, labels), labels, in_turns(labels.index), unseen, groups)
+
+
+def with_best_locality(
+    space: Space, labels: Labels, rows: Tensor, unseen: Mask | None = None, groups: Tensor | None = None
+) -> Space:
+    """Return the space with the kernel that the labels of ``rows`` choose."""
+    return space.with_locality(_judge(space, labels, unseen, groups).best(rows))
+
+
+def _without_islands(space: Space, labels: Labels) -> Space:
     rows = in_turns(labels.index)[:SUPPORT]
     return space.without_islands(rows, torch.from_numpy(labels.index)[rows])
+
+
+def _judge(space: Space, labels: Labels, unseen: Mask | None, groups: Tensor | None) -> Judge:
+    truth = torch.from_numpy(labels.index)
+
+    def held_out(rows: Tensor, locality: float) -> Tensor:
+        task = _Task.of(space.with_locality(locality), labels, rows)
+        fold = None if groups is None else group_folds(truth[rows], groups[rows])
+        return task.solved().left_out if fold is None else task.by_folds(fold, None)
+
+    fair = labels.known if unseen is None else unseen
+    if labels.earlier is not None:  # a model has one kernel, and that of the prior is the usual one
+        fair = np.zeros_like(fair)
+    return Judge(held_out, truth, torch.from_numpy(fair), groups)
 
 
 def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
@@ -96,7 +124,7 @@ class _Task(NamedTuple):
 
     @classmethod
     def of(cls, space: Space, labels: Labels, rows: Tensor) -> "_Task":
-        targets, ridge = _targets_and_ridge(labels, rows)
+        targets, ridge = _targets_and_ridge(labels, rows, space.locality)
         if (prior := prior_of(space, labels)) is None:
             return cls(space, rows, targets, ridge)
         residuals = targets - targets.float().mean(1, keepdim=True) - prior.scores(space.vectors[rows])
@@ -118,8 +146,8 @@ class _Task(NamedTuple):
         return scores + queries.values(self.prior.scores, self.rows)
 
 
-def _targets_and_ridge(labels: Labels, rows: Tensor) -> tuple[Tensor, float]:
-    ridge = float(np.clip(RIDGE * len(rows) / len(labels.classes), *RIDGES))
+def _targets_and_ridge(labels: Labels, rows: Tensor, locality: float) -> tuple[Tensor, float]:
+    ridge = ridge_for(len(rows), len(labels.classes), locality)
     truth = torch.from_numpy(labels.index)[rows]
     weights = truth.bincount()[truth].clamp(max=PLENTY) ** -BALANCE
     return one_hot(truth, len(labels.classes)) * (weights / weights.mean())[:, None], ridge
@@ -144,21 +172,50 @@ def hold_out(
             f"all labels are of one class, '{''.join(labels.classes)}'; label a second class too"
         )
     unseen = np.ones(len(labels.index), bool) if unseen is None else unseen
-    space = space_for(space, labels)
+    space = _without_islands(space, labels)
     joined = joined_groups(space.vectors, labels.known, groups)
-    held = _held_out(space, labels, unseen, joined, stretched, queries)
-    held = held._replace(most_joined=are_most_joined(groups, joined, labels.known))
     kept = one_of_each(space.vectors, labels.known, ~unseen, labels.labelled_as(RANDOM), truth=labels.index)
-    if kept.sum() == labels.known.sum():
-        return held
     distinct = replace(labels, index=np.where(kept, labels.index, -1))
-    return held._replace(distinct=_held_out(space, distinct, unseen, joined, stretched, queries))
+    judge, rows = _judge(space, distinct, unseen, joined), in_turns(distinct.index)
+    space = space.with_locality(judge.best(rows))
+    localities = torch.full((len(kept),), space.locality, dtype=torch.float64)
+    localities[rows] = judge.without_each(rows)
+
+    def scored(labels: Labels) -> HeldOut:
+        held = _with_own_kernels(space, labels, unseen, joined, queries, localities)
+        if stretched is None or labels.earlier is not None or held.fair.all():
+            return held
+        return _unlearned(held, space, labels, stretched, queries)
+
+    held = scored(labels)._replace(most_joined=are_most_joined(groups, joined, labels.known))
+    return held if kept.sum() == labels.known.sum() else held._replace(distinct=scored(distinct))
+
+
+def _with_own_kernels(
+    space: Space, labels: Labels, unseen: Mask, groups: Tensor | None, queries: Queries | None,
+    localities: Tensor,
+) -> HeldOut:  # fmt: skip
+    """Do `_held_out`, but score each label at its own one of the ``localities`` (N,)."""
+    held = _held_out(space, labels, unseen, groups, queries)
+    for locality in set(localities[held.rows].tolist()) - {space.locality}:
+        other = _held_out(space.with_locality(locality), labels, unseen, groups, queries)
+        own = (localities[held.rows] == locality)[:, None]
+        held = held._replace(scores=_scaled_like(other.scores, held.scores).where(own, held.scores))
+        if held.by_groups is not None and other.by_groups is not None:
+            held = held._replace(
+                by_groups=_scaled_like(other.by_groups, held.by_groups).where(own, held.by_groups)
+            )
+    return held
+
+
+def _scaled_like(scores: Tensor, others: Tensor) -> Tensor:
+    """Give scores (L, T) the mean lead of others, so that one calibration serves both."""
+    return scores * lead(others).mean().clamp(min=1e-6) / lead(scores).mean().clamp(min=1e-6)
 
 
 def _held_out(
-    space: Space, labels: Labels, unseen: Mask, groups: Tensor | None, stretched: Stretched | None,
-    queries: Queries | None,
-) -> HeldOut:  # fmt: skip
+    space: Space, labels: Labels, unseen: Mask, groups: Tensor | None, queries: Queries | None
+) -> HeldOut:
     rows = in_turns(labels.index)
     task = _Task.of(space, labels, rows)
     solution = task.solved(queries)
@@ -174,9 +231,7 @@ def _held_out(
             by_groups=apart.by_folds(fold, queries),
             fair_by_groups=torch.from_numpy(in_unseen_groups(unseen, groups))[rows],
         )
-    if stretched is None or task.prior is not None or held.fair.all():
-        return held
-    return _unlearned(held, space, labels, stretched, queries)
+    return held
 
 
 def _unlearned(
@@ -185,7 +240,7 @@ def _unlearned(
     """Replace the scores of learned labels by those of folds that each solve the matrix again."""
     undo = stretched.matrix.double().inverse().float()
     plain = Space(space.vectors @ undo)
-    targets, ridge = _targets_and_ridge(labels, held.rows)
+    targets, ridge = _targets_and_ridge(labels, held.rows, space.locality)
     learned = ~held.fair
     # a random part of many labels is enough, and keeps the graphs of the folds small
     tested = torch.from_numpy(np.random.default_rng(0).permutation(len(held.rows))[:SUPPORT])
@@ -204,6 +259,7 @@ def _unlearned(
             taught = outside[learned[tested[outside]]]
             matrix = stretched.solve(vectors[taught], truth[taught]) if len(taught) else torch.eye(len(undo))
             again = Space(vectors @ matrix).without_islands(outside, truth[outside])
+            again = again.with_locality(space.locality)
             solution = solve(again, outside, targets[tested[outside]], ridge)
             if queries is None:
                 kernel = again.kernel(inside, solution.support)

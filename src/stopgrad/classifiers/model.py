@@ -12,7 +12,7 @@ from torch.nn.functional import normalize
 
 from stopgrad.classifiers.calibration import tested_by_curve
 from stopgrad.classifiers.ridge import Solution
-from stopgrad.classifiers.space import ATTACHED, Space, attachment, closeness
+from stopgrad.classifiers.space import ATTACHED, LOCAL, Space, attachment, closeness
 
 BATCH = 2048
 
@@ -38,11 +38,15 @@ class Model(nn.Module):
     their directions. Then the least distance from the mean, where a solved head puts what it cannot see."""
     tested: int | None
     """Number of held-out labels that a classifier's calibration rests on. None if that is not known."""
+    locality = LOCAL
+    """Of the kernel, as in its `Space`."""
     TENSORS = ("mean", "support", "weights", "anchors", "spread", "calibration", "familiar")
 
-    def __init__(self, classes: Sequence[str], tested: int | None = None, **tensors: Tensor) -> None:
+    def __init__(
+        self, classes: Sequence[str], tested: int | None = None, locality: float = LOCAL, **tensors: Tensor
+    ) -> None:
         super().__init__()
-        self.classes = list(classes)
+        self.classes, self.locality = list(classes), locality
         for name in self.TENSORS:
             self.register_buffer(name, tensors[name])
         self.tested = tested_by_curve(self.calibration, len(classes)) if tested is None else tested
@@ -72,6 +76,7 @@ class Model(nn.Module):
         return cls(
             classes,
             tested,
+            space.locality,
             mean=space.index.mean,
             support=support,
             weights=weights,
@@ -97,7 +102,7 @@ class Model(nn.Module):
         to_anchors = (units @ self.anchors.T).masked_fill(is_island, -1)
         near, attached = to_anchors.topk(min(ATTACHED, len(self.anchors)))
         over_graph = (attachment(near)[..., None] * self.spread[attached]).sum(1)
-        return closeness(cosines) @ self.weights + over_graph, cosines
+        return closeness(cosines, self.locality) @ self.weights + self.locality * over_graph, cosines
 
     def vectors_of(self, units: Tensor) -> Tensor:
         """Return vectors of the usual length in some directions (N, D), such as those of the anchors."""

@@ -12,11 +12,15 @@ import torch
 from torch import Tensor
 from torch.nn.functional import normalize
 
-from stopgrad.classifiers.space import Space, closeness
+from stopgrad.classifiers.space import LOCAL, Space, closeness
 from stopgrad.evaluation.cross_validation import folds
 
 SUPPORT = 2000
 """Most supporting images. More labels than these still count, at a cost that grows linearly."""
+RIDGE, RIDGES = 0.04, (0.2, 1.0)
+"""A classifier's ridge for each label per class, and its limits. Many labels can outvote a wrong one."""
+LINEAR_RIDGE = 0.08
+"""The ridge of the linear kernel, which has to reach the weak directions of the vectors."""
 
 
 class Prior(NamedTuple):
@@ -56,6 +60,12 @@ class Queries(Protocol):
 
     def times(self, matrix: Tensor) -> "Queries":
         """Return the same for vectors that are multiplied by a matrix."""
+
+
+def ridge_for(labels: int, classes: int, locality: float) -> float:
+    """Return the ridge of a classifier with so many labels and classes."""
+    usual = np.clip(RIDGE * labels / classes, *RIDGES)
+    return float(np.interp(locality, (0, LOCAL), (LINEAR_RIDGE, usual)))
 
 
 def solve(

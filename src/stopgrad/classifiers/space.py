@@ -30,11 +30,16 @@ MAINLAND = 50
 """Least number of anchors that must remain beside the islands."""
 DIRECT, GRAPH, CONSTANT = 0.35, 0.4, 0.1
 """Weights of the kernel's parts. A large constant would favour classes that happen to have most labels."""
+LOCAL = 1.0
+"""The usual *locality*: the factor of the graph and of the kernel's curvature. At 0 the kernel is linear."""
 
 
-def closeness(cosines: Tensor) -> Tensor:
-    """Return the Gaussian kernel of unit vectors, without most of its constant part."""
-    return DIRECT * (cosines.exp() - 1) + CONSTANT
+def closeness(cosines: Tensor, locality: float = LOCAL) -> Tensor:
+    """Return the Gaussian kernel of unit vectors without most of its constant part, or a more linear one."""
+    curved = cosines.exp() - 1
+    if locality != LOCAL:
+        curved = locality * curved + (1 - locality) * cosines
+    return DIRECT * curved + CONSTANT
 
 
 def strength(cosines: Tensor) -> Tensor:
@@ -55,7 +60,10 @@ class Space:
         order: their rows (N,), shuffled.
         anchors: the first A of these.
         reach: (A, A), how much of a label at one anchor arrives at another.
+        locality: of the kernel, see `LOCAL`.
     """
+
+    locality = LOCAL
 
     def __init__(self, vectors: Tensor, mean: Tensor | None = None) -> None:
         self.vectors, self.index = vectors, Index(vectors, mean)
@@ -66,6 +74,12 @@ class Space:
         self._mainland = torch.arange(len(self.anchors))
         self._attached, self._weights = self._attach(self.units)
         self._scale = self._scale_reach()
+
+    def with_locality(self, locality: float) -> "Space":
+        """Return the same space with another kernel."""
+        other = copy.copy(self)
+        other.locality = locality
+        return other
 
     def without_islands(self, rows: Tensor, classes: Tensor) -> "Space":
         """Return the space for the labelled images ``rows`` (L,), in which none is attached to an island.
@@ -117,7 +131,7 @@ class Space:
     def kernel(self, rows: Tensor, others: Tensor) -> Tensor:
         """Return how alike each of ``rows`` is to each of ``others``. It is positive semi-definite."""
         over_graph = self.at(rows, self.at(others, self.reach).T)
-        return over_graph.add_(closeness(self.units[rows] @ self.units[others].T))
+        return self._joined(over_graph, self.units[rows] @ self.units[others].T)
 
     def kernel_of(self, vectors: Tensor, others: Tensor) -> Tensor:
         """Do `kernel` for vectors that are not among the folder's."""
@@ -125,7 +139,10 @@ class Space:
         attached, weights = self._attach(units)
         reached = self.at(others, self.reach).T.contiguous()
         over_graph = embedding_bag(attached, reached, mode="sum", per_sample_weights=weights)
-        return over_graph.add_(closeness(units @ self.units[others].T))
+        return self._joined(over_graph, units @ self.units[others].T)
+
+    def _joined(self, over_graph: Tensor, cosines: Tensor) -> Tensor:
+        return closeness(cosines, self.locality).add_(over_graph, alpha=self.locality)
 
 
 def _order(units: Tensor) -> Tensor:

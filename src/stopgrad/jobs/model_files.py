@@ -13,6 +13,7 @@ from safetensors.torch import save
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.model import Model
+from stopgrad.classifiers.space import LOCAL
 from stopgrad.errors import UsageError, first_line
 from stopgrad.jobs.purpose import Purpose
 from stopgrad.runs.loading import LoadedRun
@@ -45,8 +46,8 @@ class Saved(NamedTuple):
                 about = json.loads(file.metadata()["stopgrad"])
                 CLASSIFIER.check(about[KEY], path)
                 tensors = {name: file.get_tensor(name).clone() for name in Model.TENSORS}
-                tested = about.get("tested")
-                model = Model(about["classes"], None if tested is None else int(tested), **tensors)
+                tested = None if about.get("tested") is None else int(about["tested"])
+                model = Model(about["classes"], tested, float(about.get("locality", LOCAL)), **tensors)
                 gate = None
                 if about.get("cascade"):
                     gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
@@ -82,6 +83,7 @@ def save_model(
     about: dict[str, object] = {
         "classes": model.classes,
         "tested": model.tested,
+        "locality": model.locality,
         "encoder": encoder_digest(loaded),
         "run": str(loaded.folder.path),
         "examples": examples or {},

@@ -94,8 +94,9 @@ class CascadeRounds:
 
 def predictions(pool: Pool, known: Known) -> tuple[Ints, NDArray[np.float32]]:
     """Return the classes (N,), and by how much each leads."""
-    labels = known.take(pool.rows).labels
-    space = space_for(pool.space, labels)
+    inside = known.take(pool.rows)
+    labels = inside.labels
+    space = space_for(pool.space, labels, ~inside.learned, inside.groups)
     solution = solve_classes(space, labels, in_turns(labels.index))
     batches = torch.arange(len(pool.rows)).split(8192)
     scores = torch.cat([solution.scores(space, rows) for rows in batches])

@@ -1,0 +1,83 @@
+"""Let the labels choose how local the kernel is.
+
+The graph and the Gaussian kernel assume that neighbours share a class. Among fine-grained images, such as car
+models, neighbours share their pose and colour instead. The classes then differ in weak directions of the
+vectors, which a linear kernel with a small ridge finds.
+
+Shapes: N images, L labelled ones, T classes.
+"""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.classifiers._group_weights import group_weights
+from stopgrad.classifiers.space import LOCAL
+from stopgrad.evaluation.cross_validation import FOLDS
+from stopgrad.evaluation.intervals import standard_error
+
+OTHERS = (0.2, 0.0)
+"""The localities that are compared with `LOCAL`."""
+EVIDENCE = 1.0
+"""By how many standard errors one of them must be better."""
+FEWEST, MOST = 20, 600
+"""Least and largest number of labels on which they are compared."""
+SHARPNESS = 4.0
+"""Slope of the sigmoid that turns a margin into a hit, for a margin of the mean size."""
+
+
+class Judge(NamedTuple):
+    """Compares localities by cross-validation.
+
+    Attributes:
+        held_out: returns the scores (L, T) of some rows (L,) at a locality, each from the others among them.
+        truth: (N,), the classes.
+        fair: (N,), the images whose labels have not shaped the vectors. No others are scored.
+        groups: (N,)
+    """
+
+    held_out: Callable[[Tensor, float], Tensor]
+    truth: Tensor
+    fair: Tensor
+    groups: Tensor | None
+
+    def best(self, rows: Tensor) -> float:
+        """Return the locality for the labels of ``rows`` (L,). It depends on no other label."""
+        rows = rows[torch.from_numpy(np.random.default_rng(0).permutation(len(rows))[:MOST])]
+        truth = self.truth[rows]
+        scored = self.fair[rows] & (truth.bincount()[truth] > 1)
+        if scored.sum() < FEWEST or len(truth.unique()) < 2:
+            return LOCAL
+        hits = {one: _soft_hits(self.held_out(rows, one), truth)[scored] for one in (LOCAL, *OTHERS)}
+        weights = group_weights(self.groups, rows[scored])
+        gains = {one: weights * (hits[one] - hits[LOCAL]) for one in OTHERS}
+        best = max(gains, key=lambda one: float(gains[one].mean()))
+        error = standard_error(gains[best], self._groups_of(rows[scored]))
+        return best if gains[best].mean() > EVIDENCE * error else LOCAL
+
+    def without_each(self, rows: Tensor) -> Tensor:
+        """Return for each of ``rows`` (L,) the locality that is best without its fold (nested validation).
+
+        To score a label with a kernel that it has helped to choose would flatter the accuracy.
+        """
+        groups = self._groups_of(rows)
+        numbers, unit = (rows if groups is None else groups).unique(return_inverse=True)
+        fold = torch.from_numpy(np.random.default_rng(0).permutation(len(numbers)))[unit] % FOLDS
+        localities = torch.full((len(rows),), LOCAL, dtype=torch.float64)
+        for number in fold.unique():
+            localities[fold == number] = self.best(rows[fold != number])
+        return localities
+
+    def _groups_of(self, rows: Tensor) -> Tensor | None:
+        """Return the groups (L,) of some rows, if there are several."""
+        return None if self.groups is None or len(self.groups[rows].unique()) < 2 else self.groups[rows]
+
+
+def _soft_hits(scores: Tensor, truth: Tensor) -> Tensor:
+    """Return how clearly (L,) each label wins, from 0 to 1. This varies less than a count of the hits."""
+    own = scores.gather(1, truth[:, None])[:, 0]
+    margins = own - scores.scatter(1, truth[:, None], -torch.inf).amax(1)
+    return torch.sigmoid(SHARPNESS * margins / margins.abs().mean().clamp(min=1e-6))
