@@ -8,6 +8,7 @@ from pathlib import PureWindowsPath
 from types import SimpleNamespace
 
 import pytest
+import timm
 import torch
 import transformers
 from huggingface_hub import constants
@@ -32,10 +33,11 @@ def weights_of(source):
 @pytest.fixture
 def hub(tmp_path, monkeypatch):
     """``models`` is name -> revision -> file -> bytes. (status, code of the error) can replace each level."""
-    state = SimpleNamespace(models={}, sent=[])
+    state = SimpleNamespace(models={}, sent=[], asked=[])
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
+            state.asked.append(self.path)
             model, _, rest = self.path[1:].partition("/resolve/")
             revision, _, file = rest.partition("/")
             found = state.models
@@ -73,6 +75,18 @@ def test_revisions_have_their_own_weights_also_when_the_hub_is_down(hub):
         assert [weights_of(f"hf:a/b{end}")["w"] for end in ("", "@v2", "@refs/pr/3")] == [1, 2, 3]
         hub.models["a/b"] = (503, "")
     assert about("hf:a/b@v2").folder == locate("hf:a/b@v2")
+
+
+def test_the_hub_is_not_asked_about_weights_in_the_cache(hub):
+    encoder = build_encoder(EncoderSettings(name="timm/test_vit"), 3, 160)
+    published = timm.create_model("test_vit").state_dict()
+    hub.models["timm/test_vit.r160_in1k"] = {"main": {"model.safetensors": save(published)}}
+    hub.models["a/b"] = {"main": model_of(1)}
+    for is_cached in (False, True):
+        hub.asked.clear()
+        assert weights_of("hf:a/b")["w"] == 1
+        assert torch.equal(timm_weights(encoder)["pos_embed"], published["pos_embed"])
+        assert bool(hub.asked) != is_cached
 
 
 def test_only_one_file_of_weights_is_downloaded_also_for_a_path_of_windows(hub):

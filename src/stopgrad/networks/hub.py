@@ -58,6 +58,8 @@ class _Model(NamedTuple):
 def locate(source: str) -> Path:
     """Return the file or folder of some weights. A model of the hub is downloaded to the hub's cache.
 
+    The hub is not asked about a model that is in the cache.
+
     Raises:
         Unreachable: if the model cannot be had.
     """
@@ -85,6 +87,13 @@ def about(source: str, licence: str | None = None) -> Download:
             card = model.fetch("README.md", local_files_only=bool(here))
             licence = str(_hub().metadata_load(card)["license"])
     return Download(folder, licence, size, bool(here))
+
+
+def cached_file(source: str, file: str) -> str | None:
+    """Return the path of a model's file if the hub's cache has it."""
+    model = _Model.of(source)
+    found = _hub().try_to_load_from_cache(model.name, file, revision=model.revision)
+    return found if isinstance(found, str) else None
 
 
 @contextmanager
@@ -126,16 +135,13 @@ def _explained(error: Exception, model: str) -> tuple[str, str]:
 
 @cache
 def _download(source: str) -> Path:
+    if here := _cached(source):
+        return here[0].parent
     model = _Model.of(source)
-    try:
-        with downloading(source, model.name):
-            folder, files = _described(source)
-            for file in files:
-                model.fetch(file)
-    except Unreachable:
-        if here := _cached(source):
-            return here[0].parent
-        raise
+    with downloading(source, model.name):
+        folder, files = _described(source)
+        for file in files:
+            model.fetch(file)
     return folder
 
 

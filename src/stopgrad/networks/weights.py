@@ -28,7 +28,7 @@ from stopgrad.networks.encoders import (
     build_encoder,
     timm_call,
 )
-from stopgrad.networks.hub import downloading, locate
+from stopgrad.networks.hub import cached_file, downloading, locate
 from stopgrad.networks.timm_names import (
     TIMM_PREFIX,
     arguments_of,
@@ -103,6 +103,9 @@ def timm_weights(encoder: Encoder) -> dict[str, Tensor]:
     arguments = with_classes(arguments)
     if "bands" in arguments_of(name):  # they are chosen later, from all that were published
         del arguments["in_chans"]
+    on_hub = None if published.get("hf_hub_filename") else published.get("hf_hub_id")
+    if on_hub and (file := cached_file(on_hub, "model.safetensors")):  # timm would ask the hub first
+        arguments["pretrained_cfg_overlay"] = {"file": file, "custom_load": False}
     with downloading(f"timm's weights of {name}", published.get("hf_hub_id") or name):
         network = require("timm", "vision").create_model(called, **{**arguments, "pretrained": True})
     return dict(network.state_dict())
