@@ -165,7 +165,7 @@ class _Trial:
         """Adapt, unless the run is there. It has more views than the sample holds."""
         sources: list[dict[str, Any]] = []
         for network in SOURCES:
-            torch.manual_seed(0)
+            torch.default_generator.manual_seed(0)
             model = require("timm", "vision").create_model(network)
             torch.save(model.state_dict(), file := self.place / f"{network}.pt")
             normalisation = {key: model.pretrained_cfg[key] for key in ("mean", "std")}

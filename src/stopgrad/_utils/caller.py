@@ -2,9 +2,13 @@
 
 import logging
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
+from contextvars import ContextVar
 
 import torch
+
+_AT_END: ContextVar[ExitStack | None] = ContextVar("at_end", default=None)
+"""What the innermost `state_kept` does when it ends."""
 
 
 @contextmanager
@@ -12,7 +16,7 @@ def state_kept() -> Iterator[None]:
     """Restore torch's generators, threads and grad mode, and our logger. It also decorates functions.
 
     Inside, gradients are on whatever the caller's mode is, because probes and trainings need them. The
-    caller's autocast and default dtype do not apply.
+    caller's autocast, default dtype and default device do not apply.
     """
     logger = logging.getLogger("stopgrad")
     threads, level, handlers = torch.get_num_threads(), logger.level, list(logger.handlers)
@@ -29,6 +33,9 @@ def state_kept() -> Iterator[None]:
         ):
             for device in filter(torch.is_autocast_enabled, ("cpu", "cuda", "mps")):
                 modes.enter_context(torch.autocast(device, enabled=False))
+            if torch.get_default_device().type != "cpu":  # such a context slows every operation down
+                modes.enter_context(torch.device("cpu"))
+            modes.callback(_AT_END.reset, _AT_END.set(modes))
             yield
     finally:
         torch.set_default_dtype(dtype)
@@ -36,3 +43,17 @@ def state_kept() -> Iterator[None]:
             torch.set_num_threads(threads)
         logger.setLevel(level)
         logger.handlers = handlers
+
+
+def seed_device(device: torch.device, seed: int) -> None:
+    """Seed the generator of one GPU, until the surrounding `state_kept` ends.
+
+    `torch.manual_seed` would seed all the caller's devices, also those that have not started yet.
+    """
+    if device.type not in ("cuda", "mps"):
+        return
+    backend = getattr(torch, device.type)
+    if (at_end := _AT_END.get()) is not None:
+        at_end.callback(backend.set_rng_state, backend.get_rng_state(device), device)
+    with backend.device(device) if device.type == "cuda" else nullcontext():
+        backend.manual_seed(seed)

@@ -79,6 +79,7 @@ class _FewLabels:
         """Return which vectors (N,) are far from all labelled ones. Do not rely on their predictions."""
         return self._outputs(X)["unfamiliar"]
 
+    @state_kept()
     def shift(self, X: ArrayLike) -> Shift:
         """Return how far the vectors (N, D), taken together, are from those of `fit`.
 
@@ -113,6 +114,7 @@ class _FewLabels:
         check_is_fitted(self)
         return torch.tensor(validate_data(self, _detached(X), dtype=np.float64, order="C", reset=False))
 
+    @state_kept()
     def _outputs(self, X: ArrayLike) -> dict[str, NDArray[Any]]:
         vectors = self._later_vectors(X)
         return {name: column.numpy() for name, column in self._model.predict(vectors).items()}
@@ -215,6 +217,7 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         numbers = self._outputs(X)["class"]
         return np.asarray(self.classes_[numbers])
 
+    @state_kept()
     def predict_proba(self, X: ArrayLike, *, shift: Shift | None = None) -> Floats:
         """Return the probabilities (N, T) of ``classes_``. The largest is the calibrated confidence.
 

@@ -8,6 +8,7 @@ import torch
 from torch import nn
 from torch.optim.swa_utils import update_bn
 
+from stopgrad._utils.caller import seed_device
 from stopgrad._utils.progress import phase
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batches
@@ -82,8 +83,7 @@ class Session:
             # the supervised reference learns from the labelled images alone
             dataset = replace(dataset, train=dataset.probe, probe_rows=torch.arange(len(dataset.probe)))
         facts, dataset = DataFacts.of(dataset), dataset.with_labelled(settings.evaluation.labelled)
-        if fabric.device.type != "cpu":  # dropout draws from the generator of its device
-            torch.manual_seed(settings.seed)
+        seed_device(fabric.device, settings.seed)  # dropout draws from the generator of its device
         learner = build_learner(settings, facts, start, module)
         embedder = build_embedder(settings, facts, fabric, learner)
         if settings.encoder.first_layer in FIRST_LAYERS and start is None:
