@@ -23,7 +23,7 @@ AXES, USUAL = 32, 0.98
 """A, and the share of the run's images whose novelty is within the limit."""
 
 
-def fit_cheap_head(encoder: Encoder, images: Part, vectors: Tensor) -> CheapHead | None:
+def fit_cheap_head(encoder: Encoder, images: Part, vectors: Tensor, device: torch.device) -> CheapHead | None:
     """Fit a head to random images and their full vectors (N, D); None if no source is convolutional."""
     sources = sources_of(encoder)
     suitable = [number for number, source in enumerate(sources) if source.family == "convolutional"]
@@ -31,7 +31,7 @@ def fit_cheap_head(encoder: Encoder, images: Part, vectors: Tensor) -> CheapHead
         return None
     number = min(suitable, key=lambda one: sum(weights.numel() for weights in sources[one].parameters()))
     size = min(SIZE, sources[number].name.size)
-    layers = EarlyLayers(sources[number], encoder.image_size, size)
+    layers = EarlyLayers(sources[number], encoder.image_size, size).to(device)
     taken = images.readable[:MOST]
     with phase("Fitting the cheap head", len(taken)):
         rows, features = layers.of(images.take(taken), encoder.settings.resize)

@@ -85,6 +85,7 @@ def run(
         finishing = cache.once("finishing", lambda: REST if resumed else planned.finishing)
         required = cache.once("required", lambda: (settings.images or 0) if resumed else planned.required)
         shortfall = cache.once("shortfall", lambda: [] if resumed else planned.shortfall)
+        missing = cache.once("missing", lambda: inputs.notes)  # a resumed run asks only for what it has
         # another node may lack the folder, or have an older one of that name
         features = replace(features, cache=replace(cache, is_shared=cache.read_alone("began") == began))
         if seconds is not None:
@@ -93,7 +94,7 @@ def run(
         try:
             fitted = fit(features, traits)
             left_out = views_left_out(features)
-            notes = [*inputs.notes, *risks(settings, inputs.found[0]), *shortfall]
+            notes = [*missing, *risks(settings, inputs.found[0]), *shortfall]
             notes += _deadline_notes(settings, left_out)
             fitted.about.update(traits=traits._asdict(), notes=notes, views_left_out=left_out)
             first = inputs.found[0]

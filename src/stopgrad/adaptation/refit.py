@@ -346,7 +346,7 @@ def _summarise(refit: Refit, new: LoadedRun, dataset: Dataset, began: float) -> 
         "labelled_images": 0 if tested is None else len(tested.probe),
         "test_images": 0 if tested is None else len(tested.test),
         "refit": refit.about(),
-        "notes": [*refit.sentences(), *notes],
+        "notes": [*refit.old.fallback_notes, *refit.sentences(), *notes],
     }
     for line in about["notes"]:
         log.info("%s", line)

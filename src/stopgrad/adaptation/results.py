@@ -132,7 +132,7 @@ def _keep_for_later(
     features.cache.write("kept-for", None)
     batches = [(one.images, one.adapted) for one in (pool, *parts.values())]
     keep_vectors(folder, batches, began, features.settings.device)
-    if (cheap := fit_cheap_head(encoder, pool.images, pool.adapted)) is not None:
+    if (cheap := fit_cheap_head(encoder, pool.images, pool.adapted, features.passes.device)) is not None:
         cheap.save(folder)
     features.cache.write("kept-for", weights)
 

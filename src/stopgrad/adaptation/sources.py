@@ -117,6 +117,7 @@ def find_sources(
         return found, []
     rest = "the patch features alone, which is much less accurate" if len(found) == 1 else "the others"
     reason = next(iter(missing.values()))
+    # `Run.fallback_notes` finds this note by its first words
     return found, [f"Could not get {' and '.join(missing)} ({reason}). Working from {rest}."]
 
 

@@ -18,6 +18,7 @@ from filelock import FileLock, Timeout
 
 from stopgrad._utils.progress import note
 from stopgrad.errors import UsageError
+from stopgrad.explorer._device_lock import DEVICE
 from stopgrad.explorer._process import Job, Step, reason_of
 from stopgrad.jobs.classifying.classify import classify
 from stopgrad.jobs.labelling._new_run import NewRun
@@ -133,7 +134,8 @@ class Background:
 
     def _reopen(self) -> None:
         """Change to new vectors, once they give suggestions and figures."""
-        work = self.work.reopened()
+        with DEVICE.for_background():
+            work = self.work.reopened()
         while not self._stop.is_set() and (task := _next_task(work)) is not None and task.urgent:
             self._work_on(task)
         self._renew_pool(work)
@@ -159,13 +161,15 @@ class Background:
 
     def _work_on(self, task: Task) -> None:
         """Embed for a step. The few images that each new label needs do not interrupt the progress bar."""
-        left, began = len(task.rows), time.monotonic()
+        left = len(task.rows)
         is_shown = self._job is None and not task.is_short
         if is_shown and self._task != task.title:
             self._task, self._step = task.title, Step("", task.total - left, task.total, None)
         # a step that ends by its time limit drops the images that were read ahead
         count = BATCH * max(1, round(self._paces.get(type(task.vectors), 0) * SECONDS / BATCH))
-        task._replace(rows=task.rows[:count]).work(2 * SECONDS, self._stop)
+        with DEVICE.for_background():
+            began = time.monotonic()
+            task._replace(rows=task.rows[:count]).work(2 * SECONDS, self._stop, DEVICE.wanted)
         self._pool_is_old = True
         self._space_is_old |= not task.is_short
         if task.is_short or not (made := int(task.vectors.known[task.rows].sum())):
@@ -202,7 +206,8 @@ class Background:
         try:
             check_result(out)
             if given.has_objects:
-                result = call(model=given.module)
+                with DEVICE.for_background():
+                    result = call(model=given.module)
             else:
                 result = self._in_process(title, call, meanwhile=partial(self._embed, only_short=True))
         except Exception as error:

@@ -23,6 +23,7 @@ from stopgrad.data.sources.tracking.table import Conflict
 from stopgrad.data.thumbnails import pixels_at, thumbnail
 from stopgrad.errors import UsageError
 from stopgrad.explorer._background import PAUSE, Background
+from stopgrad.explorer._device_lock import DEVICE
 from stopgrad.explorer._framed import framed
 from stopgrad.jobs.classifying._own_tables import CLASSES
 from stopgrad.jobs.duplicates.duplicates import groups_of
@@ -110,6 +111,7 @@ class LabelPage:
             "bands": work.record.images.part.channels,
             "tiled": bool(work.record.settings.tile),
             "adapted": work.can_refit,
+            "warnings": work.warnings(),
             "lost": len(work.record.lost()),
             "out": out,
             "command": work.command(CLASSES.with_name(out)),
@@ -243,7 +245,7 @@ class LabelPage:
 
     def refit(self) -> None:
         """Solve the head again with the labels, in a new run, and use that from now on."""
-        with self._slow:
+        with self._slow, DEVICE.for_request():
             self.background.work = self.work.refitted()
 
     def _search(self, file: io.BytesIO) -> list[dict[str, Any]]:
@@ -294,8 +296,9 @@ def _written(
 def _queries(work: Labelling, pixels: Tensor) -> list[Tensor]:
     """Return a picture's vectors of each kind that the pool has, so that its copies always come first."""
     loaded, cheap = work.source.loaded, work.supply.cheap
-    full = vector_of(loaded, pixels)
-    return [full] if cheap is None else [full, cheap_vector_of(loaded, cheap.head, pixels)]
+    with DEVICE.for_request():
+        full = vector_of(loaded, pixels)
+        return [full] if cheap is None else [full, cheap_vector_of(loaded, cheap.head, pixels)]
 
 
 def _matches(work: Labelling, queries: list[Tensor]) -> list[dict[str, Any]]:

@@ -17,7 +17,7 @@ from time import sleep
 from typing import TYPE_CHECKING, Any
 
 from stopgrad._utils.files import to_json, write_text
-from stopgrad._utils.progress import display, phase
+from stopgrad._utils.progress import display, note, phase
 from stopgrad._utils.shell import WINDOWS
 from stopgrad.errors import UsageError, names_checked, require
 from stopgrad.explorer._notebooks import NO_PROXY, Jupyter, current_cell, find_notebook, is_in_notebook
@@ -149,12 +149,23 @@ def label(
         listener = resources.enter_context(_listening(port))
         with display(not quiet):
             with phase("Starting", kept=False):
+                from stopgrad.explorer._device_lock import DEVICE
                 from stopgrad.explorer._opening import open_page
                 from stopgrad.explorer.app import create_app
             adapting = {"out": out, "time": time, "weights": weights}
-            page = open_page(
-                run, data, labels, device, adapting, anchored=not block, model=model, classifier=classifier
-            )
+            with DEVICE.for_request():  # another page of this program may be at work
+                page = open_page(
+                    run,
+                    data,
+                    labels,
+                    device,
+                    adapting,
+                    anchored=not block,
+                    model=model,
+                    classifier=classifier,
+                )
+            for warning in page.work.warnings():
+                note(warning)
         resources.callback(page.background.close)
         about = {**page.work.described(), "address": _address(listener), "labels": str(page.work.record.path)}
         app = create_app([page.work.folder], Path("results/ledger"), page.router())

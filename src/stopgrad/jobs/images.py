@@ -26,6 +26,7 @@ from stopgrad.labels.folder import Folder
 from stopgrad.labels.places import are_own, suffix_of
 from stopgrad.labels.record import Record
 from stopgrad.runs.loading import LoadedRun
+from stopgrad.stored.run import Run
 
 LARGE = 2000
 """Number of images from which cheap vectors are used."""
@@ -84,6 +85,17 @@ class Source:
         """Whether a cascade is allowed, the run has a cheap head, and the images are enough for it to pay."""
         is_large = len(self.images.part) >= LARGE
         return not self.inputs.exact and is_large and self.loaded.folder.cheap_head.is_file()
+
+    def warnings(self, advice: str = "adapt again, with another --out") -> list[str]:
+        """Return a warning if the run was adapted without some default networks."""
+        return [f"{note} Once the download works, {advice}" for note in self._fallback_notes]
+
+    @cached_property
+    def _fallback_notes(self) -> list[str]:
+        try:
+            return Run(self.loaded.folder.path).fallback_notes
+        except UsageError:  # the encoder works without its summary
+            return []
 
     @property
     def suffix(self) -> str:
@@ -161,4 +173,5 @@ class Collection:
     def described(self) -> dict[str, Any]:
         """Return what the results of all commands say about the images."""
         counts = {key: self.counts[key] for key in ("images", "reused", "skipped", "notes")}
+        counts["notes"] = [*self.source.warnings(), *counts["notes"]]
         return {"run": str(self.source.run), "data": self.source.settings.name, **counts}

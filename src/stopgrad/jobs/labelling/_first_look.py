@@ -12,6 +12,7 @@ from stopgrad._utils.resize import Resize
 from stopgrad.adaptation.sources import DEFAULTS, PATCH_IMAGES, find_sources, fit_patches, small_images
 from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.config.adapt import SourceSettings
+from stopgrad.config.machine import resolve_device
 from stopgrad.data.sources import Part
 from stopgrad.embedding.cheap import SIZE, EarlyLayers
 from stopgrad.networks.hub import Unreachable, locate
@@ -25,11 +26,11 @@ STEP = 32
 class FirstLook:
     """The `Vectors` of ``part`` for a run with these ``sources``. They take seconds, and are not saved."""
 
-    def __init__(self, part: Part, sources: Sequence[SourceSettings]) -> None:
+    def __init__(self, part: Part, sources: Sequence[SourceSettings], device: str) -> None:
         self.unreadable: dict[int, str] = {}
         self._part, self._features = part, dict[int, Tensor]()
         with phase("Loading a small network", kept=False):
-            self._layers = _layers(part, sources)
+            self._layers = _layers(part, sources).to(resolve_device(device))
 
     @property
     def known(self) -> Mask:

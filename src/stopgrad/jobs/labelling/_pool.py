@@ -5,7 +5,7 @@ Shapes: N images of the folder, P of them in the pool, D width of the vectors.
 
 import time
 from collections.abc import Iterable, Iterator, Sized
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from threading import Event
 from typing import Any, NamedTuple, Protocol
 
@@ -120,20 +120,20 @@ class Task(NamedTuple):
         """Whether these are just the few images that the latest labels need."""
         return self.urgent and len(self.rows) <= 2 * AHEAD
 
-    def work(self, seconds: float, stop: Event | None = None) -> None:
-        """Compute for a while. The results are saved when this returns."""
-        self.vectors.compute(self.rows[:AT_ONCE], _Limit(time.monotonic() + seconds, stop or Event()))
+    def work(self, seconds: float, *stops: Event) -> None:
+        """Compute for a while, or until one of ``stops`` is set. The results are saved when this returns."""
+        self.vectors.compute(self.rows[:AT_ONCE], _Limit(time.monotonic() + seconds, stops))
 
 
 @dataclass(frozen=True)
 class _Limit:
-    """Looks like a list of signals, which gets one at the ``end`` or on a ``stop``."""
+    """Looks like a list of signals, which gets one at the ``end`` or on any of the ``stops``."""
 
     end: float
-    stop: Event = field(default_factory=Event)
+    stops: tuple[Event, ...] = ()
 
     def __len__(self) -> int:
-        return int(self.stop.is_set() or time.monotonic() >= self.end)
+        return int(any(stop.is_set() for stop in self.stops) or time.monotonic() >= self.end)
 
 
 class Supply:

@@ -2,7 +2,7 @@
 
 import itertools
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -34,6 +34,9 @@ from stopgrad.labels.known import Known
 from stopgrad.labels.record import Record
 from stopgrad.stored.run import Run
 
+_NOT_REPEATED = {"name", "dir", "labels", "rules", "opened"}
+"""The data settings of a run that the command for a new run leaves out, or gives in another way."""
+
 
 class Member(NamedTuple):
     """An image of a class, its label if any, how a new one counts, and a class that seems likelier."""
@@ -56,7 +59,8 @@ class Labelling:
         if isinstance(encoder, Source):
             self.supply = Supply.of(encoder)
         else:
-            self.supply = Supply(FirstLook(record.images.part, encoder.settings.sources), most=MOST)
+            first = FirstLook(record.images.part, encoder.settings.sources, encoder.settings.device)
+            self.supply = Supply(first, most=MOST)
         self.supply.fill(FIRST)
         self.pool = self.supply.pool()
         self._rounds: preview.CascadeRounds | None = None
@@ -113,7 +117,18 @@ class Labelling:
         counts = self.supply.described(self.record.images)
         if isinstance(self.encoder, Source):
             counts["notes"] += crop_notes(self.record.images.oblong, self.encoder.loaded.embedder.resize.fit)
+        counts["notes"] = [*self.warnings(), *counts["notes"]]
         return {"run": str(self.inputs.run), "data": self.record.settings.name, **counts}
+
+    def warnings(self) -> list[str]:
+        """Return `Source.warnings`. For a folder, they give the command that goes on with a new run."""
+        if not isinstance(source := self.encoder, Source):
+            return []
+        if not (general := source.warnings()) or not isinstance(folder := folder_of(source.settings), Path):
+            return general
+        data = source.settings.model_dump(mode="json", exclude_defaults=True, exclude=_NOT_REPEATED)
+        command = self._command("label", folder, data, _next_run(self.folder, "again"))
+        return source.warnings(f"adapt again and keep your labels: {command}")
 
     def collection(self, pool: Pool) -> Collection:
         """Return the images of a complete pool with one kind of vectors, so that copies have equal ones."""
@@ -187,9 +202,12 @@ class Labelling:
 
     def command(self, out: Path) -> str:
         """Return the command that classifies these images with these labels."""
-        words: list[object] = ["stopgrad", "classify", self.inputs.run]
+        return self._command("classify", self.inputs.run, self.inputs.data, out)
+
+    def _command(self, verb: str, place: Path, data: Mapping[str, Any], out: Path) -> str:
+        words: list[object] = ["stopgrad", verb, place]
         table = self.table if self.record.read().labels.known.any() else self.record.path
-        for name, value in self.inputs.data.items():
+        for name, value in data.items():
             if name in ("name", "tile"):
                 words += ["--data" if name == "name" else "--tile", value]
             elif name != "opened":
@@ -208,7 +226,7 @@ class Labelling:
     def refitted(self) -> "Labelling":
         """Solve the head again in a new run, and continue with that. It never sees the random sample."""
         source = self.source
-        out = _next_run(source.loaded.folder.path)
+        out = _next_run(source.loaded.folder.path, "refit")
         data = {"name": source.settings.name, "dir": source.settings.dir}
         table = next((str(table) for table in reversed(self.record.tables) if table.exists()), "none")
         jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type, quiet=True)
@@ -240,8 +258,8 @@ class Labelling:
         return rounds
 
 
-def _next_run(run: Path) -> Path:
-    """Return a free folder beside a run: NAME-refit1, NAME-refit2, ..."""
+def _next_run(run: Path, kind: str) -> Path:
+    """Return a free folder beside a run: for the kind "refit" NAME-refit1, NAME-refit2, ..."""
     run = run.resolve() if run.name in ("", "..") else run
-    names = (f"{run.name.partition('-refit')[0]}-refit{number}" for number in itertools.count(1))
+    names = (f"{run.name.partition('-refit')[0]}-{kind}{number}" for number in itertools.count(1))
     return next(path for name in names if not (path := run.with_name(name)).exists())

@@ -18,9 +18,10 @@ function classTable(classes, count) {
   return make("div", { className: "tall", tabIndex: 0, hidden: !rows.length }, table);
 }
 
-function figuresOf({ headline, verdict, new_groups: newGroups, classes, confusions, labelled, images, file, notes }) {
+function figuresOf({ headline, verdict, new_groups: newGroups, classes, confusions, labelled, images, file, notes, warnings }) {
   const mistakes = confusions.slice(0, CONFUSIONS).map((one) => `${one.label} taken for ${one.predicted} (${one.images})`);
   return [
+    ...warnings.map((textContent) => make("p", { className: "wrong", textContent })),
     make("h2", { textContent: headline ? `Accuracy: ${headline}` : "Accuracy" }),
     make("p", { textContent: newGroups ? `${verdict} On new groups: ${newGroups.text}.` : verdict }),
     make("h2", { textContent: `${number(labelled)} of ${number(images)} labelled` }), classTable(classes, "labels"),
