@@ -115,6 +115,14 @@ def test_a_loaded_adapter_and_its_pickle_need_no_folder(saved, vectors, tmp_path
         np.testing.assert_allclose(one.transform(IMAGES), vectors, atol=1e-4)
 
 
+def test_an_adapter_does_not_carry_all_vectors_of_later_commands(saved, tmp_path, monkeypatch):
+    run = shutil.copytree(saved, tmp_path / "run")
+    size = sum(file.stat().st_size for file in run.glob("known-vectors/*"))
+    monkeypatch.setattr("stopgrad.runs._packed.MOST_VECTORS", size)
+    sg.embed(run, tmp_path / "v.npz", IMAGES, quiet=True)
+    assert sg.Adapter.load(run, quiet=True).embed(IMAGES).reused == 40
+
+
 def test_settings_are_parameters(adapter):
     other = clone(adapter).set_params(fit="pad", time="1m")
     assert clone(other).get_params() == adapter.get_params() | {"fit": "pad", "time": "1m"}

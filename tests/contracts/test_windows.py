@@ -112,6 +112,27 @@ def test_a_file_that_is_being_read_is_replaced_afterwards(tmp_path, monkeypatch)
     assert (tmp_path / "a").read_bytes() == b"new"
 
 
+def test_a_finished_folder_that_cannot_be_renamed_is_kept(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise PermissionError(13, "Access is denied")
+
+    def write(name, content):
+        with files.whole_folder(tmp_path / name, ".new-") as folder:
+            (folder / "work").write_bytes(content)
+
+    (tmp_path / "empty").mkdir()
+    write("empty", b"first")
+    with pytest.raises(TypeError):
+        write("unfinished", None)
+    assert [file.relative_to(tmp_path).as_posix() for file in tmp_path.rglob("*")] == ["empty", "empty/work"]
+    monkeypatch.setattr(Path, "rename", refuse)
+    with pytest.raises(UsageError, match="Access is denied") as caught:
+        write("run", b"second")
+    (kept,) = tmp_path.glob(".new-*")
+    assert f"the result is in {kept}" in str(caught.value)
+    assert (kept / "work").read_bytes() == b"second"
+
+
 def test_a_data_set_of_the_hub_keeps_its_slash_and_gives_a_valid_folder(monkeypatch):
     def refuse(place, _):
         raise UsageError(place)

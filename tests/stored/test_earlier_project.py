@@ -11,6 +11,9 @@ import numpy as np
 import pytest
 
 import stopgrad as sg
+from stopgrad.jobs.classifying._own_tables import OwnTables
+from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
 KINDS = np.array(["red", "=grün", "0.5"])
 NUMBERS = {"confidence", "value", "low", "high"}
@@ -24,8 +27,9 @@ def project(written_by):
 @pytest.fixture
 def large(monkeypatch):
     """The folder is large enough for a cascade."""
-    for name, value in {"LARGE": 100, "PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
-        monkeypatch.setattr(f"stopgrad.jobs.classifying.cascade.{name}", value)
+    monkeypatch.setattr("stopgrad.jobs.images.LARGE", 100)
+    for name, value in {"PAIRS": 60, "FRESH": 10, "LIKELIEST": 6}.items():
+        monkeypatch.setattr(f"stopgrad.jobs.cascade.{name}", value)
 
 
 def columns(table):
@@ -96,6 +100,14 @@ def test_the_run_knows_its_last_table_and_replaces_its_own_outputs():
     ]
 
 
+def test_the_page_knows_its_table_until_that_is_edited():
+    source, table = Source.find(Inputs.open("run", None, device="cpu")), Path("classes.csv")
+    labels = [file.name for file in Path().glob("*-labels.csv")]
+    (own,) = (name for name in labels if OwnTables.of(source, name).name_for(table) == table)
+    table.write_bytes(table.read_bytes() + b"\n")
+    assert OwnTables.of(source, own).name_for(table) != table
+
+
 def test_a_saved_alignment_is_found_for_a_few_images():
     for file in sorted(Path("shifted").iterdir())[6:]:
         file.unlink()
@@ -114,7 +126,7 @@ def test_a_saved_alignment_is_found_for_a_few_images():
 def test_no_saved_vector_is_computed_again(run, data, file, embedding):
     then = embedding(Path(file))
     result = sg.embed(run, file, data, quiet=True)
-    assert result["reused"] == len(then["ids"])
+    assert (result["reused"], result["backup"]) == (len(then["ids"]), None)
     assert_same_vectors(embedding(Path(file))["vectors"], then["vectors"])
 
 
@@ -126,6 +138,8 @@ def test_a_refitted_run_computes_its_vectors(embedding):
 def test_boxes_label_the_tiles_that_they_labelled():
     sg.classify("tiled", "now.csv", quiet=True)
     assert_same_table("now.csv", "tiles.csv", {"id", "x", "y", "label", "class"})
+    sg.classify("tiled", "tiles.csv", quiet=True)
+    assert not list(Path().rglob("*.bak"))
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore:Trying to unpickle estimator")

@@ -13,6 +13,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from stopgrad.errors import UsageError
+
 JsonObject = Mapping[str, Any]
 """An object of a JSON file, such as a row of a run's log."""
 
@@ -57,6 +59,28 @@ def scratch_folder(parent: Path, prefix: str) -> Iterator[Path]:
         yield folder
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+
+
+@contextmanager
+def whole_folder(place: Path, prefix: str) -> Iterator[Path]:
+    """Yield a new folder beside ``place``. On success, it takes that name, which may be an empty folder's.
+
+    Raises:
+        UsageError: if it cannot be renamed. It is then kept, since its content is finished.
+    """
+    place.parent.mkdir(parents=True, exist_ok=True)
+    (folder := new_name(place.parent, prefix)).mkdir()
+    try:
+        yield folder
+    except BaseException:
+        shutil.rmtree(folder, ignore_errors=True)
+        raise
+    try:
+        if place.is_dir():
+            patiently(place.rmdir)  # fails if something has been put there meanwhile
+        patiently(lambda: folder.rename(place))
+    except OSError as error:
+        raise UsageError(f"{place}: {error.strerror}; the result is in {folder}, so rename that") from error
 
 
 def replace_file(new: Path, old: Path) -> None:

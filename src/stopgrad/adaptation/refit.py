@@ -9,7 +9,6 @@ import os
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -17,7 +16,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from stopgrad._utils.files import scratch_folder, to_json, write_text
+from stopgrad._utils.files import to_json, whole_folder, write_text
 from stopgrad._utils.progress import phase
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
@@ -84,8 +83,8 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
         late = LateLabels.read(loaded, _record(loaded, data, labels))
     # the vectors that only this command computes outlast a stop, since they may take long
     unfinished = out.resolve().with_name(f".{out.resolve().name}-vectors")
-    with _whole_run(out) as folder:
-        run_logger(folder)
+    with whole_folder(out.resolve(), ".refit-") as place:
+        run_logger(folder := RunFolder(place))
         stored = late.save(folder.label_table)
         dataset = load_dataset(stored.but(opened=data.opened), in_memory=False)
         vectors = FullVectors(loaded, late.found.images, into=[unfinished])
@@ -253,20 +252,6 @@ class Refit:
 
 def _chose_by_labels(old: Run) -> bool:
     return bool(old.summary["adapted"]["chosen_by"] != "rule")
-
-
-@contextmanager
-def _whole_run(out: Path) -> Iterator[RunFolder]:
-    """Yield a folder that becomes ``out`` on success."""
-    out = out.resolve()
-    out.parent.mkdir(parents=True, exist_ok=True)
-    with scratch_folder(out.parent, ".refit-") as place:
-        folder = RunFolder(place / "run")
-        folder.path.mkdir()
-        yield folder
-        if out.is_dir():
-            out.rmdir()  # fails if something has been put there meanwhile
-        folder.path.rename(out)
 
 
 def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:

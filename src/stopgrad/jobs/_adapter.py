@@ -17,7 +17,7 @@ from sklearn.utils.validation import check_is_fitted
 
 from stopgrad import jobs
 from stopgrad._utils.caller import state_kept
-from stopgrad._utils.files import scratch_folder, to_json, write_text
+from stopgrad._utils.files import to_json, whole_folder, write_text
 from stopgrad._utils.order import warn_of_order
 from stopgrad._utils.progress import display
 from stopgrad.adaptation.request import Names
@@ -160,14 +160,10 @@ class Adapter(TransformerMixin, BaseEstimator):
         place = Path(path).resolve()
         if os.path.lexists(path) and (not place.is_dir() or any(place.iterdir())):
             raise UsageError(f"{path}: exists already; choose a new folder")
-        place.parent.mkdir(parents=True, exist_ok=True)
-        with scratch_folder(place.parent, ".save-") as scratch:
+        with whole_folder(place, ".save-") as scratch:
             self._run.write(folder := RunFolder(scratch))
             summary = json.loads(folder.summary.read_bytes()) | {"run": str(path)}
             write_text(folder.summary, to_json(summary, indent=2) + "\n")
-            if place.is_dir():
-                place.rmdir()
-            scratch.rename(place)
         jobs.new_runs.write_report(RunFolder(Path(path)))
         return Path(path)
 

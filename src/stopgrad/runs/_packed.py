@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import accumulate
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple, cast
@@ -12,6 +13,8 @@ from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.run import RunFolder
 
+MOST_VECTORS = 2**27
+"""Most bytes of vectors. Those of `adapt` fit, but later commands may have added millions."""
 _NOWHERE = Path("<adapter>")
 
 
@@ -24,14 +27,21 @@ class PackedRun:
     @classmethod
     def read(cls, folder: RunFolder) -> "PackedRun":
         """Read what `adapt` or `refit` has written, without the report and any cached features."""
-        left_out = {folder.path, folder.report, folder.features, folder.exported, folder.vectors}
+        left_out = {
+            folder.path,
+            folder.report,
+            folder.features,
+            folder.exported,
+            folder.vectors,
+            folder.known_vectors,
+        }
         places = {
             *vars(folder).values(),
             weights_file(folder.checkpoint),
             *export_files(folder.exported),
         } - left_out
         files, known = {}, dict[bytes, bytes]()
-        for place in sorted(places):
+        for place in sorted([*places, *_first_vectors(folder)]):
             for file in filter(Path.is_file, place.iterdir() if place.is_dir() else [place]):
                 content = file.read_bytes()
                 files[file.relative_to(folder.path).as_posix()] = known.setdefault(content, content)
@@ -66,6 +76,12 @@ class PackedRun:
         """Return the contents of the files in the full encoder's cache."""
         cache = RunFolder(Path()).known_vectors
         return [content for name, content in self.files.items() if Path(name).parent == cache]
+
+
+def _first_vectors(folder: RunFolder) -> list[Path]:
+    files = sorted(folder.known_vectors.glob("[!.]*"), key=lambda file: file.stat().st_mtime)
+    totals = accumulate(file.stat().st_size for file in files)
+    return [file for file, total in zip(files, totals, strict=True) if total <= MOST_VECTORS]
 
 
 class _HeldFile(NamedTuple):
