@@ -117,6 +117,27 @@ def test_suggest_beside_subfolders_adds_to_them_whatever_their_names(name):
         assert sorted(labels_of(opened(table)).values()) == sorted(["cat"] * 8 + [name] * 10)
 
 
+@pytest.mark.parametrize(
+    ("answers", "count"),
+    [
+        ({"unlabeled/16.png": "cat", "unlabeled/17.png": "dog"}, 18),
+        ({"unlabeled/16.png": "cat", "cat/0.png": "dog"}, 17),
+        ({"unlabeled/16.png": "sharp", "cat/0.png": "blurred", "cat/1.png": "cat"}, 3),
+    ],
+)
+def test_a_new_table_with_the_classes_of_the_subfolders_adds_to_them(answers, count):
+    shutil.rmtree("data")
+    for folder, first in (("cat", 0), ("dog", 8), ("unlabeled", 16)):
+        paint(f"data/{folder}", range(first, first + 8))
+    record = opened("new.csv", writing=True)
+    for name, label in answers.items():
+        answer(record, name, label)
+    for table in ("new.csv", shutil.copy("new.csv", "mailed.csv")):
+        assert len(labels := labels_of(opened(table))) == count
+        assert labels.items() >= answers.items()
+        assert len(labels_of(opened(table, layout="flat"))) == len(answers)
+
+
 @pytest.mark.parametrize("form", [{"headings": ("file", "kind")}, {"asked": lambda _: CHOSEN}])
 def test_labels_follow_content(form):
     opened(table_of(range(6), "class {}".format, **form))

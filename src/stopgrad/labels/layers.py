@@ -105,6 +105,12 @@ class Finder:
             adds = table.is_at(self.places.default) if is_new(table.place) else self._continues_folder(table)
             return Layers([table], adds, origin=Origin(adds))
         layers = Layers(subfolders=origin.subfolders)
+        if not origin.subfolders and origin.adds_to is None and self._answers_as_subfolders(table):
+            layers.subfolders = True
+            layers.notes.append(
+                f"with the labels of the subfolders, whose classes {table.place} has; to leave them out, add "
+                "--set data.layout=flat"
+            )
         if origin.adds_to is not None:
             if (place := followed(origin.adds_to, table.folder)) is None:
                 layers.notes.append(
@@ -197,7 +203,15 @@ class Finder:
         asked = {row for row, line in said.lines.items() if line.asked}
         shares_a_class = not said.classes.isdisjoint(map(same, self.scope.classes))
         has_no_labels = not said.question and not said.classes
-        return has_no_labels or (bool(asked) and asked.isdisjoint(given) and shares_a_class)
+        is_about_others = bool(asked) and asked.isdisjoint(given) and shares_a_class
+        return has_no_labels or is_about_others or self._answers_as_subfolders(table)
+
+    def _answers_as_subfolders(self, table: Table) -> bool:
+        """Whether all labels of a table were asked for, and most of its classes are those of subfolders."""
+        said = table.read()
+        shared = said.classes.intersection(map(same, self.scope.classes))
+        are_answers = all(line.asked for line in said.lines.values() if line.label)
+        return are_answers and 2 * len(shared) > len(said.classes)
 
     def _addition_to(self, table: Table) -> Table | None:
         """Return the table in which the page has saved what it could not write into this one."""
