@@ -213,6 +213,14 @@ def test_a_raster_of_classes_in_another_system_among_the_scenes():
     assert letters(tiles(labels="scenes/cover.tif")) == "12-3"
 
 
+def test_minus_one_in_a_raster_is_no_label():
+    geotiff("scenes/a.tif", noise(3, 10, 30))
+    geotiff("cover.tif", np.tile(np.repeat(np.int16([1, -1, 2]), 10), (1, 10, 1)))
+    assert letters(found := tiles(labels="cover.tif")) == "1-2"
+    assert "read as no label: -1" in notes(found)
+    assert "-1" in tiles(labels="cover.tif", rules=4).classes
+
+
 def test_labels_of_slides_go_by_the_names_of_their_files():
     def annotation(left, classification, **more):
         properties = {"objectType": "annotation", "classification": classification, **more}

@@ -13,12 +13,12 @@ class Options:
     patients: bool = True  # DICOM's PatientID is a group without being asked for
     label_kinds: bool = True  # a table may hold measurements, or several labels in a cell
     more_columns: bool = True  # a table may have one-hot labels, flags for splits, and folders
-    one_meaning: bool = True  # labels mean the same in Python objects, data sets and tables
     legacy_suffixes: tuple[str, ...] = ()  # if any, `legacy_rules` finds these files and divides them
     decodes_first: bool = False  # damaged images are left out before the others are divided
     capped_holdout: bool = True  # see `held_out_count`
     legacy_resize: bool = False  # see `legacy_square`
     less_memory: bool = False  # see `FIRST_MEMORY`
+    one_meaning: bool = True  # labels mean the same in Python objects, data sets and tables
 
 
 _SUFFIXES = (".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp")

@@ -11,7 +11,7 @@ from stopgrad.data.sources.labels._overlay import leading_class
 from stopgrad.data.sources.labels._positions import MICRONS, PIXELS
 from stopgrad.data.sources.labels._scene_files import NoSuchScene, label_files, scene_of
 from stopgrad.data.sources.labels._shape_labels import POLYGON, cover_notes, label_by_shapes
-from stopgrad.data.sources.labels.interpreter import LabelTable
+from stopgrad.data.sources.labels.interpreter import LabelTable, meanings
 from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, read_tables
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.usual_names import some
@@ -89,6 +89,11 @@ def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings
             if len(files) == 1 or not isinstance(error, NoSuchScene):
                 raise type(error)(f"{file}: {error}") from error
             notes.append(f"{file.name}: not used: {error}")
+    meant = meanings("label", set(chain(*shares.values())))
+    if settings.options.one_meaning and (marks := sorted(name for name in meant if not meant[name])):
+        notes.append(f"read as no label: {some(marks)}")
+        kept = ({name: share for name, share in found.items() if meant[name]} for found in shares.values())
+        shares = {row: found for row, found in zip(shares, kept, strict=True) if found}
     if not shares:
         raise UsageError(f"{settings.labels}: has no class on any tile; does it lie outside the scenes?")
     labels = {
