@@ -7,6 +7,7 @@ import os
 import random
 import shutil
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir, contextmanager
 from functools import partial
 from itertools import count
@@ -22,10 +23,14 @@ from torch import nn
 from torch.utils.data import TensorDataset
 
 import stopgrad as sg
+from stopgrad.classifiers.labels import Entry
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
+from stopgrad.explorer._background import Background
 from stopgrad.exports import Transform
 from stopgrad.jobs import all_images
+from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import _lesson, _Search
 from stopgrad.stored.run import Run, RunFolder
@@ -303,6 +308,24 @@ def test_a_backbone_with_dropout_resumes_exactly(trained, tmp_path):
     weights = [sg.load_encoder(run, model=MODEL).state_dict() for run in (tmp_path, trained)]
     torch.testing.assert_close(*weights, rtol=0, atol=0)
     assert resumed["untrained"] == Run(trained).summary["untrained"]
+
+
+def test_the_pages_thread_classifies_with_a_backbone(trained, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    inputs = Inputs.open(shutil.copytree(trained, "run"), PIXELS, "l.csv", "cpu", model=MODEL)
+    (work := Labelling.open(inputs)).record.save({0: Entry("a", "chosen"), 1: Entry("b", "chosen")}, {})
+    background = Background(work, tmp_path / "classes.csv")
+    background.classify()
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(background._write_classes).result()
+    assert background.failure is None
+    assert (background.classified["images"], background.classified["labels"]) == (48, 2)
+
+
+def test_a_backbone_with_a_file_of_weights_is_compared_with_its_frozen_self(tmp_path):
+    torch.save(MODEL.state_dict(), weights := tmp_path / "weights.pt")
+    summary = sg.pretrain(DATASET, out=tmp_path / "run", model=backbone(1), weights=weights, epochs=1)
+    assert (summary["published"]["measure"], summary["published"]["train_images"]) == ("knn", 32)
 
 
 def test_the_transform_does_not_take_a_batch_for_one_picture():

@@ -95,9 +95,8 @@ class Inputs:
 
     def with_run(self, run: Path) -> "Inputs":
         """Return the same inputs for a run that is yet to be loaded."""
-        return replace(
-            self, run=run, load=cache(partial(load_run, run, self.device, "fp32", None, self.module))
-        )
+        load = cache(partial(load_run, run, self.device, "fp32", None, self.module))
+        return replace(self, run=run, load=load)
 
     def with_labels_apart(self) -> "Inputs":
         """Return the same inputs, in which a table that the data settings name has become ``labels``."""
