@@ -1,5 +1,6 @@
 """Starting weights of a run, if they are not random."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,10 +19,10 @@ from stopgrad.methods.method import Learner
 from stopgrad.networks.descriptions import input_of, states_normalisation
 from stopgrad.networks.encoders import Encoder, build_encoder
 from stopgrad.networks.heads import build_projector
-from stopgrad.networks.hub import locate
+from stopgrad.networks.hub import HUB, locate
 from stopgrad.networks.timm_names import arguments_of
 from stopgrad.networks.transformers_weights import as_timm
-from stopgrad.networks.weight_files import file_in, stored_weights
+from stopgrad.networks.weight_files import SUFFIXES, file_in, stored_weights
 from stopgrad.networks.weights import PRETRAINED, REGISTERS, fill_checked, timm_weights
 
 
@@ -106,7 +107,7 @@ def read_into(encoder: Encoder, source: str, drop_registers: bool = False) -> St
     if source == PRETRAINED:
         weights = timm_weights(encoder)
         return Start(source, weights, {}, *fill_checked("timm", encoder, weights), choose_bands=True)
-    path, checkpoint, projector = locate(source), of_run(source), {}
+    path, checkpoint, projector = _located(source), of_run(source), {}
     if checkpoint is None:
         weights = stored_weights(file_in(path) if path.is_dir() else path)
     else:
@@ -122,6 +123,24 @@ def read_into(encoder: Encoder, source: str, drop_registers: bool = False) -> St
     if dropped:
         doubts += (f"{source}: its registers are left out, which changes its features (see drop_registers)",)
     return Start(source, weights, projector, says, doubts, choose)
+
+
+def check_weights(settings: RunSettings, module: nn.Module | None = None) -> None:
+    """Raise the `UsageError` with which a new run would refuse its weights. Those of timm are not fetched."""
+    if settings.encoder.weights != PRETRAINED:
+        read_start(settings, module)
+    if (teacher := settings.any_teacher) is not None and teacher.weights not in (None, PRETRAINED):
+        _located(str(teacher.weights))
+
+
+def _located(source: str) -> Path:
+    if not (path := locate(source)).exists():
+        is_model = (
+            re.fullmatch(r"[\w-][\w.-]*/[\w.-]+(@\S+)?", source) and path.suffix.lower() not in SUFFIXES
+        )
+        hint = f"; if you mean the model on Hugging Face, write {HUB}{source}" if is_model else ""
+        raise UsageError(f"{source}: no such file or folder{hint}")
+    return path
 
 
 def _registers(weights: Mapping[str, Tensor]) -> set[str]:

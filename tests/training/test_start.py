@@ -14,7 +14,7 @@ from stopgrad._utils.progress import Phase
 from stopgrad.config.resolve import resolve
 from stopgrad.data.sources import load_dataset, load_folder_part
 from stopgrad.errors import UsageError
-from stopgrad.jobs import export, load_encoder
+from stopgrad.jobs import export, load_encoder, pretrain
 from stopgrad.report.answer import answer, next_steps
 from stopgrad.runs.loading import load_run
 from stopgrad.stored.run import Run, RunFolder
@@ -140,6 +140,18 @@ def test_the_defaults_are_the_same_if_only_the_weights_name_the_network(name, tm
         for given in ({}, {"name": f"timm/{name}"})
     )
     assert unnamed == named
+
+
+def test_a_plan_refuses_the_weights_that_a_run_would_refuse(tmp_path):
+    torch.save({"other.weight": torch.ones(3)}, tmp_path / "a.pth")
+    for weights, says in (
+        ("timm/resnet18.a1_in1k", "write hf:timm/resnet18"),
+        (tmp_path / "a.pth", "keys of"),
+    ):
+        with pytest.raises(UsageError, match=says):
+            pretrain("digits", "supervised", weights=str(weights), plan=True, quiet=True)
+    with pytest.raises(UsageError, match=r"b\.pth: no such file or folder$"):
+        pretrain("digits", teacher={"name": "resnet18", "weights": "a/b.pth"}, plan=True, quiet=True)
 
 
 def test_wrong_weights_are_refused_before_anything_is_loaded(tiny, tmp_path, monkeypatch):

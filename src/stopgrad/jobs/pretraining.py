@@ -1,5 +1,6 @@
 """`stopgrad pretrain`: train an encoder without labels."""
 
+import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -20,9 +21,11 @@ from stopgrad.data.sources.tiles.scan import scans_limited
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, changes_of, job, with_labels
+from stopgrad.networks._backbones import doubts_about
 from stopgrad.networks._given import MODULE, name_of, template_of
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.runs.time_limit import seconds_of
+from stopgrad.starting_weights import check_weights
 from stopgrad.stored.run import RunFolder
 from stopgrad.training import pretrain as training
 from stopgrad.training.given import given_settings
@@ -117,6 +120,8 @@ def pretrain(
     module = None
     if isinstance(model, nn.Module):
         module, model = template_of(model), name_of(model)
+        for doubt in doubts_about(module):
+            warnings.warn(doubt, stacklevel=3)
     data, labels = with_labels(data, labels, quiet), None
     changes = changes_of({**locals(), "fit": None}, settings)
     if str(model).startswith(MODULE):  # no recipe replaces its first layer
@@ -143,6 +148,8 @@ def pretrain(
             given = merge({"evaluation": {"raw": False}}, given)
             complete = resolve(given, facts)
         if plan:
+            if not (resume and RunFolder(Path(str(out))).config.exists()):  # else the run has their copy
+                check_weights(complete, module)
             return PlanSummary(training.plan(complete, seconds, again, module).to_dict())
         folder = RunFolder(
             Path(out)

@@ -5,6 +5,7 @@ import copy
 from torch import Tensor, nn
 
 from stopgrad.errors import UsageError, first_line
+from stopgrad.networks._backbones import vectors_in
 
 MODULE = "module/"
 
@@ -50,7 +51,4 @@ def unused_model(run: object) -> UsageError:
 
 
 def _as_vectors(module: nn.Module, inputs: object, output: object) -> Tensor:
-    """Flatten (B, D, 1, 1), which torchvision's networks give without their last layer."""
-    if not isinstance(output, Tensor):
-        raise UsageError(f"model: must return a tensor (batch, features), not {type(output).__name__}")
-    return output.flatten(1) if output.shape[2:] == (1, 1) else output
+    return vectors_in(output)
