@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import stopgrad as sg
+from stopgrad.classifiers.shift import Shift
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 
@@ -62,3 +63,14 @@ def test_confirmed_labels_come_back_even_to_a_renamed_image():
 
 def test_the_table_in_the_run_is_still_the_default():
     assert len(labels_of(Source.labelled(Inputs.open("run", "data", None, "cpu"))[1])) == 12
+
+
+@pytest.mark.parametrize(("name", "numbers"), [("todo", ["confidence"]), ("age", ["value", "low", "high"])])
+def test_a_shift_leaves_the_numbers_of_these_classifiers(name, numbers, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.classifying._shift.measure_shift", lambda *_: Shift(0.5, 1, 135, 0.5))
+    result = sg.classify("run", "c.csv", "data", classifier=f"{name}.safetensors")
+    assert result["shifted"]
+    assert "Do not rely" in " ".join(result["shift"]["says"])
+    assert_same("c.csv", f"{name}-applied.csv", numbers)
+    then = list(read(f"{name}-applied.csv")[0])
+    assert list(read("c.csv")[0])[: len(then)] == then

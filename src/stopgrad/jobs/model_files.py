@@ -35,6 +35,8 @@ class Saved(NamedTuple):
     exact: bool = True
     """False if a large folder may get a cascade, even without a saved gate."""
     examples: Thumbnails | None = None
+    version: int = CLASSIFIER.version
+    """The format of its file."""
 
     @classmethod
     def read(cls, path: Path) -> "Saved":
@@ -44,7 +46,7 @@ class Saved(NamedTuple):
         try:
             with safe_open(path, "pt") as file:
                 about = json.loads(file.metadata()["stopgrad"])
-                CLASSIFIER.check(about[KEY], path)
+                version = CLASSIFIER.check(about[KEY], path)
                 tensors = {name: file.get_tensor(name).clone() for name in Model.TENSORS}
                 tested = None if about.get("tested") is None else int(about["tested"])
                 model = Model(about["classes"], tested, float(about.get("locality", LOCAL)), **tensors)
@@ -53,7 +55,7 @@ class Saved(NamedTuple):
                     gate = Gate(*(file.get_tensor(f"gate.{name}").clone() for name in Gate._fields))
             purpose = Purpose(**about.get("purpose", {}))
             exact, examples = about.get("exact", True), dict(about.get("examples", {}))
-            return cls(model, purpose, about["encoder"], about["run"], gate, exact, examples)
+            return cls(model, purpose, about["encoder"], about["run"], gate, exact, examples, version)
         except UsageError:
             raise
         except (SafetensorError, KeyError, TypeError, ValueError) as error:

@@ -98,6 +98,11 @@ class Comparison:
         """Whether an aligned classifier is applied, of now or of earlier."""
         return self.saved.purpose.aligned_from is not None
 
+    @property
+    def keeps_numbers(self) -> bool:
+        """Whether a shift leaves confidence and intervals as they are, as programs for format 1 expect."""
+        return self.saved.version == 1
+
 
 def compare(saved: Saved, file: Path, images: NewImages, align: bool) -> Comparison:
     """Measure the shift. With ``align``, save an aligned classifier, or find one for a few images."""
@@ -172,11 +177,11 @@ def _best_fitting(models: Mapping[Path, Model], vectors: Tensor) -> Path | None:
 def report_shift(found: Comparison, collection: Collection, answers: Answers, commands: list[str]) -> None:
     """Add the comparison to the figures, lower the confidence, and draw shifted images beside the old."""
     shift, columns, source = found.shift, answers.columns, collection.source
-    if classes := answers.model.classes:
+    if (classes := answers.model.classes) and not found.keeps_numbers:
         unfamiliar = torch.tensor([flag == UNFAMILIAR for flag in columns["flag"]])
         confidence = lowered(torch.tensor(columns["confidence"]), found.remaining, len(classes), unfamiliar)
         columns["confidence"] = [round(value, 4) for value in confidence.tolist()]
-    elif found.remaining.shifted:  # the intervals were measured on the old images
+    elif found.remaining.shifted and not found.keeps_numbers:  # the intervals were measured on the old images
         columns["low"] = columns["high"] = [None] * len(collection.ids)
     picture = source.loaded.folder.path / f"shift{source.suffix}.svg"
     if shift.shifted:
@@ -220,7 +225,14 @@ def _sentences(found: Comparison) -> list[str]:
         says = [f"Too few images to tell whether they differ from {those}."]
     else:
         says = [f"No shift was found between these images and {those}."]
-    if found.remaining.shifted and found.saved.model.classes:
+    if found.remaining.shifted and found.keeps_numbers:
+        what = (
+            "classes, their counts and their confidence"
+            if found.saved.model.classes
+            else "values and their intervals"
+        )
+        says.append(f"Do not rely on the {what}.")
+    elif found.remaining.shifted and found.saved.model.classes:
         says.append("Do not rely on the classes and their counts. The confidence has been lowered.")
     elif found.remaining.shifted:
         says.append("Do not rely on the values. Their intervals do not hold, and are left out.")
