@@ -96,6 +96,7 @@ nav:
           - reference/theory.md
       - reference/settings.md
       - reference/scenes.md
+      - reference/labelling_tools.md
       - reference/shift.md
       - reference/images.md
       - reference/labels.md

@@ -100,7 +100,10 @@ def test_a_tile_gets_the_class_that_covers_most_of_it(suffix, transform, crs):
         ([("p", shapely.box(-5, -5, 35, 15).difference(strip(10, 20)))], "p-p"),
         ([("p", strip(0, 20)), ("q", shapely.MultiPoint([(15, 5), (25, 5)]))], "p-q"),
         ([("p", shapely.Polygon([(0, -5), (30, 15), (30, -5), (0, 15)]))], "p-p"),  # it crosses itself
-        ([(None, strip(0, 20)), ("q", strip(12, 30)), ("p", shapely.LineString([(1, 1), (5, 5)]))], "-qq"),
+        ([(None, strip(0, 20)), ("q", strip(12, 30)), ("p", shapely.LineString([(1, 1), (5, 5)]))], "pqq"),
+        ([("p", shapely.LineString([(10, 1), (10, 9), (20, 9)]))], "-p-"),  # along edges, and up to one
+        ([("p", shapely.LineString([(1, 5), (29, 5)])), ("q", strip(20, 30))], "pp-"),
+        ([("p", shapely.LineString(strip(1, 18).exterior)), ("q", strip(20, 30))], "--q"),  # an outline
     ],
 )
 def test_overlaps_holes_and_points(features, expected):

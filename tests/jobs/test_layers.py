@@ -179,6 +179,19 @@ def test_from_polygons_to_a_map_and_on_to_a_finer_scene(prepared_run, photos):
         )
         assert (groups == groups[0]).all()
         assert len(groups.unique()) >= 3
+    heading = Path("a.csv").read_text("utf-8").splitlines()[0].split(",")
+    assert heading[:7] + heading[-3:] == [
+        "id",
+        "file",
+        "x",
+        "y",
+        "width",
+        "height",
+        "class",
+        "map_x",
+        "map_y",
+        "crs",
+    ]
     geotiff("finer/b.tif", values.repeat(2, 1).repeat(2, 2), ROTATED @ ROTATED.scale(0.5))
     sg.classify(prepared_run, "b.tif", "finer", classifier=prepared_run, quiet=True)
     for name, side in (("a.tif", 40), ("b.tif", 80)):

@@ -16,6 +16,7 @@ from numpy.lib import format as npy
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import whole_file
+from stopgrad.data.sources.tiles.store import map_columns_last
 from stopgrad.errors import require
 from stopgrad.stored.formats import TAG, VECTORS, stamp_npz
 
@@ -137,7 +138,7 @@ def _write_parquet(path: Path, blocks: Iterable[Floats], width: int, rows: Rows)
                 columns[name] = arrow.array(column[own.start : own.stop])
             if rows.pictures is not None:
                 columns["image"] = arrow.array(rows.pictures(own), arrow.binary())
-            table = arrow.table(columns, metadata=metadata)
+            table = arrow.table(map_columns_last(columns), metadata=metadata)
             if writer is None:
                 repeated = ["label", "class", "split", "file", "crs"]
                 writer = stack.enter_context(

@@ -28,7 +28,7 @@ ADDED_IN_4: dict[str, Any] = {
 }
 ADDED_TO_ADAPT: dict[int, dict[str, Any]] = {4: {"rule": 1, "fit": "crop"}}
 ADDED_TO_TILED: dict[int, dict[str, Any]] = {
-    5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0}}
+    5: {"data": {"most_nodata": 1, "most_glass": 1, "pixel_size": 0, "label_boxes": False}}
 }
 ADDED = {2: ADDED_IN_2, 3: ADDED_IN_3, 4: ADDED_IN_4}
 

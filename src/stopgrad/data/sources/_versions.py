@@ -19,10 +19,11 @@ class Options:
     legacy_resize: bool = False  # see `legacy_square`
     less_memory: bool = False  # see `FIRST_MEMORY`
     one_meaning: bool = True  # labels mean the same in Python objects, data sets and tables
+    tools: bool = True  # the exports of labelling tools are read by their own conventions
 
 
 _SUFFIXES = (".bmp", ".jfif", ".jpe", ".jpeg", ".jpg", ".pgm", ".png", ".ppm", ".tif", ".tiff", ".webp")
-_FOURTH = Options(one_meaning=False)
+_FOURTH = Options(one_meaning=False, tools=False)
 _THIRD = replace(
     _FOURTH, added_formats=False, output_masks=False, volumes=False, patients=False,
     label_kinds=False, more_columns=False,

@@ -16,6 +16,7 @@ from stopgrad.classifiers.labels import Ints
 from stopgrad.data.sources import Part
 from stopgrad.data.sources.labels._class_rasters import CLASS_TAG
 from stopgrad.data.sources.labels._vector_files import AS_WRITTEN, PREDICTED
+from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import Place, resolved, whole_output
 from stopgrad.data.sources.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, with_gdal
 from stopgrad.data.sources.tiles.scan import paths_of
@@ -72,6 +73,13 @@ def write_layers(
     files = [(folder / f"{scene.name}{out.suffix}", [scene]) for scene in scenes]
     if in_one_file := len(scenes) == 1 or (is_geojson and all(scene.ground.crs for scene in scenes)):
         files = [(out, scenes)]
+    unplaced = [one.name for one in scenes if one.ground.transform is not None and not one.ground.crs]
+    if is_geojson and unplaced:
+        notes.append(
+            f"no reference system is known for {some(unplaced)}, so the GeoJSON has the scene's own "
+            "coordinates, which a GIS misreads as longitude and latitude; put a .prj file beside the scene, "
+            "or write a .tif"
+        )
     written = {str(file) for file, _ in files}
     for earlier in (out, *(folder / name for name in MapFolder(out).listed(out.suffix))):
         if str(earlier) not in written:

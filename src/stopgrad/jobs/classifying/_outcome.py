@@ -6,6 +6,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from stopgrad.data.sources.tiles.store import map_columns_last
 from stopgrad.jobs.fitting import CHEAP, DECIDED_BY, DOUBTFUL, FIGURES, FULL, LABEL, UNFAMILIAR, Answers
 from stopgrad.jobs.images import Collection
 from stopgrad.jobs.purpose import Purpose
@@ -33,7 +34,7 @@ class Outcome:
         table = {"id": self.collection.ids, **self.collection.positions, **self.answers.columns}
         if self.known is not None and any(groups := self.known.group_column()):
             table["group"] = [name or None for name in groups]  # in case the table is given back as labels
-        return table
+        return map_columns_last(table)
 
     def entries(self, out: str | None, onnx: str | None, maps: str | None) -> dict[str, Any]:
         """Return the entries of `Classified`, with the names of the files that were written."""

@@ -1,4 +1,4 @@
-"""Lay points and polygons over the tiles of a scene, and measure which class covers how much of each."""
+"""Lay drawn shapes over the tiles of a scene, and measure which class covers how much of each."""
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
@@ -22,7 +22,7 @@ class Cover:
     """What lies on a tile. Shapes are given by their numbers.
 
     Attributes:
-        points: each shape that has a point in it, and which of its parts that is.
+        points: each shape that has a point or a line in it, and which of its parts that is.
         shares: the share of its area by class.
         polygons: by class, each shape that covers some of it, and which of its parts; the largest first.
     """
@@ -47,15 +47,17 @@ def leading_class(shares: Mapping[Any, float], least: float) -> Any:
     return best if shares[best] - _SLIVER / 2 > max(least, others) and others <= 0.5 else None
 
 
-def covers_of(shapes: Sequence[Shape], classes: Sequence[Hashable], tiles: Tiles) -> dict[int, Cover]:
-    """Return what lies on each tile that any shape touches. Lines touch none."""
-    covers, parts = defaultdict[int, Cover](Cover), list(_parts(shapes, tiles))
+def covers_of(
+    shapes: Sequence[Shape], classes: Sequence[Hashable], tiles: Tiles, lines: bool
+) -> dict[int, Cover]:
+    """Return what lies on each tile that any shape touches. Open lines count only with ``lines``."""
+    covers, parts = defaultdict[int, Cover](Cover), list(_parts(shapes, tiles, lines))
     bounds = np.array([_bounds(geometry) for _, geometry in parts])
     by_scene = defaultdict[int, dict[str, list[int]]](lambda: defaultdict(list))
     for part, (number, _) in enumerate(parts):
         by_scene[shapes[number].scene][shapes[number].system].append(part)
     for scene, ground in tiles.grounds.items():
-        polygons: dict[tuple[int, int], Any] = {}
+        drawn: dict[tuple[int, int], Any] = {}
         for system, members in (*by_scene[scene].items(), *by_scene[ANY_SCENE].items()):
             near = np.array(members)[near_scene(bounds[members], tiles, scene, system)].tolist()
             in_pixels = partial(_in_pixels, ground, system)
@@ -66,14 +68,19 @@ def covers_of(shapes: Sequence[Shape], classes: Sequence[Hashable], tiles: Tiles
                         covers[row].points.append((parts[part][0], part))
             if areas := sorted(set(near) - set(points)):
                 moved = require("shapely", "geo").transform([parts[part][1] for part in areas], in_pixels)
-                polygons |= {(parts[part][0], part): one for part, one in zip(areas, moved, strict=True)}
-        if polygons:
+                drawn |= {(parts[part][0], part): one for part, one in zip(areas, moved, strict=True)}
+        if polygons := {key: one for key, one in drawn.items() if one.geom_type == "Polygon"}:
             _add_polygons(covers, polygons, classes, tiles, scene)
+        if strokes := {key: one for key, one in drawn.items() if key not in polygons}:
+            _add_lines(covers, strokes, tiles, scene)
     return covers
 
 
-def _parts(shapes: Sequence[Shape], tiles: Tiles) -> Iterator[tuple[int, Any]]:
-    """Yield each point (x, y) and each single polygon, with the number of its shape."""
+def _parts(shapes: Sequence[Shape], tiles: Tiles, lines: bool) -> Iterator[tuple[int, Any]]:
+    """Yield each point (x, y), line and single polygon, with the number of its shape.
+
+    A closed line is left out. It is an outline, and most tiles on it are half outside.
+    """
     for number, shape in enumerate(shapes):
         geometry = shape.geometry
         if isinstance(geometry, tuple) and _is_point_or_tile(geometry, shape, tiles):
@@ -82,7 +89,8 @@ def _parts(shapes: Sequence[Shape], tiles: Tiles) -> Iterator[tuple[int, Any]]:
         shapely = require("shapely", "geo")
         geometry = shapely.box(*geometry) if isinstance(geometry, tuple) else geometry
         for part in shapely.get_parts(shapely.get_parts(geometry)):
-            if not part.is_empty and part.geom_type in ("Point", "Polygon"):
+            is_stroke = lines and part.geom_type == "LineString" and not part.is_closed
+            if not part.is_empty and (is_stroke or part.geom_type in ("Point", "Polygon")):
                 yield number, (part.x, part.y) if part.geom_type == "Point" else part
 
 
@@ -109,6 +117,19 @@ def _in_pixels(ground: Ground, system: str, points: Points) -> Points:
         raise UsageError(
             "--labels: a polygon reaches too far for the projection of a scene; clip it"
         ) from error
+
+
+def _add_lines(
+    covers: defaultdict[int, Cover], lines: Mapping[tuple[int, int], Any], tiles: Tiles, scene: int
+) -> None:
+    """Add the lines of one scene, which are in its pixels, to the tiles that they cross."""
+    shapely, keys, rows = require("shapely", "geo"), list(lines), np.array(tiles.rows_of(scene), np.int64)
+    # as with a point, the left and upper edges belong to a tile, and the other two do not
+    boxes, strokes = shapely.box(*(tiles.boxes(rows) - _SLIVER).T), np.array(list(lines.values()))
+    line_at, box_at = shapely.STRtree(boxes).query(strokes, "intersects")
+    crosses = shapely.length(shapely.intersection(strokes[line_at], boxes[box_at])) >= 0.5
+    for line, row in zip(line_at[crosses].tolist(), rows[box_at[crosses]].tolist(), strict=True):
+        covers[row].points.append(keys[line])
 
 
 def _add_polygons(

@@ -31,6 +31,7 @@ _SYSTEMS = {"m": OF_SCENE, "deg": LONGITUDE_LATITUDE, "°": LONGITUDE_LATITUDE} 
     ("\u03bcm", "um", "micron", "microns"), MICRONS
 )
 _SIZE = {"width": "width|w", "height": "height|h"}
+_POINT = {"x": "x", "y": "y"}
 _FORMS: tuple[tuple[dict[str, str], str | None, bool], ...] = (
     # the headings of each role, their reference system, and whether they may describe a whole scene instead
     ({"wkt": "wkt|geometry|geom|wktgeom"}, None, False),
@@ -45,7 +46,7 @@ _FORMS: tuple[tuple[dict[str, str], str | None, bool], ...] = (
         False,
     ),
     ({"x": "x|bx|left|xmin", "y": "y|by|top|ymin", **_SIZE}, None, False),
-    ({"x": "x", "y": "y"}, None, False),
+    (_POINT, None, False),
     ({"x": "col|column", "y": "row"}, PIXELS, True),
     ({"x": "easting", "y": "northing"}, OF_SCENE, True),
     ({"x": "lon|long|lng|(?:decimal)?longitude", "y": "lat|(?:decimal)?latitude"}, LONGITUDE_LATITUDE, True),
@@ -63,16 +64,20 @@ class Positions(NamedTuple):
 class Shape(NamedTuple):
     """A labelled place. ``scene`` is a row among the files, or `ANY_SCENE`. ``line`` is that of its table.
 
-    ``geometry`` is a point (x, y), a box (x, y, x, y), or a geometry of shapely.
+    ``geometry`` is a point (x, y), a box (x, y, x, y), or a geometry of shapely. ``point`` has the
+    x and y of a box that was given with a width and a height.
     """
 
     scene: int
     geometry: object
     system: str
     line: int
+    point: tuple[float, ...] | None = None
 
 
-def find_positions(headings: Mapping[int, tuple[str, str]], row_for_each_scene: bool) -> Positions | None:
+def find_positions(
+    headings: Mapping[int, tuple[str, str]], row_for_each_scene: bool, only_points: bool = False
+) -> Positions | None:
     """Find positions among some columns, of which ``headings`` has the title as written and simplified.
 
     In a table with one row for each scene, a latitude or the row of a well says where the scene was taken.
@@ -81,6 +86,8 @@ def find_positions(headings: Mapping[int, tuple[str, str]], row_for_each_scene: 
         UsageError: if they have a unit that cannot be converted.
     """
     for roles, system, may_describe_scene in _FORMS:
+        if only_points and roles is not _POINT:
+            continue
         found = {role: best for role, names in roles.items() if (best := _column(names, headings))}
         if len(found) < len(roles) or (may_describe_scene and row_for_each_scene):
             continue
@@ -115,6 +122,7 @@ def read_shapes(
 ) -> tuple[list[Shape], str]:  # fmt: skip
     """Return the shape of each row, and a note on how they were read; `UsageError` if that is unclear."""
     geometries: Sequence[object]
+    points: list[tuple[float, ...] | None] = [None] * len(lines)
     if "wkt" in cells:
         shapely = require("shapely", "geo")
         geometries = shapely.from_wkt(cells["wkt"], on_invalid="fix")
@@ -127,12 +135,13 @@ def read_shapes(
         if system in (PIXELS, MICRONS):
             _refuse_ambiguous(cells, numbers, lines, tiles)
         if "width" in cells:
+            points = list(map(tuple, numbers[:, :2].tolist()))
             numbers = _boxes(numbers, positions, system, tiles.sides[list(scenes), ::-1])
         geometries = list(map(tuple, numbers.tolist()))
     _check_system(system, scenes, tiles)
     shapes = [
-        Shape(scene, geometry, system, line)
-        for scene, geometry, line in zip(scenes, geometries, lines, strict=True)
+        Shape(scene, geometry, system, line, point)
+        for scene, geometry, line, point in zip(scenes, geometries, lines, points, strict=True)
     ]
     *first, last = positions.titles.values()
     what = f"{', '.join(first)} and {last}" if first else "the coordinates"

@@ -1,4 +1,4 @@
-"""Give tiles the labels of the points and polygons that lie on them."""
+"""Give tiles the labels of the points, lines and polygons that lie on them."""
 
 from collections import Counter
 from collections.abc import Collection, Hashable, Mapping
@@ -19,8 +19,10 @@ POLYGON = "polygon"
 """The column of a `LabelTable` in which the tiles of one polygon or one place have the same value."""
 
 
-def label_by_shapes(table: LabelTable, tiles: Tiles, least: float) -> set[int]:
+def label_by_shapes(table: LabelTable, tiles: Tiles, least: float, lines: bool = True) -> set[int]:
     """Add to a table what its shapes say about tiles that have no row of their own. Return the mixed tiles.
+
+    A polygon must cover the share ``least`` of a tile. With ``lines``, a line labels each tile on it.
 
     Raises:
         UsageError: if there are labelled shapes, but nothing gets a label.
@@ -28,20 +30,27 @@ def label_by_shapes(table: LabelTable, tiles: Tiles, least: float) -> set[int]:
     labels: Mapping[int, Hashable] = table.measurements or table.columns.get("label", {})
     labelled = {number: labels[number] for number in table.shapes if number in labels}
     has_other_labels = len(labels) > len(labelled)
-    covers, chosen = _transfer(table, labelled, tiles, least)
+    covers, chosen = _transfer(table, labelled, tiles, least, lines)
+    if covers and not chosen and all(table.shapes[number].point for number in labelled):
+        table.shapes = {
+            at: one._replace(geometry=one.point or one.geometry) for at, one in table.shapes.items()
+        }
+        table.notes.append("no box covers enough of a tile, so each labels the tile that holds its x and y")
+        covers, chosen = _transfer(table, labelled, tiles, least, lines)
     regions = {
         number: values
         for number in table.shapes
         if number not in labelled
         and any(values := tuple(column.get(number) for column in table.columns.values()))
     }
-    _transfer(table, regions, tiles, least)  # they have only a group or a split
+    _transfer(table, regions, tiles, least, lines)  # they have only a group or a split
     classes, shapes = list(labelled.values()), [table.shapes[number] for number in labelled]
     touching = {at for cover in covers.values() for at in _shapes_on(cover)}
     lost = [_described(shape, tiles) for at, shape in enumerate(shapes) if at not in touching]
     if lost and not touching and not has_other_labels:
         raise UsageError(
             f"no point or polygon lies on a tile of the scenes: {some(lost)}; see data.label_crs"
+            + ("; closed lines label nothing, so make them polygons" if any(map(_is_ring, shapes)) else "")
         )
     if lost:
         table.rows_without_file += len(lost)
@@ -85,11 +94,11 @@ def cover_notes(
 
 
 def _transfer(
-    table: LabelTable, values: Mapping[int, Hashable], tiles: Tiles, least: float
+    table: LabelTable, values: Mapping[int, Hashable], tiles: Tiles, least: float, lines: bool
 ) -> tuple[dict[int, Cover], dict[int, int]]:
     """Copy the cells of some shapes to their tiles. Return the covers, and which shape decided each tile."""
     numbers, classes, chosen = list(values), list(values.values()), {}
-    covers = covers_of([table.shapes[number] for number in numbers], classes, tiles)
+    covers = covers_of([table.shapes[number] for number in numbers], classes, tiles, lines)
     for row, cover in covers.items():
         voters = [shape for shape, _ in cover.points]
         if (leading := leading_class(cover.shares, least)) is not None:
@@ -107,6 +116,10 @@ def _transfer(
 
 def _shapes_on(cover: Cover) -> list[int]:
     return [shape for parts in (cover.points, *cover.polygons.values()) for shape, _ in parts]
+
+
+def _is_ring(shape: Shape) -> bool:
+    return "Line" in getattr(shape.geometry, "geom_type", "") and getattr(shape.geometry, "is_closed", False)
 
 
 def _described(shape: Shape, tiles: Tiles) -> str:

@@ -3,14 +3,16 @@
 import json
 import re
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from stopgrad.data.sources.labels._positions import PIXELS
 from stopgrad.data.sources.labels.spreadsheet import Row, clean, read_bytes, read_text
+from stopgrad.data.sources.labels.tools.qupath import REGION, region_notes
 from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.storage import Place, exists
 from stopgrad.data.sources.tiles._ground import LONGITUDE_LATITUDE
 from stopgrad.errors import UsageError, require
@@ -19,6 +21,8 @@ SUFFIXES = (".geojson", ".gpkg", ".shp")
 _STARTS = {".gpkg": b"SQLite format 3", ".shp": b"\0\0\x27\x0a"}
 _OF_SHAPEFILE = (".shx", ".dbf", ".prj", ".cpg")
 _OF_QUPATH = {"objectType", "object_type", "isLocked"}
+_NUMBERING = re.compile(r"(ogc|orig)?f?id|objectid\d?|gid|cat")
+_SIZES = re.compile(r"(shape)?(area|leng(th)?|perimeter)")
 PREDICTED = "predicted: {}"
 """The name of a tile that `stopgrad classify` wrote for QuPath, which exports it again with annotations."""
 AS_WRITTEN = "predicted"
@@ -42,10 +46,11 @@ def is_vector_file(file: Place) -> bool:
     return file.suffix.lower() in SUFFIXES
 
 
-def read_layer(file: Place, name: str | None, scenes_are_mapped: bool) -> Layer:
-    """Read the only layer of a file, or the one with this name; `UsageError` if that fails."""
+def read_layer(file: Place, settings: DataSettings, scenes_are_mapped: bool) -> Layer:
+    """Read the only layer of a file, or the one that the settings name; `UsageError` if that fails."""
+    name = settings.label_layer
     if file.suffix.lower() not in _STARTS:
-        return _of_geojson(file, scenes_are_mapped)
+        return _of_geojson(file, scenes_are_mapped, settings.options.tools)
     if not read_bytes(file).startswith(_STARTS[file.suffix.lower()]):  # else GDAL would guess its format
         raise UsageError(f"is no {file.suffix} file, or is damaged")
     if isinstance(file, Path):
@@ -54,6 +59,27 @@ def read_layer(file: Place, name: str | None, scenes_are_mapped: bool) -> Layer:
         for part in filter(exists, [file, *(file.with_name(file.stem + end) for end in _OF_SHAPEFILE)]):
             Path(folder, f"labels{part.suffix}").write_bytes(read_bytes(part))
         return _by_gdal(Path(folder, f"labels{file.suffix}"), name)
+
+
+def are_one_per_class(files: Sequence[Place], settings: DataSettings) -> bool:
+    """Whether several files have no classes but their names, as in forest.shp and water.shp.
+
+    Their features then have at most sizes and numbers. Numbers that repeat and differ are codes of classes.
+    """
+    if len(files) < 2 or settings.label or not settings.options.tools or not all(map(is_vector_file, files)):
+        return False
+    for file in files:
+        try:
+            layer = read_layer(file, settings, scenes_are_mapped=True)
+        except UsageError:  # it is reported when the labels are read
+            return False
+        for at, title in enumerate(layer.header[1:], 1):
+            key, cells = re.sub(r"[\W_]", "", title.casefold()), [row[at] for _, row in layer.rows]
+            cells = [cell for cell in cells if cell not in ("", "nan")]
+            are_numbered = _NUMBERING.fullmatch(key) and len(set(cells)) in (1, len(cells))
+            if key == "class" or (cells and not are_numbered and not _SIZES.fullmatch(key)):
+                return False
+    return True
 
 
 def _by_gdal(path: Path, name: str | None) -> Layer:
@@ -73,7 +99,7 @@ def _by_gdal(path: Path, name: str | None) -> Layer:
     return _of_gis(geometries, dict(zip(about["fields"], columns, strict=True)), system)
 
 
-def _of_geojson(file: Place, scenes_are_mapped: bool) -> Layer:
+def _of_geojson(file: Place, scenes_are_mapped: bool, knows_regions: bool) -> Layer:
     """Read GeoJSON. GDAL would refuse QuPath's lists of features, and take its pixels for degrees."""
     shapely, (text, _) = require("shapely", "geo"), read_text(file, ())
     try:
@@ -84,7 +110,7 @@ def _of_geojson(file: Place, scenes_are_mapped: bool) -> Layer:
         ]
         attributes = [one.get("properties") or {} for one in features]
         if any(_OF_QUPATH & one.keys() or isinstance(one.get("classification"), dict) for one in attributes):
-            return _of_qupath(geometries, attributes)
+            return _of_qupath(geometries, attributes, knows_regions)
         stated = content.get("crs") if isinstance(content, dict) else None
         system = _code_of(stated["properties"]["name"]) if stated else None
     except (ValueError, TypeError, LookupError, AttributeError, shapely.errors.ShapelyError) as error:
@@ -128,7 +154,7 @@ def _of_gis(geometries: Any, columns: dict[str, Any], system: str | None) -> Lay
     return _layer(geometries, others | {"label": labels}, system)._replace(notes=notes)
 
 
-def _of_qupath(geometries: Any, attributes: list[dict[str, Any]]) -> Layer:
+def _of_qupath(geometries: Any, attributes: list[dict[str, Any]], knows_regions: bool) -> Layer:
     """Return QuPath's objects. It shows a class within another as "Tumor: Positive"."""
 
     def name_of(given: Any) -> Any:
@@ -143,6 +169,10 @@ def _of_qupath(geometries: Any, attributes: list[dict[str, Any]]) -> Layer:
     for at in predicted:
         classes[at] = names[at] = None
     notes = [_UNCHANGED.format(counted(len(predicted), "tile"))] if predicted else []
+    if knows_regions and (regions := [at for at, name in enumerate(classes) if name == REGION]):
+        for at in regions:
+            classes[at] = names[at] = None
+        notes += region_notes(len(regions))
     kinds = [one.get("objectType") or one.get("object_type") for one in attributes]
     cells = [at for at, kind in enumerate(kinds) if kind in ("cell", "detection") and classes[at]]
     if cells and any(name for name, kind in zip(classes, kinds, strict=True) if kind == "annotation"):

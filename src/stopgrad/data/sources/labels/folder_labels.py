@@ -7,6 +7,7 @@ from stopgrad.data.sources.assemble import Column, Found
 from stopgrad.data.sources.decoding.decode import printable
 from stopgrad.data.sources.finding.folder_index import Index
 from stopgrad.data.sources.labels._batches import batches_in_paths
+from stopgrad.data.sources.labels._copies import with_copies
 from stopgrad.data.sources.labels.folder_layout import (
     FEWEST_GROUPS,
     Folder,
@@ -14,7 +15,7 @@ from stopgrad.data.sources.labels.folder_layout import (
 )
 from stopgrad.data.sources.labels.folder_tables import named_table, table_of
 from stopgrad.data.sources.labels.interpreter import LabelTable
-from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF
+from stopgrad.data.sources.labels.tools.exports import is_found_by_itself
 from stopgrad.data.sources.labels.usual_names import composed, counted, some
 from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.data.sources.stores import Store
@@ -59,7 +60,9 @@ def with_labels(found: Found, folder: Arrangement, settings: DataSettings) -> Fo
     if by_pattern := _by_pattern(store, rows, settings, table.notes):
         of_paths["group"] = by_pattern
         table.columns.pop("group", None)
-    return replace(found.labelled(table, of_paths), batches=_batches(found, folder, table, settings))
+    paths = () if isinstance(store, Tiles) else folder.index.store.paths
+    labelled = with_copies(found.labelled(table, of_paths), paths, settings)
+    return replace(labelled, batches=_batches(found, folder, table, settings))
 
 
 def _table(found: Found, folder: Arrangement, settings: DataSettings) -> LabelTable:
@@ -112,7 +115,7 @@ def _notes(store: Store, folder: Arrangement, table: LabelTable, settings: DataS
             f"{counted(len(moved))} in the folders of val or test, but in train by the table, which "
             f"decides: {some(map(store.name, moved))}"
         )
-    unread = [path for path in folder.index.tables if path.rpartition("/")[2].lower() not in FOUND_BY_ITSELF]
+    unread = [path for path in folder.index.tables if not is_found_by_itself(path, settings)]
     if not has_labels and not layout.label and unread and settings.labels is None:
         notes.append(f"if {some(unread)} has labels, name it with --labels")
     return notes

@@ -13,8 +13,9 @@ from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.labels._class_rasters import SUFFIXES as RASTERS
 from stopgrad.data.sources.labels._scene_files import label_files
 from stopgrad.data.sources.labels.interpreter import LabelTable
-from stopgrad.data.sources.labels.label_table import FOUND_BY_ITSELF, read_tables
+from stopgrad.data.sources.labels.label_table import read_tables
 from stopgrad.data.sources.labels.tile_labels import table_for_tiles
+from stopgrad.data.sources.labels.tools.exports import is_found_by_itself
 from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.data.sources.storage import Place, exists, place_of, relative
 from stopgrad.data.sources.stores import Files
@@ -28,7 +29,7 @@ def table_of(
     """Read the table that the settings name, or those of the folder's ``tables`` that have a usual name."""
     root = store.root
     if settings.labels is None:
-        files = [root / path for path in tables if path.rpartition("/")[2].lower() in FOUND_BY_ITSELF]
+        files = [root / path for path in tables if is_found_by_itself(path, settings)]
     elif settings.labels == NONE:
         files = []
     else:

@@ -5,7 +5,7 @@ from array import array
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, islice
 from pathlib import Path
@@ -13,22 +13,30 @@ from pathlib import Path
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches.space import tables_folder
 from stopgrad.data.sources.decoding.decode import SUFFIXES, printable
-from stopgrad.data.sources.labels._positions import ANY_SCENE, MICRONS, PIXELS, Positions, read_shapes
+from stopgrad.data.sources.labels._positions import (
+    ANY_SCENE,
+    MICRONS,
+    OF_SCENE,
+    PIXELS,
+    Positions,
+    read_shapes,
+)
 from stopgrad.data.sources.labels._scene_files import SUFFIXES as OF_SCENES
 from stopgrad.data.sources.labels._scene_files import NoSuchScene, scene_of
-from stopgrad.data.sources.labels._vector_files import is_vector_file, read_layer
+from stopgrad.data.sources.labels._vector_files import are_one_per_class, is_vector_file, read_layer
 from stopgrad.data.sources.labels.interpreter import LabelTable, Rows, plural
 from stopgrad.data.sources.labels.label_kinds import (
     are_measurements,
 )
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
-from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, rows_of
+from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, rows_of, rows_of_records
 from stopgrad.data.sources.labels.table_columns import (
     Columns,
     Unusable,
     find_columns,
     find_header,
 )
+from stopgrad.data.sources.labels.tools.exports import read_export
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.labels.workbook import read_sheets
 from stopgrad.data.sources.settings import DataSettings
@@ -37,7 +45,6 @@ from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import ReadFailure, UsageError
 
-FOUND_BY_ITSELF = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
 FIRST_SHAPE = 1 << 40
 """Points and polygons are numbered from here, so that their cells are treated like those of images."""
 
@@ -56,11 +63,12 @@ def read_tables(
         UsageError: if a table cannot be read, is ambiguous or contradicts itself; the line is named.
     """
     table, names = LabelTable(), FileNames(root, paths, owners, tiles)
+    by_name = tiles is not None and are_one_per_class(files, settings)
     for file in files:
         below, is_given = relative(file.parent, root) or "", file.parent == tables_folder()
         reader = _Reader(root, paths, owners or range(len(paths)), names.seen_from(below), settings)
         try:
-            notes = reader.add_file(table, file)
+            notes = reader.add_file(table, file, file.stem if by_name else None)
         except ReadFailure:
             raise
         except UsageError as error:
@@ -107,26 +115,41 @@ class _Reader:
     names: FileNames
     settings: DataSettings
 
-    def add_file(self, table: LabelTable, file: Place) -> list[str]:
+    def add_file(self, table: LabelTable, file: Place, label: str | None) -> list[str]:
+        """Add any file. ``label`` is that of all its features, if they have none of their own."""
         if self.names.tiles is None and file.suffix.lower() in OF_SCENES:
             raise UsageError("is not a table; points, polygons and rasters label tiles, so add --tile SIZE")
         if self.names.tiles is not None and is_vector_file(file):
-            return self._add_layer(table, file, self.names.tiles)
+            return self._add_layer(table, file, self.names.tiles, label)
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
         text, guessed = read_text(file, (Path(path).stem for path in self.paths))
-        notes = self._add_rows(table, partial(rows_of, text))
+        notes = self._add_text(table, file.name, text)
         return [*notes, f"read as {guessed}; if names look wrong, save it as UTF-8"] if guessed else notes
 
-    def _add_layer(self, table: LabelTable, file: Place, tiles: Tiles) -> list[str]:
+    def _add_text(self, table: LabelTable, name: str, text: str) -> list[str]:
+        """Add a table, or the export of a labelling tool."""
+        settings = self.settings
+        if (export := read_export(name, text, settings, self.names.knows)) is None:
+            return self._add_rows(table, partial(rows_of, text))
+        named = settings.but(image=settings.image or export.image, label=settings.label or export.label)
+        notes = replace(self, settings=named)._add_rows(table, partial(rows_of_records, export.records))
+        return [*export.notes, *notes]
+
+    def _add_layer(self, table: LabelTable, file: Place, tiles: Tiles, label: str | None) -> list[str]:
         """Add the features of a file of geometries."""
         are_mapped = any(ground.is_mapped for ground in tiles.grounds.values())
-        header, rows, stated, notes = read_layer(file, self.settings.label_layer, are_mapped)
+        header, rows, stated, notes = read_layer(file, self.settings, are_mapped)
         if not rows:
             raise _NoFeatures("has no features")
+        if label is not None:
+            header, rows = [header[0], "class"], [(number, [cells[0], label]) for number, cells in rows]
+            notes = (*notes, "its features have no classes, so its name is their class")
+        if self.settings.label_crs == OF_SCENE and stated not in (None, PIXELS):
+            tiles.take_system(str(stated))
         system = self.settings.label_crs or stated or (None if are_mapped else PIXELS)
         looked_at = [cells for _, cells in rows[:: 1 + len(rows) // LOOKED_AT]]
-        columns = find_columns(header, looked_at, self.names, self.settings)
+        columns = find_columns(header, looked_at, self.names, self.settings.but(label_boxes=True))
         assert columns.positions is not None
         columns.positions = columns.positions._replace(system=system)
         if system in (PIXELS, MICRONS) and columns.places["image"] == len(header):

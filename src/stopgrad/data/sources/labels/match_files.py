@@ -14,7 +14,7 @@ import numpy as np
 
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.labels._other_folders import COMPARED, other_folder
-from stopgrad.data.sources.labels.label_studio import as_uploaded, local_path, uploaded_name
+from stopgrad.data.sources.labels.tools.label_studio import as_uploaded, local_path, uploaded_name
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.storage import Place, absolute
 from stopgrad.data.sources.tiles.grid import file_of

@@ -126,7 +126,7 @@ def _top(lines: Iterable[list[str]]) -> int | None:
         for at, cells in enumerate(islice(lines, _TITLES)):
             headings = list(map(heading, cells))
             if headings.count("id") == headings.count("label") == 1:
-                return at
+                return None if "annotationid" in headings else at  # Label Studio's ids number its tasks
     return None
 
 

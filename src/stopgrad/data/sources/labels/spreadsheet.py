@@ -7,12 +7,12 @@ import json
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice
 from typing import Any
 
-from stopgrad.data.sources.labels.label_studio import flattened
+from stopgrad.data.sources.labels.tools.label_studio import flattened
 from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError
 
@@ -72,7 +72,7 @@ def rows_of(text: str) -> Iterator[Row]:
         UsageError: if a quotation mark is not closed, or a line of JSON is wrong.
     """
     if re.match(r'\s*\[?\s*\{\s*"', text):
-        return _json_rows(text)
+        return rows_of_records(_json_records(text))
     if stated := re.match(r'"?sep=(.)"?(?=[\r\n])', text, re.IGNORECASE):
         return _separated(text[stated.end() :], stated[1])
     lines = text[:100_000].splitlines()[:LOOKED_AT]
@@ -112,8 +112,9 @@ def clean(cell: str) -> str:
     return cell[2:-1] if cell.startswith('="') and cell.endswith('"') else cell  # Excel keeps zeros this way
 
 
-def _json_rows(text: str) -> Iterator[Row]:
-    records = list(_json_records(text))
+def rows_of_records(numbered: Iterable[tuple[int, Mapping[str, Any]]]) -> Iterator[Row]:
+    """Yield the headings of some records, and then the cells of each."""
+    records = list(numbered)
     names = list(dict.fromkeys(name for _, record in records for name in record))
     yield 0, names
     for line, record in records:

@@ -213,8 +213,12 @@ class _Search(Columns):
         headings = {at: (self.titles[at], self.keys[at]) for at in self.free() if self._may_be_position(at)}
         named = self.places.get("image", self._of_scenes())
         cells = [] if named is None else self.cells[named]
+        one_each = 0 < len(cells) == len(set(cells))
         try:
-            self.positions = find_positions(headings, 0 < len(cells) == len(set(cells)))
+            if not self.settings.label_boxes:
+                self.positions = find_positions(headings, one_each, only_points=True)
+            if self.positions is None and (self.settings.label_boxes or not self._labels_scenes(named)):
+                self.positions = find_positions(headings, one_each)
         except UsageError:
             if not any(map(parsed, cells)):
                 raise
@@ -231,6 +235,14 @@ class _Search(Columns):
                     f"has positions, but names none of the scenes; add a column 'file'; {self.listed}"
                 )
             self._add_empty_column("image")
+
+    def _labels_scenes(self, scenes: int | None) -> bool:
+        """Whether the rows of each scene agree on its label."""
+        labels = [self.places["label"]] if "label" in self.places else self.free("label")
+        if scenes is None or not labels:
+            return False
+        pairs = {(row[scenes], row[labels[0]]) for row in self.rows if row[labels[0]]}
+        return len(pairs) == len(dict(pairs))
 
     def _may_be_position(self, at: int) -> bool:
         cells = self.cells[at]

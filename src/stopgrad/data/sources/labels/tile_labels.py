@@ -45,7 +45,11 @@ def table_for_tiles(
     names = Texts(chain(map(tiles.name, range(count)), edges.values(), paths))
     table = read_tables(files, root, names, settings, [*range(count), *edges, *owners], tiles)
     try:
-        mixed = label_by_shapes(table, tiles, settings.label_cover) if table.shapes else set()
+        mixed = (
+            label_by_shapes(table, tiles, settings.label_cover, settings.options.tools)
+            if table.shapes
+            else set()
+        )
     except UsageError as error:
         raise type(error)(f"{some(map(str, places))}: {error}") from error
 

@@ -17,6 +17,7 @@ from pydantic import ValidationError
 from stopgrad.data.sources.assemble import Found
 from stopgrad.data.sources.finding.folder import find_folder
 from stopgrad.data.sources.labels._batches import batches_in_paths
+from stopgrad.data.sources.labels._copies import with_copies
 from stopgrad.data.sources.objects.axes import checked
 from stopgrad.data.sources.objects.given import GivenImages, table_about
 from stopgrad.data.sources.objects.items import columns_of, items_of
@@ -196,4 +197,5 @@ def find_objects(settings: DataSettings) -> Found:
     store = opened.store.for_range(settings.range) if isinstance(opened.store, Objects) else opened.store
     rows = np.arange(len(store))
     found = Found.unlabelled(store, store.checks, rows).labelled(table_about(opened, settings))
+    found = with_copies(found, store.origins if isinstance(store, Objects) else store.paths, settings)
     return replace(found, batches=found.batches or batches_in_paths(store, rows.tolist(), settings))

@@ -5,6 +5,7 @@ import sys
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from importlib import import_module
 from typing import Any
 
 import numpy as np
@@ -13,7 +14,8 @@ from torch.utils.data import ConcatDataset, IterableDataset, Subset
 
 from stopgrad.data.sources.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.sources.objects.axes import check_stack
-from stopgrad.errors import UsageError, unknown
+from stopgrad.data.sources.objects.normalised import Normalisation, stated_by
+from stopgrad.errors import UsageError, first_line, unknown
 
 
 @dataclass(frozen=True)
@@ -28,6 +30,10 @@ class Items:
     get: Callable[[int], tuple[Any, Any]]
     names: Callable[[int], Mapping[int, str]] = lambda _: {}
     paths: Sequence[str] = ()
+    normalisations: Sequence[Normalisation] = ()
+    """Those among the transforms of a data set."""
+    origins: Sequence[str] = ()
+    """The file of each image, if a data set lists them as ``ImageFolder`` does."""
 
 
 def is_a(value: object, module: str, name: str) -> bool:
@@ -57,7 +63,8 @@ def items_of(images: Any, axes: str | None, column: str | None) -> Items:
     paths = []
     if isinstance(images, list | tuple | np.ndarray) and all(map(_is_path, images)):
         paths = [os.path.abspath(os.path.expanduser(path)) for path in images]
-    return Items(len(images), lambda i: _unpacked(images[i], column), _names_by_image(images), paths)
+    about = _names_by_image(images), paths, stated_by(images), _origins_of(images)
+    return Items(len(images), lambda i: _unpacked(images[i], column), *about)
 
 
 def _holds_numbers(images: Any) -> bool:
@@ -94,6 +101,19 @@ def _part_with(dataset: Any, i: int) -> Any:
         at = bisect_right(starts := [0, *dataset.cumulative_sizes], i % len(dataset)) - 1
         return _part_with(dataset.datasets[at], i % len(dataset) - starts[at])
     return _part_with(dataset.dataset, int(dataset.indices[i])) if isinstance(dataset, Subset) else dataset
+
+
+def _origins_of(dataset: Any) -> list[str]:
+    """Return `Items.origins`, with "" for an image whose file is not known."""
+    if isinstance(dataset, ConcatDataset):
+        return [file for part in dataset.datasets for file in _origins_of(part) or [""] * len(part)]  # type: ignore[arg-type]
+    if isinstance(dataset, Subset):
+        files = _origins_of(dataset.dataset)
+        return [files[i] for i in dataset.indices] if files else []
+    is_folder = is_a(dataset, "torchvision.datasets", "DatasetFolder") and len(dataset.samples) == len(
+        dataset
+    )
+    return [str(sample[0]) for sample in dataset.samples] if is_folder else []
 
 
 def _names_of(dataset: Any) -> dict[int, str]:
@@ -150,6 +170,17 @@ def _unpacked(item: Any, column: str | None) -> tuple[Any, Any]:
     return item, None
 
 
+def _opened_by_datasets(path: str | None) -> str | bytes | None:
+    """Return a path on a disk as it is, and the bytes of one such as zip://0.png::train.zip."""
+    if path is None or "://" not in path:
+        return path
+    try:
+        with import_module("datasets.utils.file_utils").xopen(path, "rb") as file:
+            return bytes(file.read())
+    except Exception as error:  # each kind of storage raises its own exceptions
+        raise UsageError(f"images: {path.partition('::')[0]} cannot be read ({first_line(error)})") from error
+
+
 def _of_huggingface(data: Any, column: str | None) -> Items:
     library = sys.modules["datasets"]
 
@@ -168,7 +199,7 @@ def _of_huggingface(data: Any, column: str | None) -> Items:
     def get(i: int) -> tuple[Any, Any]:
         cell = rows[i][image]
         if isinstance(cell, Mapping):
-            cell = cell["bytes"] or cell["path"]
+            cell = cell["bytes"] or _opened_by_datasets(cell["path"])
         elif isinstance(cell, list):
             cell = np.array(cell, getattr(feature, "dtype", None))
         return cell, None

@@ -5,6 +5,7 @@ import hashlib
 import io
 import os
 import threading
+import warnings
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
@@ -26,6 +27,7 @@ from stopgrad.data.sources.identity import factor_to_8_bits, pixel_checksum
 from stopgrad.data.sources.objects import axes
 from stopgrad.data.sources.objects.items import Items, is_a
 from stopgrad.data.sources.objects.labels import label_of_item
+from stopgrad.data.sources.objects.normalised import ADVICE, Normalisation, look_normalised, normalisation_of
 from stopgrad.data.sources.stores import Files, Store
 from stopgrad.errors import ReadFailure, UsageError, first_line
 
@@ -73,6 +75,7 @@ class Objects(Store):
         checks: their sizes and number types.
         labels: those that came with them.
         classes: the names that their data set has for labels.
+        origins: as in `Items`.
         digest: a hash of all of them.
     """
 
@@ -81,18 +84,22 @@ class Objects(Store):
     stays_in_process = True  # a spawned worker would get a copy of all images
 
     def __init__(self, items: Items, order: str | None) -> None:
-        self._items, self._order = items, order
+        self._items, self._order, self.origins = items, order, items.origins
         first = range(min(TRIED, items.count))
         self._usual = axes.common(getattr(self._item(row)[0], "shape", ()) for row in first)
         self.checks, self.labels, self.classes = Checks.none(items.count), list[Any](), set[str]()
         self._digests, self._checksums = np.zeros((2, items.count), np.int64)
         self._factors, self._brightest = np.zeros(items.count, np.uint8), 0.0
+        self._normalisations: list[Normalisation] = []  # of each image, unless one of them has none
         with phase("Checking images", items.count, kept=False) as going:
             for row in range(items.count):
                 self._look_at(row)
                 if row in first:
                     self.open(row)
                 going.advance()
+        if len(self._normalisations) < items.count or self._factors.all():
+            self._normalisations = []
+        self._look_normalised = not self._normalisations and self._suggest_normalize(first)
         self.digest = hashlib.sha256(self._digests.data).hexdigest()
         self._range: Range | None = None
         self._original: Objects | None = None  # keeps it in `_opened`
@@ -117,13 +124,15 @@ class Objects(Store):
                 f"image {row}: has other pixels each time it is read; remove random transforms, "
                 "because stopgrad makes its own views, and do not change images that are in use"
             )
+        if isinstance(source, Raster) and self._normalisations:
+            return from_array(self._normalisations[row].undone(source.frame(0)), "CYX")
         if isinstance(source, Raster) and (factor := int(self._factors[row])):
             return from_array(np.rint(source.frame(0) * factor).astype(np.uint8), "CYX")
         return source
 
     def stamp(self, row: int) -> bytes:
         """Return the hash of an image."""
-        return b"object %d" % self._digests[row]
+        return b"object %d" % self._digests[row] + (b" before Normalize" if self._normalisations else b"")
 
     def checksums(self, rows: Ints, workers: int | None) -> Ints:
         """Return the `pixel_checksum` of some images."""
@@ -132,14 +141,20 @@ class Objects(Store):
     def for_range(self, given: Range | None) -> "Objects":
         """Return the store for a ``data.range``. Unless that has numbers, 8-bit pixels in floats get 8 bits.
 
-        They then give the same vectors as their files. If a range is still to be measured, this must hold
-        for all images, and they must not be dark counts that happen to stay below 256.
+        They then give the same vectors as their files, also after ``Normalize``. If a range is still to be
+        measured, this must hold for all images, and they must not be dark counts that stay below 256.
         """
         store = object.__new__(Objects)
         vars(store).update(vars(self), checks=copy.deepcopy(self.checks), _range=given, _original=self)
         types = store.checks.forms[:, 1]
         all_fit = self._factors[types > 0].all() and self._brightest >= 128
-        if given == "image" or (given is None and all_fit):
+        if given not in (None, "image"):
+            store._normalisations = []
+        elif self._look_normalised:
+            warnings.warn(ADVICE, stacklevel=2)
+        if store._normalisations:
+            types[:] = 0
+        elif given == "image" or (given is None and all_fit):
             types[self._factors > 0] = 0
         else:
             store._factors = np.zeros_like(self._factors)
@@ -163,6 +178,17 @@ class Objects(Store):
             self._factors[row] = factor = factor_to_8_bits(values := source.frame(0))
             if factor:
                 self._brightest = max(self._brightest, factor * float(values.max()))
+            if len(self._normalisations) == row and (
+                found := normalisation_of(values, self._items.normalisations)
+            ):
+                self._normalisations.append(found)
+
+    def _suggest_normalize(self, rows: range) -> bool:
+        """Whether the transforms or the values of some images show a ``Normalize``."""
+        if self._items.normalisations or not self.checks.forms[:, 1].all():
+            return bool(self._items.normalisations)
+        sources = [self._source(row, self._item(row)[0]) for row in rows]
+        return look_normalised([one.frame(0) for one in sources if isinstance(one, Raster)])
 
     def _item(self, row: int) -> tuple[Any, Any]:
         """Return a copy of an image as values, a path or bytes, and its label."""

@@ -147,9 +147,27 @@ def _sides(path: str) -> tuple[int, int]:
 def _of_file(path: str) -> Ground:
     stem, suffix = os.path.splitext(path)
     world_files = [f"{stem}{suffix[:2]}{suffix[-1:]}w", f"{path}w", f"{stem}.wld"]
-    beside = [*world_files, stem + f"{suffix[:2]}{suffix[-1:]}w".upper(), f"{path}.aux.xml"]
+    beside = [
+        *world_files,
+        stem + f"{suffix[:2]}{suffix[-1:]}w".upper(),
+        f"{path}.aux.xml",
+        *_projection_files(path),
+    ]
     sidecars = [] if in_bucket(path) else filter(os.path.isfile, beside)
     return _read(path, version_of(path), tuple(map(version_of, sidecars)))
+
+
+def _projection_files(path: str) -> list[str]:
+    stem = os.path.splitext(path)[0]
+    return [f"{stem}.prj", f"{stem}.PRJ", f"{path}.prj"]
+
+
+def _system_beside(path: str) -> Any:
+    """Return the reference system in the .prj file of a scene, which GDAL reads only for other formats."""
+    for name in () if in_bucket(path) else _projection_files(path):
+        with suppress(OSError, *gdal_errors()), open(name, encoding="utf-8-sig", errors="replace") as file:
+            return require("rasterio.crs", "geo").CRS.from_wkt(file.read(1 << 16).strip())
+    return None
 
 
 @lru_cache(maxsize=1 << 16)
@@ -215,6 +233,7 @@ def _with_map(ground: Ground, path: str, driver: str, orientation: object) -> Gr
         height, width = _sides(path)
         transform = transform @ _as_stored(orientation, height, width)
         ground = replace(ground, transform=transform, is_mapped=True, is_slide=False)
+        crs = crs or _system_beside(path)
         if not crs or not (crs.is_projected or crs.is_geographic):
             return ground
         ground = replace(ground, crs=crs.to_wkt())

@@ -1,6 +1,7 @@
 """The tiles of a folder of scenes, as a store of images."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -17,6 +18,9 @@ from stopgrad.data.sources.tiles.grid import corners, tile_name
 from stopgrad.data.sources.tiles.scan import Scan, digest_at, paths_of
 from stopgrad.data.sources.tiles.scene import Scene, version_of
 from stopgrad.errors import ReadFailure
+
+ON_MAP = ("map_x", "map_y", "crs")
+"""The columns of `Tiles.positions` that only scenes on a map have. In a table they come last."""
 
 
 class CutScene(NamedTuple):
@@ -103,6 +107,12 @@ class Tiles(Store):
         """Return the hashes of the tiles' values."""
         return self.digests[rows]
 
+    def take_system(self, crs: str) -> None:
+        """Give a reference system to the scenes that have map coordinates, and state none."""
+        for scene, ground in self.grounds.items():
+            if ground.transform is not None and ground.crs is None:
+                self.grounds[scene] = replace(ground, crs=crs)
+
     def rows_of(self, scene: int) -> range:
         """Return the tiles of a row of ``files``."""
         return range(*self.scene.searchsorted([scene, scene + 1]))
@@ -152,7 +162,12 @@ class Tiles(Store):
             if self.grounds[scene].transform is not None:
                 on_map[members] = self.grounds[scene].on_map(centres[members])
         systems = np.array([self.grounds[scene].crs or "" for scene in scenes], object)
-        return columns | {"map_x": on_map[:, 0], "map_y": on_map[:, 1], "crs": systems[which]}
+        return columns | dict(zip(ON_MAP, (*on_map.T, systems[which]), strict=True))
+
+
+def map_columns_last(columns: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the columns of a table in their order, in which the others are where they are without a map."""
+    return dict(sorted(columns.items(), key=lambda column: column[0] in ON_MAP))
 
 
 def _bytes(scan: Scan) -> int:

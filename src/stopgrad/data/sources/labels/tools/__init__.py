@@ -1,0 +1,1 @@
+"""The exports of labelling tools, a file for each. `exports.py` tells them apart."""
