@@ -317,6 +317,8 @@ def test_embed(suffix, stopgrad, run, tmp_path, embedding):
         by_command, by_function = tmp_path / f"a.{suffix}", tmp_path / "b.npz"
         result = stopgrad("embed", run, "--out", by_command, "--layer", layer, "--part", part, "--json").json
         answer = jobs.embed(run, by_function, layer=layer, part=part)
+        assert answer["reused"] == answer["images"]  # the run has kept the command's vectors
+        answer["reused"] = result["reused"]
         assert result == answer | {"out": str(by_command), "backup": answer["backup"] and f"{by_command}.bak"}
         written, expected = embedding(by_command), embedding(by_function)
         assert written["vectors"].shape == (result["images"], result["width"])
