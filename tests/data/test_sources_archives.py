@@ -308,7 +308,7 @@ def test_damaged_archive_is_one_line(name, damage, tmp_path: Path):
         ("data_batch_2", {b"labels": [0], b"data": np.zeros((2, 3072), np.uint8)}, "for 17 labels"),
         ("test_batch", {b"labels": [7], b"data": np.zeros((1, 3072), np.uint8)}, "labels outside 0..2"),
         ("test_batch", {b"labels": [1]}, "damaged"),
-        ("test_batch", [1], "damaged"),
+        ("test_batch", [1], "contains a list, not a dictionary"),
     ],
 )
 def test_wrong_contents_are_one_line(name, change, says, tmp_path: Path):
@@ -318,7 +318,7 @@ def test_wrong_contents_are_one_line(name, change, says, tmp_path: Path):
     else:
         files[name] = pickle.dumps(change, 2)
     unpack(tmp_path, "cifar-10-batches-py", files)
-    one_line(DataSettings(name="cifar10", dir=tmp_path), *([says] if says != "damaged" else []))
+    one_line(DataSettings(name="cifar10", dir=tmp_path), says)
 
 
 def test_stl10_of_wrong_size_is_one_line(tmp_path: Path):

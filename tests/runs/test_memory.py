@@ -4,6 +4,7 @@ import resource
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -49,10 +50,16 @@ def test_a_large_buffer_stays_with_the_process_while_kept_and_goes_back_after():
 
 
 def test_another_c_library_is_left_alone(monkeypatch):
-    monkeypatch.setattr(memory, "_LIBRARY", None)
-    memory.trim_heap()
-    with memory.freed_memory_kept():
-        pass
+    """Some have ``mallopt`` but not ``malloc_trim``, and their options have other numbers than glibc's."""
+    options, entered = [], []
+    other = SimpleNamespace(mallopt=lambda *option: options.append(option))
+    for library in (None, other):
+        monkeypatch.setattr(memory, "_LIBRARY", library)
+        memory.trim_heap()
+        with memory.freed_memory_kept():
+            entered.append(library)
+    assert entered == [None, other]
+    assert options == []
 
 
 if __name__ == "__main__":

@@ -3,12 +3,15 @@
 import copy
 import functools
 import logging
+from contextlib import suppress
+from typing import get_args
 
 import pytest
 import torch
 from torch._dynamo.backends.common import aot_autograd
 from torch._functorch.aot_autograd import make_boxed_func
 
+from stopgrad.config.flags import Compile
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.runs.build import DataFacts, build_learner
@@ -200,14 +203,23 @@ def test_a_fault_of_the_caller_is_no_fault_of_the_compiler(compiler):
         net(wrong)
 
 
-@pytest.mark.parametrize("mode", ["none", "default", "max-autotune"])
-def test_modes_of_the_cpu(mode):
-    check_compile(mode, "cpu", accumulate=2)
+def accepted_modes(device, accumulate):
+    accepted = set()
+    for mode in get_args(Compile):
+        with suppress(UsageError):
+            check_compile(mode, device, accumulate)
+            accepted.add(mode)
+    return accepted
 
 
-@pytest.mark.parametrize("mode", ["none", "default", "reduce-overhead", "max-autotune"])
-def test_modes_of_cuda(mode):
-    check_compile(mode, "cuda", accumulate=1)
+def test_modes_of_the_cpu():
+    assert accepted_modes("cpu", accumulate=1) == {"none", "default", "max-autotune"}
+    assert accepted_modes("cpu", accumulate=2) == {"none", "default", "max-autotune"}
+
+
+def test_modes_of_cuda():
+    assert accepted_modes("cuda", accumulate=1) == {"none", "default", "reduce-overhead", "max-autotune"}
+    assert accepted_modes("cuda", accumulate=2) == {"none", "default"}
 
 
 @pytest.mark.parametrize(

@@ -37,7 +37,10 @@ def test_sentence_is_the_catalogues_up_to_the_recipe(method):
 def test_every_recipe_serves_every_method():
     for recipe in RECIPES:
         for method in CATALOG:
-            resolve({"method": method, "recipe": recipe})
+            settings = resolve({"method": method, "recipe": recipe})
+            assert (settings.method, settings.recipe) == (method, recipe)
+            own = RECIPES[recipe] | RECIPES[recipe].get("methods", {}).get(method, {})
+            assert (settings.epochs, settings.batch_size) == (own["epochs"], own["batch_size"])
 
 
 def test_a_paper_has_its_recipe():
