@@ -5,14 +5,15 @@ import pytest
 import torch
 
 from stopgrad.theory import solver
+from stopgrad.theory.modes import Modes
 from stopgrad.theory.solver import integrate
 
 
-def grow(t, y, parameters):
+def grow(t, y, parameters, of=torch):
     return (parameters[0] * y[0],)
 
 
-def swing(t, y, parameters):
+def swing(t, y, parameters, of=torch):
     return y[1], -(parameters[0] ** 2) * y[0]
 
 
@@ -34,18 +35,35 @@ def test_each_problem_has_its_own_end():
     torch.testing.assert_close(end.y[0], torch.sin(2 * t_end) / 2, rtol=1e-7, atol=1e-9)
 
 
-def test_the_order_of_a_step_is_eight():
+@pytest.mark.parametrize("step", [solver._numpy_step, solver._torch_step])
+def test_the_order_of_a_step_is_eight(step):
     """Halving the step divides the error of one step by 2^9."""
     y, t = (column(0.1),), column(0.0)
 
-    def logistic(t, y, parameters):
+    def logistic(t, y, parameters, of=torch):
         return (y[0] * (1 - y[0]),)
 
     def error(h: float) -> float:
-        new, _ = solver._step(logistic, t, column(h), y, logistic(t, y, ()), ())
+        new = step(logistic, t, column(h), y, logistic(t, y, ()), ())[0]
         return abs(new[0].item() - 0.1 * math.exp(h) / (0.9 + 0.1 * math.exp(h)))
 
     assert math.log2(error(0.5) / error(0.25)) == pytest.approx(9, abs=0.5)
+
+
+@pytest.mark.parametrize("fixed_tau", [None, 0.8])
+def test_small_and_large_batches_take_the_same_steps(fixed_tau, monkeypatch):
+    """NumPy computes the former and torch the latter. Other steps would differ by about the tolerance."""
+    modes = Modes(p0=np.linspace(-1, 1, 9), s0=0.3, tau0=0.5, eta=0.05, fixed_tau=fixed_tau)
+    small = modes.final(10.0, rtol=1e-5, lowest_k=True)
+    monkeypatch.setattr(solver, "FEW", 0)
+    large = modes.final(10.0, rtol=1e-5, lowest_k=True)
+    torch.testing.assert_close(vars(small), vars(large), rtol=1e-11, atol=0)
+
+
+def test_the_end_can_be_differentiated_by_a_parameter():
+    rate = column(0.5).requires_grad_()
+    solver.solve(grow, (column(1.0),), (rate,), column(0.01)).y[0].backward()
+    assert rate.grad.item() == pytest.approx(0.01 * math.exp(0.005), rel=1e-6)
 
 
 def test_a_smaller_tolerance_buys_digits():
@@ -61,8 +79,8 @@ def test_a_smaller_tolerance_buys_digits():
 def test_steps_that_fail_are_taken_again():
     """Nothing happens until a switch turns on: the step that meets it has grown far too long."""
 
-    def switch(t, y, parameters):
-        return (torch.sigmoid(50 * (t - parameters[0])),)
+    def switch(t, y, parameters, of=torch):
+        return (1 / (1 + of.exp(-50 * (t - parameters[0]))),)
 
     when = torch.linspace(2, 8, 40, dtype=torch.float64)
     end = solver.solve(switch, (torch.ones_like(when),), (when,), torch.full_like(when, 10.0), rtol=1e-9)
@@ -106,7 +124,7 @@ def test_the_result_does_not_depend_on_the_company(monkeypatch):
 
 
 def test_what_cannot_be_solved_says_so():
-    def explode(t, y, parameters):
+    def explode(t, y, parameters, of=torch):
         return (y[0] ** 2,)
 
     with pytest.raises(ArithmeticError, match="near t = 1"):

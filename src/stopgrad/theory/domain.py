@@ -55,9 +55,8 @@ def reals(name: str, value: Any, domain: tuple[float, bool] | None = None) -> Te
         raise UsageError(f"{name}: {value!r} is not a number or an array of numbers") from error
     if numbers.numel() == 0:
         raise UsageError(f"{name}: empty; give at least one number")
-    right = torch.isfinite(numbers) & ((numbers >= low) if closed else (numbers > low))
-    if not bool(right.all()):
-        first = int((~right).flatten().nonzero()[0])
+    if not all(_inside(end.item(), low, closed) for end in numbers.aminmax()):  # nan if any value is nan
+        first = [_inside(one, low, closed) for one in numbers.flatten().tolist()].index(False)
         index = ", ".join(map(str, np.unravel_index(first, numbers.shape)))
         place = f" (at index {index})" if index else ""
         bracket = "[" if closed else "("
@@ -67,8 +66,14 @@ def reals(name: str, value: Any, domain: tuple[float, bool] | None = None) -> Te
     return numbers
 
 
+def _inside(value: float, low: float, closed: bool) -> bool:
+    return math.isfinite(value) and (value >= low if closed else value > low)
+
+
 def number(name: str, value: Any, domain: tuple[float, bool] | None = None) -> float:
     """Validate a single number and return it as a float; for the arguments see :func:`reals`."""
+    if isinstance(value, float) and _inside(value, *(domain or DOMAINS[name])):
+        return float(value)  # without a tensor, since solvers call this in every step
     values = reals(name, value, domain)
     if values.ndim:
         raise UsageError(f"{name}: one number is needed, this has shape {tuple(values.shape)}")

@@ -26,8 +26,8 @@ from stopgrad.errors import UsageError
 
 State = tuple[Tensor, ...]
 Rates = Callable[..., State]
-"""(t, y, parameters) -> dy/dt; elementwise over the batch. :func:`course` passes numbers instead of tensors,
-and `Numbers` as a fourth argument, which replaces torch as the source of exp, sqrt and where."""
+"""(t, y, parameters, of=torch) -> dy/dt; elementwise over the batch. ``of`` is the source of exp, sqrt and
+where. Small batches are passed as arrays with NumPy, and :func:`course` passes numbers with `Numbers`."""
 Stop = Callable[[Tensor, State, State], Tensor]
 """(t, y, parameters) -> bool mask of the problems that are finished."""
 Watch = Callable[[Tensor, State, State], tuple[Tensor, Tensor]]
@@ -60,6 +60,8 @@ WORTH_COMPILING = 500_000
 BISECTIONS = 14
 # Problems solved together: large enough to hide the cost of a call, small enough to stay in the cache
 CHUNK_CPU, CHUNK_CUDA = 1 << 16, 1 << 20
+# Up to this many problems on a CPU, steps are computed by NumPy, whose calls take less time than torch's
+FEW = 2048
 
 
 _UNWANTED: ContextVar[Callable[[], bool]] = ContextVar("unwanted", default=lambda: False)
@@ -138,7 +140,7 @@ def solve(
     batch = t_end.numel()
     if compiled is None:
         compiled = batch >= WORTH_COMPILING
-    advance = _compiled_advance(rates, stop) if compiled else functools.partial(_advance, rates, stop)
+    advance = _compiled_advance(rates, stop) if compiled else functools.partial(_advance, _step, rates, stop)
     chunk = CHUNK_CUDA if t_end.is_cuda else CHUNK_CPU
     parts = []
     for begin in range(0, batch, chunk):
@@ -185,6 +187,8 @@ def course(rates: Rates, y0: State, parameters: State, times: Tensor, *, rtol: f
 Front = tuple[Tensor, Tensor, State, State]
 """Current state of a batch of problems: t, next step size h (0 if finished), y and dy/dt."""
 Advance = Callable[[Front, State, Tensor, float], Front]
+Stepped = tuple[State, State, State, State]
+"""After a step: y, dy/dt, and the error estimates of orders 5 and 3, divided by the step size."""
 
 
 def _solve_chunk(
@@ -214,9 +218,9 @@ def _solve_chunk(
                 slope, watched = watched[1], watch(front[0], front[2], parameters)
                 lowest = torch.minimum(lowest, watched[0])
                 turned = ((slope < 0) & (watched[1] > 0)).nonzero()[:, 0]
-                lowest[turned] = torch.minimum(
-                    lowest[turned], _minimum(rates, watch, before, front, parameters, turned)
-                )
+                if turned.numel():
+                    inside = _minimum(rates, watch, before, front, parameters, turned)
+                    lowest[turned] = torch.minimum(lowest[turned], inside)
         taken += STRIDE
         alive = front[1] > 0
         if taken > MAX_STEPS or bool(((front[0] + front[1] == front[0]) & alive).any()):
@@ -251,36 +255,71 @@ def _sum(terms: Terms, slopes: list[State], i: int) -> Tensor:
     return total
 
 
-def _step(
-    rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State
-) -> tuple[State, list[State]]:
-    """Take one step of size h; return the new state and the slopes of all stages, the new state's last."""
+def _step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State) -> Stepped:
+    """Take one step of size h from y, where the slope is f. NumPy and torch differ only by rounding."""
+    few = t.is_cpu and len(t) <= FEW and not any(value.requires_grad for value in (t, h, *f, *y, *parameters))
+    return (_numpy_step if few else _torch_step)(rates, t, h, y, f, parameters)
+
+
+def _torch_step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State) -> Stepped:
     slopes = [f]
     for c, row in STAGES:
         stage = tuple(torch.addcmul(y[i], h, _sum(row, slopes, i)) for i in range(len(y)))
         slopes.append(rates(torch.add(t, h, alpha=c), stage, parameters))
     new = tuple(torch.addcmul(y[i], h, _sum(WEIGHTS, slopes, i)) for i in range(len(y)))
     slopes.append(rates(t + h, new, parameters))
-    return new, slopes
+    error_5 = tuple(_sum(ERROR_5, slopes, i) for i in range(len(y)))
+    error_3 = tuple(_sum(ERROR_3, slopes, i) for i in range(len(y)))
+    return new, slopes[-1], error_5, error_3
+
+
+@np.errstate(all="ignore")  # a step that is too long may overflow, and is then rejected
+def _numpy_step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State) -> Stepped:
+    now, size = t.numpy(), h.numpy()
+    start = np.array([value.numpy() for value in y])
+    given = [value.numpy() for value in parameters]
+    slopes = np.empty((DOP853.n_stages + 1, *start.shape))
+    slopes[0] = [value.numpy() for value in f]
+
+    def weighted(weights: np.ndarray) -> np.ndarray:
+        # unlike a matrix product, einsum rounds alike at every place of the batch
+        return np.einsum("s,sub->ub", weights, slopes[: len(weights)])
+
+    for stage in range(1, DOP853.n_stages):
+        state = start + size * weighted(DOP853.A[stage, :stage])
+        slopes[stage] = rates(now + DOP853.C[stage] * size, state, given, np)
+    new = start + size * weighted(DOP853.B)
+    slopes[-1] = rates(now + size, new, given, np)
+    return _rows(new), _rows(slopes[-1]), _rows(weighted(DOP853.E5)), _rows(weighted(DOP853.E3))
+
+
+def _rows(values: np.ndarray) -> State:
+    return tuple(torch.from_numpy(row) for row in values)
 
 
 def _advance(
-    rates: Rates, stop: Stop | None, front: Front, parameters: State, t_end: Tensor, rtol: float
+    step: Callable[..., Stepped],
+    rates: Rates,
+    stop: Stop | None,
+    front: Front,
+    parameters: State,
+    t_end: Tensor,
+    rtol: float,
 ) -> Front:
     """Try one step for every problem, and accept it where its error is within bounds."""
     t, h, y, f = front
-    new, slopes = _step(rates, t, h, y, f, parameters)
+    new, slope, error_5, error_3 = step(rates, t, h, y, f, parameters)
     square_5 = square_3 = torch.zeros_like(t)
     for i in range(len(y)):
         scale = torch.maximum(y[i].abs(), new[i].abs()) * rtol + ATOL
-        square_5 = square_5 + (_sum(ERROR_5, slopes, i) / scale).square()
-        square_3 = square_3 + (_sum(ERROR_3, slopes, i) / scale).square()
+        square_5 = square_5 + (error_5[i] / scale).square()
+        square_3 = square_3 + (error_3[i] / scale).square()
     error = h * square_5 / ((square_5 + 0.01 * square_3) * len(y) + 1e-300).sqrt()
     factor = (SAFETY * error.clamp(min=1e-20).pow(-1 / ORDER)).clamp(SHRINK, GROW)
     taken = (error <= 1) & (h > 0)  # false for nan too
     t = torch.where(taken, t + h, t)
     y = tuple(torch.where(taken, after, start) for after, start in zip(new, y, strict=True))
-    f = tuple(torch.where(taken, after, start) for after, start in zip(slopes[-1], f, strict=True))
+    f = tuple(torch.where(taken, after, start) for after, start in zip(slope, f, strict=True))
     h = torch.minimum(h * torch.where(error.isfinite(), factor, SHRINK), t_end - t)
     if stop is not None:
         h = torch.where(stop(t, y, parameters), 0.0, h)
@@ -289,7 +328,7 @@ def _advance(
 
 @functools.cache
 def _compiled_advance(rates: Rates, stop: Stop | None) -> Advance:
-    return torch.compile(functools.partial(_advance, rates, stop), dynamic=True, fullgraph=True)
+    return torch.compile(functools.partial(_advance, _torch_step, rates, stop), dynamic=True, fullgraph=True)
 
 
 def _first_step(rates: Rates, t: Tensor, y: State, f: State, parameters: State, rtol: float) -> Tensor:
@@ -322,7 +361,7 @@ def _minimum(
     lowest = torch.full_like(h, torch.inf)
     for _ in range(BISECTIONS):
         middle = (low + high) / 2
-        there, _ = _step(rates, t, middle * h, y, f, parameters)
+        there = _step(rates, t, middle * h, y, f, parameters)[0]
         value, slope = watch(t + middle * h, there, parameters)
         lowest = torch.minimum(lowest, value)
         low, high = torch.where(slope < 0, middle, low), torch.where(slope < 0, high, middle)

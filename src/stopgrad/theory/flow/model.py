@@ -134,7 +134,7 @@ class Flow:
         """The predictor's weight decay: eta_p, or eta if eta_p is None."""
         return self.eta if self.eta_p is None else self.eta_p
 
-    @property
+    @cached_property
     def sigma_s(self) -> np.ndarray:
         """E[x1 x1^T] = X + X'. (n1, n1)"""
         return self.X + self.X_prime

@@ -74,13 +74,15 @@ def followed(inputs: ModeInputs, times: np.ndarray) -> Course:
 def arrivals(equations: ModeEquations, alive: np.ndarray, p: np.ndarray, s: np.ndarray) -> np.ndarray:
     """Return the time at which each mode arrives, see `ModePrediction.time`. (n,)"""
     goal = np.where(p != 0, np.abs(p), np.abs(equations.start))
+    end = np.sqrt(s)
+    first_unit = _unit(np.where(alive, goal, equations.w0))
+    second_unit = _unit(np.where(alive, end, equations.w0))
 
     def away(now: State) -> np.ndarray:
         """Return the distances of two weights from their final values, scaled to 1 on arrival. (2, ..., n)"""
-        w, end = np.abs(now.w), np.sqrt(s)
-        living = np.stack([_ratio(np.abs(now.p - p), goal), _ratio(np.abs(w - end), end)])
-        dying = np.stack([_ratio(w, equations.w0), _ratio(np.abs(now.w_a), equations.w0)])
-        return np.where(alive, living, dying) / NEAR
+        first = np.where(alive, now.p - p, now.w) / first_unit
+        second = np.where(alive, np.abs(now.w) - end, now.w_a) / second_unit
+        return np.abs([first, second]) / NEAR
 
     t, path = equations.course(lambda now: bool((away(now) < 0.99).all()))
     distances = away(path)
@@ -96,7 +98,6 @@ def arrivals(equations: ModeEquations, alive: np.ndarray, p: np.ndarray, s: np.n
     return np.where(there[0], 0.0, np.where(there.any(axis=0), times, np.inf))
 
 
-def _ratio(value: np.ndarray, unit: np.ndarray) -> np.ndarray:
-    """Return value / unit, or 0 where the unit is 0, because nothing moves there. (N, n)"""
-    unit = np.broadcast_to(np.where(unit > TINY, unit, 0.0), value.shape)
-    return np.divide(value, unit, out=np.zeros_like(value), where=unit > 0)
+def _unit(size: np.ndarray) -> np.ndarray:
+    """Return the sizes, with infinity for 0: nothing moves there, so every distance counts as 0. (n,)"""
+    return np.where(size > TINY, size, np.inf)

@@ -37,6 +37,7 @@ class Learned(ModeEquations):
         self.c = np.broadcast_to(x.s0 - x.p0**2 / x.alpha_p, self.shape)
         self.against = np.broadcast_to(x.p0 * np.sign(x.l_d) < 0, self.shape)
         self.upper = (self.c > 0) | ((self.c == 0) & ~self.against)
+        self._all_upper = bool(self.upper.all())
         near, far = (root.numpy() for root in roots(x.eta / x.l_s, 0.0, x.l_d / x.l_s))
         self.near, self.far = np.broadcast_to(near, self.shape), np.broadcast_to(far, self.shape)
 
@@ -55,7 +56,7 @@ class Learned(ModeEquations):
         """Modes with p and l_d of opposite signs and c <= 0 at the start, for an EMA target. (..., n)"""
         return self.x.follows & self.against & ~self.upper
 
-    @property
+    @cached_property
     def plain(self) -> np.ndarray:
         """Modes with p and w_a as unknowns, and modes that swing. (..., n)"""
         return self.upper | self.swings
@@ -79,7 +80,7 @@ class Learned(ModeEquations):
         x, upper = self.x, self.upper
         left = np.abs(self.c) * np.exp(-2 * x.eta * t)
         above = np.sqrt(y[..., 0] ** 2 / x.alpha_p + left)
-        if upper.all():
+        if self._all_upper:
             return State(y[..., 0], above, y[..., -1] if x.follows else above)
         w, w_a = self._weights(y)
         w = np.where(upper, above, w)
@@ -94,7 +95,7 @@ class Learned(ModeEquations):
         above[..., 0] = x.alpha_p * w * whole - x.eta * p
         if x.follows:
             above[..., 1] = x.beta * (w - w_a)
-        if self.upper.all():
+        if self._all_upper:
             return above
         # p may be tiny and w_a / w huge, but their product is neither
         ahead = self._ahead(y)
@@ -142,7 +143,7 @@ class Learned(ModeEquations):
         """
         root, near, far = np.sqrt(self.x.alpha_p), np.abs(self.near), np.abs(self.far)
         p, w, w_a = np.sign(self.x.l_d) * now.p, np.abs(now.w), np.abs(now.w_a)
-        sizes = np.stack([np.abs(p), root * w, root * w_a])
+        sizes = np.array([np.abs(p), root * w, root * w_a])
         theta, held = self._lag
         climbed = (self.c >= 0) & (p >= np.abs(held)) & (w_a >= theta * w)
         arrived = np.abs(sizes - far).max(axis=0) <= np.maximum(1e-3 * (far - near), 1e-6 * far)

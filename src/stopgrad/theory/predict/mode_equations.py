@@ -51,7 +51,7 @@ class ModeInputs:
         """See `DataStatistics`. (n,)"""
         return self.data.l_s
 
-    @property
+    @cached_property
     def beta(self) -> Any:
         """Rate at which the target follows."""
         return (1 - self.ema) / self.lr
@@ -162,7 +162,7 @@ class ModeEquations(ABC):
         swinging = force * (w_a * x.l_d - p * w * x.l_s) - x.eta * w
         return self._slopes(swinging, pull + back - x.eta, ahead, w, w_a)
 
-    @property
+    @cached_property
     def plain(self) -> np.ndarray:
         """Modes whose unknowns are not logarithms. (..., n)"""
         return self.swings
@@ -259,7 +259,7 @@ class ModeEquations(ABC):
 
     def _ahead(self, y: np.ndarray) -> np.ndarray:
         """ln(w_a / w); meaningless for modes that swing. (..., n)"""
-        return np.clip(y[..., -1], -STEEP, STEEP) if self.x.follows else np.zeros(y.shape[:-1])
+        return y[..., -1].clip(-STEEP, STEEP) if self.x.follows else np.zeros(y.shape[:-1])
 
     def _slopes(
         self, swinging: np.ndarray, falling: np.ndarray, ahead: np.ndarray, w: np.ndarray, w_a: np.ndarray
