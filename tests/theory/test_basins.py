@@ -13,6 +13,9 @@ from stopgrad.theory.basins import collapses, separatrix
 from stopgrad.theory.fixed_points import roots
 from stopgrad.theory.modes import Modes
 
+BESIDE = np.array([[1 - 1e-6], [1 + 1e-6]])
+"""Factors for a row of starts just below an edge, and one just above it."""
+
 
 def integrated(mode: Modes) -> bool:
     """Collapse by direct integration in p, w and w_a, which knows nothing of basins or invariants."""
@@ -99,9 +102,9 @@ def test_the_edge_of_the_basin_is_the_stable_manifold(eps):
     assert (np.diff(x) > 0).all()
     assert (q > 0).all()
     x, q = x[::5], q[::5]
-    for share, fate in ((1 - 1e-6, True), (1 + 1e-6, False)):
-        modes = Modes(p0=x, s0=q * share, alpha_p=1.0, eta=eps, sigma2=0.0, fixed_tau=1.0)
-        assert (collapses(modes) == fate).all()
+    below, above = collapses(Modes(p0=x, s0=q * BESIDE, alpha_p=1.0, eta=eps, sigma2=0.0, fixed_tau=1.0))
+    assert below.all()
+    assert not above.any()
 
 
 def test_at_the_double_root_a_moving_target_is_followed_no_longer_than_it_takes(monkeypatch):
@@ -112,12 +115,12 @@ def test_at_the_double_root_a_moving_target_is_followed_no_longer_than_it_takes(
     """
     steps, advance = [], solver._advance
     monkeypatch.setattr(solver, "_advance", lambda *given: steps.append(None) or advance(*given))
-    for sigma2, beta in ((0.0, 0.1), (1.5, 1.0), (1.5, 3.0)):
-        edge = 0.5 / (1 + sigma2)
-        p0 = edge * np.array([0.1, 0.5, 0.9, 1.001, 1.1, 2.0, 4.0])
-        modes = Modes(p0=p0, s0=p0**2, tau0=1.0, alpha_p=1.0, beta=beta, eta=edge / 2, sigma2=sigma2)
-        assert (collapses(modes).numpy() == (p0 < edge)).all()
-    assert len(steps) < 10_000
+    sigma2, beta = np.array([[0.0], [1.5], [1.5]]), np.array([[0.1], [1.0], [3.0]])
+    edge = 0.5 / (1 + sigma2)
+    p0 = edge * np.array([0.1, 0.5, 0.9, 1.001, 1.1, 2.0, 4.0])
+    modes = Modes(p0=p0, s0=p0**2, tau0=1.0, alpha_p=1.0, beta=beta, eta=edge / 2, sigma2=sigma2)
+    assert (collapses(modes).numpy() == (p0 < edge)).all()
+    assert len(steps) < 3_000
 
 
 @given(st.floats(0.2, 5), st.floats(0.02, 0.24), st.floats(0, 1), st.floats(0.2, 2))
@@ -125,12 +128,13 @@ def test_at_the_double_root_a_moving_target_is_followed_no_longer_than_it_takes(
 def test_rescaled_the_edge_depends_on_eps_alone(alpha_p, eps, sigma2, tau):
     x, q = separatrix(eps, (-1.0, 2.0))
     x, q, kappa = x[::7], q[::7], 1 + sigma2
-    for share, fate in ((1 - 1e-6, True), (1 + 1e-6, False)):
-        s0 = share * q * tau**2 / (kappa**2 * alpha_p)
-        modes = Modes(
-            p0=x * tau / kappa, s0=s0, alpha_p=alpha_p, eta=eps * tau**2 / kappa, sigma2=sigma2, fixed_tau=tau
-        )
-        assert (collapses(modes) == fate).all()
+    s0 = BESIDE * q * tau**2 / (kappa**2 * alpha_p)
+    modes = Modes(
+        p0=x * tau / kappa, s0=s0, alpha_p=alpha_p, eta=eps * tau**2 / kappa, sigma2=sigma2, fixed_tau=tau
+    )
+    below, above = collapses(modes)
+    assert below.all()
+    assert not above.any()
 
 
 @pytest.mark.slow

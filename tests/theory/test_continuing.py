@@ -25,8 +25,8 @@ def test_with_a_target_that_stays_features_end_where_they_are_said_to():
 def test_with_a_target_that_follows_the_start_makes_no_difference(beta):
     said = strength_with_free_target(SHARED, eta=0.04)
     clear = (SHARED - 2 * 0.04**0.5).abs() > 0.04
-    for start in (0.6, 1.5):
-        found = strength_after(1500.0, start, SHARED, beta=beta, w_p=start, eta=0.04)
+    starts = [[0.6], [1.5]]
+    for found in strength_after(1500.0, starts, SHARED, beta=beta, w_p=starts, eta=0.04):
         torch.testing.assert_close(found[clear], said[clear], atol=1e-4, rtol=0)
     assert said[SHARED < 0.36].eq(0).all()
     assert said[SHARED > 0.44].gt(0).all()

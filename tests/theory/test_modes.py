@@ -1,4 +1,5 @@
-import mpmath
+from decimal import Decimal, localcontext
+
 import numpy as np
 import pytest
 import torch
@@ -30,23 +31,42 @@ CASES = [
 TIMES = np.linspace(0, 12, 7)
 
 
-def precise(case: dict[str, float], times: np.ndarray) -> np.ndarray:
-    """p, s and tau by Taylor series in 30 digits, in p, w and w_a. (N, 3)"""
-    held = case.get("fixed_tau")
-    alpha_p, eta, kappa = mpmath.mpf(case["alpha_p"]), mpmath.mpf(case["eta"]), 1 + mpmath.mpf(case["sigma2"])
+def taylor_series(case, start, terms=30):
+    """Taylor coefficients of p, w and w_a around a state. Each follows from those before it."""
+    alpha_p, eta, kappa = case["alpha_p"], case["eta"], 1 + case["sigma2"]
+    p, w, w_a = ([value] for value in start)
+    p_w, pull = [], []
 
-    def rates(t, y):
-        p, w = y[0], y[1]
-        pull = (y[2] if held is None else held * w) - kappa * p * w
-        moved = [] if held is not None else [case["beta"] * (w - y[2])]
-        return [alpha_p * w * pull - eta * p, p * pull - eta * w, *moved]
+    def newest_of_product(first, second):
+        return sum(a * b for a, b in zip(first, reversed(second), strict=True))
 
-    with mpmath.workdps(30):
-        w0 = mpmath.sqrt(case["s0"])
-        start = [mpmath.mpf(case["p0"]), w0] + ([] if held is not None else [case["tau0"] * w0])
-        solution = mpmath.odefun(rates, 0, start, tol=mpmath.mpf(10) ** -18)
-        rows = [solution(t) for t in times]
-        return np.array([[y[0], y[1] ** 2, held if held is not None else y[2] / y[1]] for y in rows], float)
+    for n in range(1, terms):
+        p_w.append(newest_of_product(p, w))
+        target = case["fixed_tau"] * w[-1] if "fixed_tau" in case else w_a[-1]
+        pull.append(target - kappa * p_w[-1])
+        w_a.append(case.get("beta", 0) * (w[-1] - w_a[-1]) / n)
+        dp = alpha_p * newest_of_product(w, pull) - eta * p[-1]
+        dw = newest_of_product(p, pull) - eta * w[-1]
+        p.append(dp / n)
+        w.append(dw / n)
+    return p, w, w_a
+
+
+def precise(case: dict[str, float], times: np.ndarray, steps=20) -> np.ndarray:
+    """p, s and tau by Taylor series in 30 digits, with some steps from each time to the next. (N, 3)"""
+    with localcontext(prec=30):
+        case = {name: Decimal(value) for name, value in case.items()}
+        w0 = case["s0"].sqrt()
+        state = [case["p0"], w0, case.get("tau0", 0) * w0]
+        states = [state]
+        for span in np.diff(times):
+            h = Decimal(span) / steps
+            for _ in range(steps):
+                terms = [[a * h**n for n, a in enumerate(series)] for series in taylor_series(case, state)]
+                assert max(abs(row[-1]) for row in terms) < 1e-18
+                state = [sum(row) for row in terms]
+            states.append(state)
+        return np.array([[p, w**2, case.get("fixed_tau", w_a / w)] for p, w, w_a in states], float)
 
 
 @pytest.mark.parametrize("case", CASES)

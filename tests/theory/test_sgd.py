@@ -81,7 +81,7 @@ SETTINGS = {
 def test_the_trained_network_follows_the_population_within_two_percent(name):
     flow = some_flow(5, **SETTINGS[name])
     x1, x2 = gaussian_views(flow.X, flow.X_prime, SAMPLES, seed=0)
-    path = train(flow, x1, x2, 0.8, lr=1e-3, batch_size=SAMPLES // 16, points=17)
+    path = train(flow, x1, x2, 0.8, lr=2e-3, batch_size=SAMPLES // 16, points=17)
     exact = flow.trajectory(path.t)
     travelled = np.abs(exact.eigenvalues_F[-1] / exact.eigenvalues_F[0] - 1)
     assert travelled.max() > 0.2

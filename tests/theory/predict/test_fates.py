@@ -34,7 +34,7 @@ TEXT, CODE = Spectral(eps_form="text"), Spectral(eps_form="code")
     ],
 )
 def test_predictions_are_what_the_matrices_do(found, matrices_of, method, numbers):
-    prediction = found(method, **numbers)
+    prediction = found(method, search=False, **numbers)
     matrices = matrices_of(method, **numbers)
     p, w, _ = matrices.at(250.0)
     for i, mode in enumerate(prediction.modes):
