@@ -9,14 +9,16 @@ meta device lets pass, operations on tensors of two devices and copies that wait
 import json
 import math
 from contextlib import nullcontext
+from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
+from typing import ClassVar
 
 import pytest
 import torch
 from lightning_fabric import Fabric
 from torch.utils._python_dispatch import TorchDispatchMode
-from torch.utils._pytree import tree_leaves
+from torch.utils._pytree import tree_leaves, tree_map
 
 from stopgrad.config.resolve import resolve
 from stopgrad.data import batches
@@ -46,15 +48,69 @@ def _meta_stands_for_cuda(monkeypatch):
     monkeypatch.setattr("stopgrad._utils.devices.ASYNCHRONOUS", ("meta",))
 
 
-class NeverWaits(TorchDispatchMode):
+def described(value):
+    """All that an operation on the meta device can depend on."""
+    if isinstance(value, torch.Tensor):
+        return (value.shape, value.stride(), value.dtype) if value.is_meta else object()  # equal to nothing
+    if isinstance(value, list | tuple):
+        return tuple(map(described, value))
+    return type(value), value
+
+
+@cache
+def effect(func):
+    """Whether an operation makes "new" tensors, changes the "values" of its first argument, or else None."""
+    if not any(argument.alias_info for argument in func._schema.arguments):
+        return "new"
+    in_place = func._schema.name.endswith("_")
+    return "values" if in_place and torch.Tag.inplace_view not in func.tags else None
+
+
+class RemembersShapes(TorchDispatchMode):
+    """Computes each operation of the meta device once: torch works out shapes slowly, in Python.
+
+    An operation that raises is not remembered, so it raises every time.
+    """
+
+    known: ClassVar[dict] = {}
+
+    def __torch_dispatch__(self, func, types, args=(), kwargs=None):
+        kwargs = kwargs or {}
+        if effect(func) is None:
+            return func(*args, **kwargs)
+        key = (func, described(args), described(list(kwargs.items())))
+        if key in self.known:
+            return args[0] if effect(func) == "values" else tree_map(empty_copy, self.known[key])
+        out = func(*args, **kwargs)
+        if all(isinstance(x, torch.Tensor) and x.is_meta for x in tree_leaves(out)):
+            self.known[key] = tree_map(empty_copy, out)
+        return out
+
+
+def empty_copy(tensor):
+    return torch.empty_strided(tensor.shape, tensor.stride(), dtype=tensor.dtype, device=META)
+
+
+class NeverWaits(RemembersShapes):
     """Raises where tensors of two devices meet, but for a copy that does not wait."""
 
     def __torch_dispatch__(self, func, types, args=(), kwargs=None):
-        out = func(*args, **(kwargs or {}))
+        out = super().__torch_dispatch__(func, types, args, kwargs)
         devices = {x.device.type for x in tree_leaves((args, kwargs, out)) if isinstance(x, torch.Tensor)}
         if len(devices) > 1 and not (kwargs or {}).get("non_blocking"):
             raise RuntimeError(f"{func}: between {sorted(devices)}")
         return out
+
+
+@pytest.mark.parametrize(
+    "waits",
+    [torch.Tensor.item, torch.nonzero, torch.Tensor.cpu, lambda x: x[x > 0], lambda x: x + torch.ones(())],
+    ids=["item", "nonzero", "copy", "mask", "two devices"],
+)
+def test_what_waits_is_refused_every_time(waits):
+    for _ in range(2):
+        with NeverWaits(), pytest.raises(RuntimeError):
+            waits(torch.ones(1, device=META))
 
 
 def images(channels, size):
@@ -99,7 +155,9 @@ def test_a_step_never_waits(changes, monkeypatch):
         "batch_size": BATCH, "precision": "fp32",
     }  # fmt: skip
     own = trainer(resolve({"method": "byol", **tiny, **changes}))
-    for batch in own.batches.epoch(0):
+    with RemembersShapes():
+        two_batches = list(own.batches.epoch(0))
+    for batch in two_batches:
         with NeverWaits():
             nodes, _ = own._step(batch)
         assert nodes.loss.device == META
@@ -114,7 +172,7 @@ def test_views_are_never_waited_for(name, resident, monkeypatch):
     own = Batches(images(channels, views.size), views, BATCH, seed=0, device=META)
     crops = torch.zeros(BATCH, 2, channels, views.size, views.size, dtype=torch.uint8, device=META)
     for epoch in range(2):
-        with NeverWaits() if epoch else nullcontext():  # the first one fills the caches
+        with NeverWaits() if epoch else RemembersShapes():  # the first one fills the caches
             for batch in own.epoch(epoch):
                 assert {view.device for view in (*batch.views, batch.labels)} == {META}
                 views.finish(crops, batch.index, seed=0, epoch=epoch)
