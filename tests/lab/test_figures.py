@@ -1,6 +1,7 @@
 import json
 import re
 from dataclasses import replace
+from functools import cache
 from itertools import chain
 from pathlib import Path
 
@@ -41,6 +42,15 @@ SMALL = {
     "continuing": {"points": 5, "t_end": 20.0},
     "matrix-flow": {"n": 3, "points": 9, "t_end": 30.0},
 }
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _courses_solved_once():
+    """Tests that call these as the figures do get the figures' courses."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(halvagal2023.fig4, "flows", cache(halvagal2023.fig4.flows))
+        patch.setattr(halvagal2023.fig5, "descend", cache(halvagal2023.fig5.descend))
+        yield
 
 
 @pytest.fixture(scope="module")
@@ -289,7 +299,7 @@ def test_tied_panel_lies_on_the_invariant_ray_for_any_alpha_p():
 
 
 def test_halvagal_fig4_ends_at_one_or_at_the_initial_mean():
-    every = {loss: halvagal2023.fig4.flows(loss, points=4) for loss in ("euclidean", "cosine")}
+    every = {loss: halvagal2023.fig4.flows(loss, 31, 2) for loss in ("euclidean", "cosine")}
     for euclidean, cosine in zip(*every.values(), strict=True):
         assert euclidean.t[-1] == 15
         assert (euclidean.s[0] == cosine.s[0]).all()
@@ -303,7 +313,7 @@ def test_halvagal_fig4_ends_at_one_or_at_the_initial_mean():
 def test_halvagal_fig4_ends_at_one_and_at_the_initial_mean(drawn):
     figure = drawn["halvagal2023-fig4"]
     for col, loss in ((1, "euclidean"), (2, "cosine")):
-        courses = halvagal2023.fig4.flows(loss, 31)
+        courses = halvagal2023.fig4.flows(loss, 31, 2)
         for i, course in enumerate(courses, start=1):
             for trace, values in zip(lines(figure, f"start {i}", col), course.s.T, strict=True):
                 np.testing.assert_array_equal(trace.y, values)
@@ -316,7 +326,7 @@ def test_halvagal_fig5_draws_every_eigenvalue(drawn):
     figure = drawn["halvagal2023-fig5"]
     assert len(figure.data) == 80
     for col, (loss, variant) in enumerate(halvagal2023.fig5.PANELS.values(), start=1):
-        course = halvagal2023.fig5.descend(loss, variant, steps=300, batch=10)
+        course = halvagal2023.fig5.descend(loss, variant, steps=300, batch=10, seed=2)
         names = ("smallest", "between", "largest")
         traces = chain.from_iterable(lines(figure, name, col) for name in names)
         np.testing.assert_array_equal(np.stack([trace.y for trace in traces], axis=1), course.s)

@@ -1,5 +1,6 @@
 """The exact claims of Halvagal et al. 2023, and that each rule can come out both ways."""
 
+from dataclasses import replace
 from functools import cache
 
 import numpy as np
@@ -30,11 +31,15 @@ OUTCOMES = {
 }
 
 
+CHEAPER = {"halvagal2023-fig5": {"steps": 300}}  # longer steps over the same time
+
+
 @cache
 def numbers_of(name):
+    experiment = replace(BY_ID[name], base={**BY_ID[name].base, **CHEAPER.get(name, {})})
     return {
         arm: {seed: run_trial(trial).numbers for seed, trial in trials.items()}
-        for arm, trials in BY_ID[name].trials().items()
+        for arm, trials in experiment.trials().items()
     }
 
 

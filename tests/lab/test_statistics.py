@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from scipy.stats import norm, t, ttest_1samp
 
-from stopgrad.lab.ledger.statistics import estimate, interval_of_mean, summarise
+from stopgrad.lab.ledger.statistics import _interval_of_mean, estimate, interval_of_mean, summarise
 
 values = st.lists(st.floats(-100, 100), min_size=1, max_size=8)
 
@@ -40,7 +40,9 @@ def test_three_values_give_the_interval_of_the_t_test():
 
 def test_the_same_values_give_the_same_interval():
     x = [0.1, 0.4, 0.2, 0.9, 0.3]
-    assert interval_of_mean(x) == interval_of_mean(x)
+    first = interval_of_mean(x)
+    _interval_of_mean.cache_clear()
+    assert interval_of_mean(x) == first
 
 
 @given(values)

@@ -7,6 +7,7 @@ import math
 import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
 CONFIDENCE = 0.95
 RESAMPLES = 10_000
@@ -70,6 +71,11 @@ def interval_of_mean(values: Sequence[float]) -> tuple[float, float]:
 
     One value, or several equal values, give an interval of width 0.
     """
+    return _interval_of_mean(tuple(values), RESAMPLES)
+
+
+@lru_cache(maxsize=4096)  # rules and pages ask for the same interval many times
+def _interval_of_mean(values: tuple[float, ...], resamples: int) -> tuple[float, float]:
     import numpy as np
     from scipy.stats import bootstrap, norm, t
 
@@ -84,7 +90,7 @@ def interval_of_mean(values: Sequence[float]) -> tuple[float, float]:
     wide = math.sqrt(n / (n - 1)) * quantile
     level = min(1 - 2 * norm.sf(wide), 1 - 1e-12)
     interval = bootstrap(
-        (x,), np.mean, confidence_level=level, n_resamples=RESAMPLES, method="percentile",
+        (x,), np.mean, confidence_level=level, n_resamples=resamples, method="percentile",
         random_state=np.random.default_rng(GENERATOR),  # SciPy 1.14 has no `rng`
     ).confidence_interval  # fmt: skip
     return float(interval.low), float(interval.high)
