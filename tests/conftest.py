@@ -6,6 +6,7 @@ for ``make test-search``.
 
 import atexit
 import gc
+import hashlib
 import json
 import os
 import shutil
@@ -100,6 +101,54 @@ def _plugins_found_once() -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(registry, "entry_points", cache(registry.entry_points))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _gpus_counted_once() -> Iterator[None]:
+    """Without a GPU, torch would look for NVIDIA's library again whenever settings are resolved."""
+    import torch
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(torch.cuda, "device_count", cache(torch.cuda.device_count))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _commands_built_once() -> Iterator[None]:
+    """Each call of the command line would read the signatures of all commands."""
+    import typer.main
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(typer.main, "get_command", cache(typer.main.get_command))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _patches_clustered_once() -> Iterator[None]:
+    """The same images and state of the generator give the same filters, and leave it in the same state."""
+    import torch
+
+    from stopgrad.networks import patches
+
+    patterns, known = patches._patterns, {}
+
+    def digest(values: torch.Tensor) -> bytes:
+        return hashlib.sha256(values.detach().contiguous().view(torch.uint8).numpy()).digest()
+
+    def remembering(images: torch.Tensor, layer: torch.nn.Conv2d) -> tuple[torch.Tensor, ...]:
+        if not images.is_cpu or torch.is_autocast_enabled("cpu"):
+            return patterns(images, layer)
+        constants = (patches.DRAWN, patches.ROUNDS, patches.SOFT, patches.SPECTRA)
+        key = (digest(images), images.shape, layer.weight.shape, constants, digest(torch.get_rng_state()))
+        if key not in known:
+            known[key] = (patterns(images, layer), torch.get_rng_state())
+        found, state = known[key]
+        torch.set_rng_state(state)
+        return tuple(values.clone() for values in found)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(patches, "_patterns", remembering)
         yield
 
 
