@@ -58,8 +58,8 @@ Scores = dict[str, list[float]]
 refining, faded, offset = joining._refining, joining._faded, joining._offset
 JOINING: dict[str, dict[str, Any]] = {
     "CCA of the frozen vector": {"_refining": lambda frozen, *_: torch.eye(frozen.shape[2])},
-    "its neighbours": {"_refining": lambda frozen, near, small: refining(frozen, near[:, :0], small)},
-    "its views": {"_refining": lambda frozen, near, _: refining(frozen, near, None)},
+    "its neighbours": {"_refining": lambda frozen, near, *rest: refining(frozen, near[:, :0], *rest)},
+    "its views": {"_refining": lambda frozen, near, _, power: refining(frozen, near, None, power)},
     "its prior": {"PRIOR": 1e-6},
     "its fading": {"_faded": lambda matrix, frozen, _: faded(matrix, frozen, 0.0)},
     "the offset": {"_offset": lambda frozen, weight, _: offset(frozen, weight, 0.0)},

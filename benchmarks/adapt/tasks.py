@@ -42,7 +42,7 @@ def judged(task: Cached) -> dict[str, Any]:
     vectors, published = solved(sample)(sample.features[:, 0]), sample.features[:, :1, sample.frozen]
 
     def at(share: float) -> list[float]:
-        head = joined(vectors, published, share, SETTINGS.width, sample.small)
+        head = joined(vectors, published, share, SETTINGS.width, sample.small, known=sample.evidence.known)
         return in_folds(head(torch.cat([vectors, published[:, 0]], dim=1)), task.train)
 
     return {

@@ -99,6 +99,23 @@ def test_only_earlier_rules_spend_an_axis_on_the_offset(version, has_axis):
     assert offset > 0.95 if has_axis else offset < 0.5
 
 
+@pytest.mark.parametrize("is_known", [False, True])
+def test_the_details_of_known_things_are_damped_less_than_by_earlier_rules(is_known):
+    spread = torch.tensor([1.0] * 20 + [0.2] * 20)
+    features = (spread * torch.randn(500, 1, 40)).repeat(1, 2, 1)
+    features[:, 1] += (0.05 if is_known else 4) * spread * torch.randn(500, 40)
+    sample = Sample([Layout("opaque", 1, {"out": 40})], features, torch.arange(500), 0)
+    earlier, now = (
+        fit_head(sample, AdaptSettings(published_share=1, **version)).head.weight
+        for version in ({"rule": 3}, {})
+    )
+    assert sample.evidence.known == is_known
+    if is_known:
+        assert now[20:].norm() / now[:20].norm() > 1.2 * earlier[20:].norm() / earlier[:20].norm()
+    else:
+        assert torch.equal(now, earlier)
+
+
 def test_labels_choose_the_share():
     labels, both = torch.arange(200) % 2, torch.randn(200, 24)
     both[:, 4] += 4 * labels

@@ -115,7 +115,16 @@ def _solve(
     frozen = sample.features[:, : 2 if settings.ignore else 1, sample.frozen]
     small = None if best.views == "mild" else sample.small  # most of its views are strong
     solved, options = modes(reduced.features[:, 0]), rule_options(settings)
-    join = partial(joined, solved, frozen, width=settings.width, small=small, offset_axis=options.offset_axis)
+    known = sample.evidence.known if options.keeps_details and not settings.ignore else 0.0
+    join = partial(
+        joined,
+        solved,
+        frozen,
+        width=settings.width,
+        small=small,
+        offset_axis=options.offset_axis,
+        known=known,
+    )
     share = settings.published_share
     if share is None:
         share = sample.published_share(bool(settings.ignore)) if options.joins_frozen else 0.0

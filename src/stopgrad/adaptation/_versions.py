@@ -22,6 +22,8 @@ class RuleOptions(NamedTuple):
     """Use the features of an image again: if it has a label, and in `embed`."""
     offset_axis: bool = True
     """Count the offset of `joined` in its principal components. This gains no accuracy."""
+    keeps_details: bool = False
+    """Damp the weak directions of the frozen vector less if the network knows the images."""
 
 
 VERSIONS = {
@@ -32,6 +34,7 @@ VERSIONS = {
     ),
 }  # fmt: skip
 VERSIONS[3] = VERSIONS[2]._replace(offset_axis=False)
+VERSIONS[4] = VERSIONS[3]._replace(keeps_details=True)
 
 
 def rule_options(settings: AdaptSettings) -> RuleOptions:

@@ -20,6 +20,7 @@ and dev the root of a total variance. For a share a, the encoder's vector is
 The form of d and the weights in step 4 are heuristics. These weights change distances only if K < M + P.
 """
 
+import numpy as np
 import torch
 from torch import Tensor
 from torch.nn.functional import normalize
@@ -29,6 +30,9 @@ from stopgrad.methods.predictors.fixed_point import PairMoments
 
 RIDGE, POWER = 0.3, 3.0
 """The solver's weighting for the frozen vectors. It changes them only mildly."""
+KNOWN, KNOWN_POWER = 0.5, 1.5
+"""The power falls to KNOWN_POWER as `Evidence.known` rises to KNOWN. The weak directions of things that the
+network knows are no noise: they tell similar classes apart, such as car models."""
 ORDERED = 16
 """Number of leading features of the result that are principal components."""
 PRIOR = 500
@@ -43,7 +47,7 @@ UNSEEN, OFFSET_COUNT = 50, 0.25
 
 def joined(
     solved: Tensor, published: Tensor, share: float, width: int, small: Tensor | None = None,
-    offset_axis: bool = False,
+    offset_axis: bool = False, known: float = 0.0,
 ) -> Head:  # fmt: skip
     """Return the map from both kinds of vectors side by side, (N, M + P), to the encoder's, (N, K).
 
@@ -54,6 +58,7 @@ def joined(
         width: largest K.
         small: (N, 2, P), the same network's vectors of the images and of a view, at a cheaper size.
         offset_axis: whether the offset counts in the principal components, as in earlier runs.
+        known: how well the network knows the images, from 0 to 1.
     """
     frozen, modes = published[:, 0], solved.shape[1]
     both = torch.cat([solved, frozen], dim=1)
@@ -66,7 +71,8 @@ def joined(
         return torch.block_diag(first, refining * share**0.5 / deviation(frozen @ refining))
 
     plain = (both - centre) @ weighted(torch.eye(frozen.shape[1]), max(share, 0.5))
-    refining = _refining(published, neighbours_in(plain, plain, torch.arange(len(plain))), small)
+    power = float(np.interp(known, (0, KNOWN), (POWER, KNOWN_POWER)))
+    refining = _refining(published, neighbours_in(plain, plain, torch.arange(len(plain))), small, power)
     doubt = 0.0 if published.shape[1] > 1 else 1 / (1 + (len(frozen) / FEW) ** 2)
     weight = weighted(_faded(refining, frozen, doubt), share)
     offset = _offset(frozen, weight[modes:], doubt)
@@ -83,7 +89,7 @@ def deviation(vectors: Tensor) -> float:
     return float((vectors - vectors.mean(0)).norm()) / len(vectors) ** 0.5
 
 
-def _refining(published: Tensor, neighbours: Tensor, small: Tensor | None) -> Tensor:
+def _refining(published: Tensor, neighbours: Tensor, small: Tensor | None, power: float) -> Tensor:
     """Solve for what the frozen vector of an image shares with those of its neighbours and any views."""
     frozen, width = published[:, 0], published.shape[2]
     named, moments = published[:, 1:].unbind(1), PairMoments(width)
@@ -98,7 +104,7 @@ def _refining(published: Tensor, neighbours: Tensor, small: Tensor | None) -> Te
             moments.add(frozen[rows], view, count / neighbours.shape[1])
     evenly = frozen.mean(0) + deviation(frozen) * torch.cat([torch.eye(width), -torch.eye(width)])
     moments.add(evenly, evenly, 2 * PRIOR / len(evenly))
-    return moments.solve(RIDGE, POWER).weight.float()
+    return moments.solve(RIDGE, power).weight.float()
 
 
 def _faded(refining: Tensor, frozen: Tensor, doubt: float) -> Tensor:

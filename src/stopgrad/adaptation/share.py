@@ -37,16 +37,19 @@ class Evidence(NamedTuple):
     detail: float
     images: int
 
+    @property
+    def known(self) -> float:
+        """How well the frozen network knows the images, from 0 to 1."""
+        familiar = np.interp(self.familiarity, FAMILIAR, (0, 1))
+        return float(max(familiar, np.interp(self.confusion, CONFUSED, (1, 0))))
+
     def share(self, wanted: float = 1.0, shares: tuple[float, float, float] = SHARES) -> float:
         """Return the frozen vector's share of the variance.
 
         ``wanted`` is its `recognition` of views that change what the user has told to ignore.
         """
-        known = max(
-            np.interp(self.familiarity, FAMILIAR, (0, 1)), np.interp(self.confusion, CONFUSED, (1, 0))
-        )
         least = np.interp(self.detail, DETAILED, shares[:2])
-        with_many = float(least + known * (shares[2] - least))
+        with_many = float(least + self.known * (shares[2] - least))
         solved = (1 - with_many) * (1 - math.exp(-self.images / TRUSTED))
         published = (1 - solved) * wanted**2
         return published / (published + solved)

@@ -68,8 +68,8 @@ class AdaptSettings(StoredSettings):
     empty. There is none without that network's own pass, or with fast."""
     side: int | None = Field(None, ge=8, le=4096)
     """Side in pixels of the encoder's square. null: what the networks need."""
-    rule: Literal[1, 2, 3] = 3
-    """Version of the automatic choices. Earlier runs have 1 or 2, so that they resume as they began."""
+    rule: Literal[1, 2, 3, 4] = 4
+    """Version of the automatic choices. Earlier runs have 1 to 3, so that they resume as they began."""
     ridge: float | None = Field(None, ge=0, le=1000)
     """How much weak directions of the features are damped."""
     power: float | None = Field(None, ge=0, le=32)
