@@ -70,7 +70,7 @@ def test_no_label_is_scored_by_a_kernel_that_it_or_its_group_has_chosen(groups):
         is_right = (locality == 0) == (0 in some)
         return torch.eye(2)[truth[some] if is_right else 1 - truth[some]]
 
-    judge = Judge(held_out, truth, torch.ones(100, dtype=torch.bool), groups)
+    judge = Judge(held_out, SPACE.vectors, truth, torch.ones(100, dtype=torch.bool), groups)
     localities = judge.without_each(rows)
     assert judge.best(rows) == 0
     assert (localities == 0).sum() == 80

@@ -4,7 +4,7 @@ The graph and the Gaussian kernel assume that neighbours share a class. Among fi
 models, neighbours share their pose and colour instead. The classes then differ in weak directions of the
 vectors, which a linear kernel with a small ridge finds.
 
-Shapes: N images, L labelled ones, T classes.
+Shapes: N images, D width of their vectors, L labelled ones, T classes.
 """
 
 from collections.abc import Callable
@@ -34,19 +34,21 @@ class Judge(NamedTuple):
 
     Attributes:
         held_out: returns the scores (L, T) of some rows (L,) at a locality, each from the others among them.
+        vectors: (N, D). They decide the folds, so that the order of the images does not.
         truth: (N,), the classes.
         fair: (N,), the images whose labels have not shaped the vectors. No others are scored.
         groups: (N,)
     """
 
     held_out: Callable[[Tensor, float], Tensor]
+    vectors: Tensor
     truth: Tensor
     fair: Tensor
     groups: Tensor | None
 
     def best(self, rows: Tensor) -> float:
         """Return the locality for the labels of ``rows`` (L,). It depends on no other label."""
-        rows = rows[torch.from_numpy(np.random.default_rng(0).permutation(len(rows))[:MOST])]
+        rows = rows[self._order(rows)[:MOST]]
         truth = self.truth[rows]
         scored = self.fair[rows] & (truth.bincount()[truth] > 1)
         if scored.sum() < FEWEST or len(truth.unique()) < 2:
@@ -64,12 +66,19 @@ class Judge(NamedTuple):
         To score a label with a kernel that it has helped to choose would flatter the accuracy.
         """
         groups = self._groups_of(rows)
-        numbers, unit = (rows if groups is None else groups).unique(return_inverse=True)
-        fold = torch.from_numpy(np.random.default_rng(0).permutation(len(numbers)))[unit] % FOLDS
+        units = (rows if groups is None else groups).numpy()
+        numbers, firsts = np.unique(units[self._order(rows).numpy()], return_index=True)
+        fold = torch.from_numpy(firsts.argsort().argsort()[np.searchsorted(numbers, units)] % FOLDS)
         localities = torch.full((len(rows),), LOCAL, dtype=torch.float64)
         for number in fold.unique():
             localities[fold == number] = self.best(rows[fold != number])
         return localities
+
+    def _order(self, rows: Tensor) -> Tensor:
+        """Return a random order (L,) of some rows that is the same however they are given."""
+        direction = torch.from_numpy(np.random.default_rng(0).normal(size=self.vectors.shape[1]))
+        by_content = (self.vectors[rows].double() @ direction).argsort(stable=True)
+        return by_content[torch.from_numpy(np.random.default_rng(0).permutation(len(rows)))]
 
     def _groups_of(self, rows: Tensor) -> Tensor | None:
         """Return the groups (L,) of some rows, if there are several."""

@@ -105,7 +105,7 @@ def _judge(space: Space, labels: Labels, unseen: Mask | None, groups: Tensor | N
     fair = labels.known if unseen is None else unseen
     if labels.earlier is not None:  # a model has one kernel, and that of the prior is the usual one
         fair = np.zeros_like(fair)
-    return Judge(held_out, truth, torch.from_numpy(fair), groups)
+    return Judge(held_out, space.vectors, truth, torch.from_numpy(fair), groups)
 
 
 def solve_classes(space: Space, labels: Labels, rows: Tensor) -> Solution:
