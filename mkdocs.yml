@@ -74,6 +74,7 @@ nav:
       - guides/pretrain.md
       - guides/labelling.md
       - guides/classify.md
+      - guides/finetune.md
       - guides/shift.md
       - guides/adding_labels.md
       - guides/batches.md

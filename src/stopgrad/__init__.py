@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from stopgrad.diagnostics.preflight import preflight
     from stopgrad.diagnostics.unlabelled import quality
     from stopgrad.explorer.serve import label
-    from stopgrad.jobs import adapt, embed, export, load_encoder, pretrain, probe, refit
+    from stopgrad.jobs import adapt, embed, export, finetune, load_encoder, pretrain, probe, refit
     from stopgrad.jobs._adapter import Adapter
     from stopgrad.jobs.classifying.classify import classify
     from stopgrad.jobs.duplicates.duplicates import duplicates
@@ -56,6 +56,7 @@ __all__ = [
     "embed",
     "euclidean",
     "export",
+    "finetune",
     "isoloss",
     "label",
     "load_encoder",
@@ -75,6 +76,7 @@ _HOME = {
     "Adapter": "stopgrad.jobs._adapter",
     "adapt": "stopgrad.jobs",
     "refit": "stopgrad.jobs",
+    "finetune": "stopgrad.jobs",
     "pretrain": "stopgrad.jobs",
     "probe": "stopgrad.jobs",
     "embed": "stopgrad.jobs",

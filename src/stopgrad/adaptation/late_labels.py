@@ -46,13 +46,13 @@ class LateLabels:
     sample: Tensor
 
     @classmethod
-    def read(cls, loaded: LoadedRun, record: Record) -> "LateLabels":
+    def read(cls, loaded: LoadedRun, record: Record, command: str = "refit") -> "LateLabels":
         """Read the record of a folder; `UsageError` if it does not give two classes to learn from."""
         known, found = record.read(), record.folder.listed
         assert found is not None
         if known.values is not None or not known.labels.classes:
             why = f" ({'; '.join(known.notes)})" if known.notes else ""
-            raise UsageError(f"refit: the labels give no image a class{why}")
+            raise UsageError(f"{command}: the labels give no image a class{why}")
         names = [*known.labels.classes, None]
         numbers, classes = grouped((names[number] for number in known.labels.index), numbers=True)
         labels, images = torch.from_numpy(numbers), copy.copy(found.images)
@@ -62,7 +62,7 @@ class LateLabels:
         if len(labels[(labels >= 0) & ~held & ~sample].unique()) < 2:  # there is nothing else to learn from
             sample = torch.zeros_like(sample)
         late = cls(record, known, found, labels, held, sample)
-        late.taught(labels >= 0)
+        late.taught(labels >= 0, command)
         return late
 
     @property
@@ -70,14 +70,15 @@ class LateLabels:
         """The groups (N,) of the run and of the table."""
         return self.known.groups
 
-    def taught(self, readable: Tensor) -> Tensor:
+    def taught(self, readable: Tensor, command: str = "refit") -> Tensor:
         """Return the rows that the head learns from; `UsageError` unless they have two classes."""
         known = readable & (self.labels >= 0)
         rows = torch.nonzero(known & ~self.held & ~self.sample)[:, 0]
         if (classes := len(self.labels[rows].unique())) < 2:
             where = " outside the test part" if (known & self.held).any() else ""
             raise UsageError(
-                f"refit needs labelled images of two classes, and finds {classes}{where}; label more images"
+                f"{command} needs labelled images of two classes, and finds {classes}{where}; "
+                "label more images"
             )
         return rows
 

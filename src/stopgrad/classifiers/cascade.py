@@ -89,6 +89,8 @@ class Cascade(NamedTuple):
     gate: Gate
     fit: Fit
     paired: Ints
+    alone: Fit
+    """The fit of the model without its gate, which is what an export holds."""
 
     def uncertain(self, cheap: Tensor, novelty: Tensor, lots: Lots) -> Ints:
         """Return the rows that a second round adds: a random sample of those that are passed on.
@@ -121,7 +123,8 @@ def fit_cascade(
         stretched and stretched._replace(inherited=stretched.inherited[pairs.rows]),
     )
     full = hold_out(space, *of_pairs)
-    model = fit_from(labels, _among_all(full, rows, groups)).model
+    alone = fit_from(labels, _among_all(full, rows, groups))
+    model = alone.model
     if first is not None:
         model.familiar = first.model.familiar
     student, seen = _taught(model, pairs, full.solution.support)
@@ -136,7 +139,7 @@ def fit_cascade(
     held = _delivered(gate, seen.signs, cheap, full)._replace(unstretched=full.unstretched or full)
     fit = fit_from(labels, _among_all(held, rows, groups))
     fit.model.familiar = model.familiar
-    return Cascade(model, gate._replace(calibration=fit.model.calibration), fit, pairs.rows)
+    return Cascade(model, gate._replace(calibration=fit.model.calibration), fit, pairs.rows, alone)
 
 
 def _delivered(gate: Gate, signs: Tensor, cheap: HeldOut, full: HeldOut) -> HeldOut:

@@ -15,6 +15,7 @@ from stopgrad.cli import (
     compare,
     diagnose,
     explore,
+    finetune,
     refit,
     reproduce,
     runs,
@@ -33,6 +34,7 @@ app = typer.Typer(
 )
 app.add_typer(adapt.app)
 app.add_typer(refit.app)
+app.add_typer(finetune.app)
 app.add_typer(answers.app)
 app.add_typer(runs.app)
 app.add_typer(compare.app)

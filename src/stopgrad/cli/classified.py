@@ -90,4 +90,16 @@ def _facts(result: dict[str, Any]) -> dict[str, str]:
             f"the cheap encoder: {by['cheap']:,}, the full one: {by['full']:,} (all with --exact)"
         )
     facts["flags"] = f"unfamiliar images: {result['unfamiliar']:,}, doubtful labels: {result['doubtful']:,}"
-    return facts | {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}
+    facts |= {key: result[key] for key in ("maps", "classifier", "onnx") if result[key]}
+    if exported := result.get("onnx_model"):
+        facts["onnx"] += f" ({_exported(exported, bool(result['classes']))})"
+    return facts
+
+
+def _exported(model: dict[str, Any], has_classes: bool) -> str:
+    what = f"the {model['encoder']} encoder, {model['megabytes']:.1f} MB"
+    if model["accuracy"]:
+        return f"{what}; its own accuracy is {model['accuracy']['text']}"
+    if model["cross_validated"]:
+        return f"{what}; cross-validated, it gets {model['cross_validated']['text']} of the labels right"
+    return f"{what}; its accuracy was not measured" if has_classes else what

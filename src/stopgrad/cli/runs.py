@@ -45,6 +45,10 @@ Ignore = Annotated[
         help="What does not matter in the images. Any of: rotation,flip,colour,tint,brightness,blur,scale."
     ),
 ]
+Stages = Annotated[
+    int | None,
+    typer.Option(min=1, max=4, metavar="N", help="Keep only the first N of a ResNet's 4 stages."),
+]
 
 
 @app.command()
@@ -141,13 +145,14 @@ def pretrain(
         ),
     ] = None,
     tile: Tile = None,
+    stages: Stages = None,
 ) -> None:
     """Train an encoder on images. Then measure how good it is, and write a report."""
     changes = flags.settings_of({**locals(), "fit": None})
     with at_work(quiet) as jobs:
         from stopgrad.config.schema import RunSettings
 
-        changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore"])
+        changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore", "stages"])
         summary = jobs.pretrain(
             out=out,
             config=config,

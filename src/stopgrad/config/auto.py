@@ -12,7 +12,15 @@ from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError, unknown
 from stopgrad.methods.catalog import lookup
 from stopgrad.methods.target import Teacher
-from stopgrad.networks.encoders import CONVNET_S, ON_PATCHES, SMALL, SMALL_IMAGE, EncoderSettings, with_stem
+from stopgrad.networks.encoders import (
+    CONVNET_S,
+    ON_PATCHES,
+    SMALL,
+    SMALL_IMAGE,
+    EncoderSettings,
+    is_small,
+    with_stem,
+)
 from stopgrad.networks.patches import PATCHES
 
 Precision = Literal["fp32", "bf16", "fp16"]
@@ -33,6 +41,8 @@ LARGE = 200
 """Image size in pixels from which training needs `AMPLE` work."""
 ENOUGH = 64
 """Image size in pixels that replaces such large sizes, for an encoder that is trained."""
+FIRST_STAGES, STAGES_SIZE = 2, 48
+"""The stages of a published ResNet that a short run trains, and their image size in pixels."""
 LARGEST = 224
 """Largest default image size in pixels. The memory and time of a transformer grow quickly beyond it."""
 WORK = (0.0, 2.0, 8.0, 32.0)
@@ -48,13 +58,23 @@ def work_in(seconds: float | None, speed: float) -> float:
     return max(level for level in WORK if level <= speed * (seconds or USUAL_SECONDS) / 1e15)
 
 
-def method(data: str, facts: Facts) -> str:
+def stages(images: Arrangement | None) -> int | None:
+    """Return how many stages of a published ResNet a short run keeps; None for all.
+
+    The later stages know the objects in everyday photographs, and nothing that a short run learns could
+    replace that. Too few images to judge are also too few to learn from.
+    """
+    return None if images is None or images.is_everyday else FIRST_STAGES
+
+
+def method(data: str, facts: Facts, is_cut: bool = False) -> str:
     """Return the default method for a data set or a folder.
 
-    Published weights are their own teacher. A run of this package continues with IsoLoss.
+    Published weights are their own teacher, unless only their first stages are kept. These continue with
+    IsoLoss, as a run of this package does.
     """
     if facts.start is not None:
-        return "isoloss" if facts.start.of_run else "distil"
+        return "isoloss" if facts.start.of_run or is_cut else "distil"
     return USUAL_METHOD if data in OF_DATA else "isoloss"
 
 
@@ -85,8 +105,14 @@ def image_size(weights: Weights, work: float, enough: int = ENOUGH) -> int | Non
     return weights.patch * round(size / weights.patch)  # a transformer sees only whole patches
 
 
-def of_weights(weights: Weights, work: float) -> dict[str, Any]:
-    """Return the defaults of a run that starts from weights: their network and their preprocessing."""
+def of_weights(weights: Weights, work: float, is_cut: bool = False) -> dict[str, Any]:
+    """Return the defaults of a run that starts from weights: their network and their preprocessing.
+
+    The first stages of a published network change too much to keep its image size, its margin or its
+    statistics of batch normalisation.
+    """
+    if is_cut and not weights.of_run:
+        return {"data": weights.data, "encoder": {k: v for k, v in weights.encoder.items() if k != "resize"}}
     encoder = {**weights.encoder, **({} if weights.of_run else {"batch_norm": "fixed"})}
     known = {"view_size": image_size(weights, work), "projector": weights.projector}
     return {"data": weights.data, "encoder": encoder, **{key: value for key, value in known.items() if value}}
@@ -211,11 +237,42 @@ def photographs(
     }
 
 
+def first_stages(
+    found: Survey, work: float, arrangement: Arrangement | None, ignores: bool, **chosen: Any
+) -> dict[str, Any]:
+    """Return default settings for the first stages of a trained ResNet. See `photographs` for the arguments.
+
+    They learn nearly as a new network does: with Muon at a high rate, in many small steps.
+    """
+    ample = work >= AMPLE
+    largest_batch = 2 ** int(math.log2(max(found.images // 2, 2)))
+    sizes = {
+        "view_size": 96 if ample else STAGES_SIZE,
+        "batch_size": min(largest_batch, 128 if ample else 32),
+    }
+    recipe = photographs(found, work, **(sizes | chosen), started=True)
+    own = {
+        "views": views_for(arrangement or Arrangement(), ignores),
+        "projector": {"out": 64},
+        "predictor": {"spectral": {"rho": 0.9}},
+        "optimizer": {"name": "muon", "lr": 5e-3, "momentum": 0.95},
+        # a slow copy as the target would make each step a quarter slower
+        "methods": {"isoloss": {"target": {"kind": "same"}}},
+    }
+    return merge({**recipe, "methods": {"distil": {"projector": {"hidden": ()}}}}, own)
+
+
+def views_for(images: Arrangement, ignores: bool, upright: str = "mild") -> str:
+    """Return views that flip and turn images only if that seems not to matter, and the user has not said."""
+    if images.handed:
+        return "mild-unflipped"
+    return "mild" if ignores else upright if images.upright else "mild-turned"
+
+
 def _solved(images: Arrangement, encoder: str, ignores: bool) -> dict[str, Any]:
     """Return the settings that use the closed form. It drops what the views change, so they must fit."""
-    guessed = "mild" if ignores else "moderate" if images.upright else "mild-turned"
     return {
-        "views": "mild-unflipped" if images.handed else guessed,
+        "views": views_for(images, ignores, upright="moderate"),
         # centred, so that the cosine compares what differs between images
         "projector": {"final_bn": "plain"},
         "teacher": {"patterns": 128, "solved": True, "centre": 1.5 if images.centred else 0.0},
@@ -249,5 +306,5 @@ def threads(given: int | Literal["auto"], machine: Machine, encoder: str) -> int
     """
     if given != "auto":
         return given
-    alone = encoder == CONVNET_S or (encoder in SMALL and machine.threads <= 2)
+    alone = encoder == CONVNET_S or (is_small(encoder) and machine.threads <= 2)
     return 1 if machine.device == "cpu" and alone else machine.threads

@@ -19,6 +19,7 @@ PATHS = {
     "model": "encoder.name",
     "weights": "encoder.weights",
     "ignore": "ignore",
+    "stages": "stages",
     "epochs": "epochs",
     "batch_size": "batch_size",
     "lr": "optimizer.lr",

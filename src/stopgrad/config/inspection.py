@@ -48,9 +48,9 @@ def inspect(changes: Mapping[str, Any], module: nn.Module | None = None) -> Fact
             facts = replace(facts, transformer=is_transformer(checked.encoder.name))
         found = _survey(checked.data, facts.start, section(changes, "data"))
         facts = replace(facts, images=found)
-        if request.may_solve and found.images >= SOLVABLE:
+        if request.needs_arrangement and found.images >= SOLVABLE:
             facts = replace(facts, arrangement=_arrangement(checked.data.but(**found.decided)))
-    return _with_teacher(replace(request, facts=facts), module)
+    return _with_teacher(Request.of(changes, facts), module)
 
 
 def _survey(data: DataSettings, start: Weights | None, chosen: Mapping[str, Any]) -> Survey:

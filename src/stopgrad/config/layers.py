@@ -17,6 +17,7 @@ from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG, lookup
 from stopgrad.methods.method import Supervised
 from stopgrad.methods.target import Teacher
+from stopgrad.networks import stages
 from stopgrad.networks.encoders import CIFAR_STEMS
 from stopgrad.networks.patches import PATCHES
 
@@ -42,11 +43,15 @@ class Request:
     def of(cls, changes: Nested, facts: Facts) -> "Request":
         """Choose the method and the recipe; `UsageError` for unknown ones."""
         changes = renamed(changes)
-        given = {key: value for key, value in changes.items() if key != "ignore"}
+        given = {key: value for key, value in changes.items() if key not in ("ignore", "stages")}
         if (encoder := section(changes, "encoder")).get("name") == "auto":
             given["encoder"] = {key: value for key, value in encoder.items() if key != "name"}
+        kept = changes.get("stages")
+        if kept is None and _may_cut(changes, facts):
+            kept = auto.stages(facts.arrangement)
         if facts.start is not None:
-            given = merge(auto.of_weights(facts.start, _work(changes)), given)
+            is_cut = kept not in (None, stages.STAGES) or stages.stages_of(_name(changes)) is not None
+            given = merge(auto.of_weights(facts.start, _work(changes), is_cut), given)
             if resize := section(encoder, "resize"):
                 given = merge(given, {"encoder": {"resize": auto.resize_for(facts.start, resize)}})
             stem = facts.start.encoder.get("stem")
@@ -54,7 +59,10 @@ class Request:
                 given = merge(given, {"encoder": {"stem": stem}})  # the weights know which CIFAR stem
             if "name" in facts.start.encoder and not _complete(changes):  # and which arguments of timm
                 given = merge(given, {"encoder": {"name": facts.start.encoder["name"]}})
-        method = changes.get("method", auto.method(_data(changes), facts))
+        if kept is not None:
+            given = merge(given, {"encoder": stages.encoder_with(section(given, "encoder"), kept)})
+        is_cut = stages.stages_of(_name(given)) is not None
+        method = changes.get("method", auto.method(_data(changes), facts, is_cut))
         if not isinstance(method, str):
             raise UsageError(
                 f"method: a name is needed, got {shortened(method)}. Known: {', '.join(CATALOG)}"
@@ -78,9 +86,34 @@ class Request:
         return left_open and (self.recipe, self.method) == (auto.PHOTOGRAPHS, "isoloss")
 
     @property
+    def is_cut(self) -> bool:
+        """Whether the encoder is the first stages of a trained network."""
+        return self.recipe == auto.CONTINUE and stages.stages_of(_name(self.given)) is not None
+
+    @property
+    def needs_arrangement(self) -> bool:
+        """Whether a default depends on how the images are arranged."""
+        return self.may_solve or self.is_cut or _may_cut(self.changes, self.facts)
+
+    @property
     def chose_width(self) -> bool:
         """Whether the user has set the width of the projector."""
         return "out" in section(self.changes, "projector")
+
+
+def _may_cut(changes: Nested, facts: Facts) -> bool:
+    """Whether a run is short, starts from a published ResNet, and leaves network and method open."""
+    start, chosen = facts.start, {"method", "stages", "teacher", "target"} & changes.keys()
+    if start is None or start.of_run or chosen or _name(changes) not in (None, "auto"):
+        return False
+    is_short = changes.get("recipe", "auto") == "auto" and _work(changes) < auto.AMPLE
+    is_whole = stages.stages_of(name := start.encoder.get("name", "")) is None
+    return is_short and is_whole and start.encoder.get("stem") not in CIFAR_STEMS and stages.has_stages(name)
+
+
+def _name(changes: Nested) -> str | None:
+    name = section(changes, "encoder").get("name")
+    return name if isinstance(name, str) else None
 
 
 def settings_from(changes: Nested, facts: Facts) -> RunSettings:
@@ -176,7 +209,7 @@ def _recipe(request: Request) -> Nested:
         return recipe_on(request.recipe, _data(given), section(given, "encoder").get("name"), target)
     if facts.images is None or not request.needs_images:
         # any recipe serves to check the user's values, if its parts are of the same kinds
-        new = request.needs_images and request.recipe == auto.PHOTOGRAPHS
+        new = request.needs_images and (request.recipe == auto.PHOTOGRAPHS or request.is_cut)
         return merge(STL, {"methods": {"isoloss": {"target": {"kind": "same"}}}}) if new else STL
     checked = layered(replace(request, facts=replace(facts, images=None)))
     sizes = ("view_size", "epochs", "batch_size", "stop_when_flat")
@@ -187,11 +220,15 @@ def _recipe(request: Request) -> Nested:
         published = facts.start is not None and not facts.start.of_run
         chosen |= {"started": True, "own_teacher": published and given.get("teacher", {}) is not None}
         chosen["transformer"] = bool(facts.transformer)
-    if (seen := facts.arrangement) is not None:
-        chosen |= {"arrangement": seen, "ignores": bool(request.changes.get("ignore"))}
-        chosen["channels"] = checked.data.but(**facts.images.decided).count
     count = min(facts.images.images, checked.data.limit or facts.images.images)
-    return auto.photographs(replace(facts.images, images=count), _work(given), **chosen)
+    found, ignores = replace(facts.images, images=count), bool(request.changes.get("ignore"))
+    if request.is_cut:
+        sizes_chosen = {key: chosen[key] for key in sizes if key in chosen}
+        return auto.first_stages(found, _work(given), facts.arrangement, ignores, **sizes_chosen)
+    if request.may_solve and (seen := facts.arrangement) is not None:
+        chosen |= {"arrangement": seen, "ignores": ignores}
+        chosen["channels"] = checked.data.but(**facts.images.decided).count
+    return auto.photographs(found, _work(given), **chosen)
 
 
 def _with_teacher(settings: RunSettings, request: Request) -> RunSettings:

@@ -21,6 +21,7 @@ from stopgrad.methods.gradient import GradientSettings
 from stopgrad.methods.method import Method, Supervised
 from stopgrad.methods.pairing import Pair
 from stopgrad.methods.predictors import PredictorSettings
+from stopgrad.methods.self_training import SelfTraining
 from stopgrad.methods.target import Ema, ExtraTeacher, Target, Teacher
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
@@ -51,6 +52,8 @@ class EvaluationSettings(Frozen):
     labelled: int | None = Field(None, ge=8)
     """Maximum number of training images for the search for neighbours and for fitting the linear classifiers.
     null uses all."""
+    scored: int | None = Field(None, ge=8)
+    """Maximum number of validation images, and of test images, that are evaluated. null uses all."""
     raw: bool = True
     """Fit the linear classifier with all labels a second time, on features that are not standardised. The
     second fit takes six times as long."""
@@ -100,6 +103,8 @@ class RunSettings(StoredSettings):
     """How two vectors are compared: the loss of one pair."""
     teacher: ExtraTeacher | None = None
     """A network that the encoder also learns from, in addition to the method. null: none."""
+    self_training: SelfTraining | None = None
+    """How images without a label are learned from. Only runs of `stopgrad finetune` have it."""
     recipe: str = "auto"
     """Which default settings to use. auto chooses them to fit the images and the starting weights. paper uses
     the settings the method was published with. Other recipes have names, such as continue or digits-smoke.

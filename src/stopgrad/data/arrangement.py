@@ -28,6 +28,11 @@ class Arrangement(NamedTuple):
     handed: bool = False
     upright: bool = True
 
+    @property
+    def is_everyday(self) -> bool:
+        """Whether the images are arranged as everyday photographs are."""
+        return self == Arrangement()
+
     @classmethod
     def of(cls, images: Tensor) -> "Arrangement":
         """Judge several hundred images (N, C, S, S)."""

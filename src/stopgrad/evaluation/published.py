@@ -25,6 +25,7 @@ from stopgrad.evaluation.balanced import balanced_accuracy, is_uneven
 from stopgrad.evaluation.intervals import gain, groups_of, interval_of_mean
 from stopgrad.evaluation.knn import knn_hits
 from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
+from stopgrad.networks import stages
 from stopgrad.networks.encoders import (
     CIFAR_STEMS,
     CONVNET_S,
@@ -88,7 +89,7 @@ def published_start(settings: RunSettings) -> Published | None:
     try:
         if weights is None or of_run(weights) is not None:
             return None
-        published = Published.of(weights, settings.encoder.name)
+        published = Published.of(weights, stages.whole(settings.encoder.name))
         if settings.data.mean and settings.data.std and lacks_normalisation(weights, settings.encoder.name):
             published = published._replace(mean=settings.data.mean, std=settings.data.std)
     except UsageError:  # a resumed run does not need the original file

@@ -7,6 +7,7 @@ from stopgrad.embedding.images import PartName
 from stopgrad.jobs.adapting import adapt
 from stopgrad.jobs.embedding import embed
 from stopgrad.jobs.exporting import export
+from stopgrad.jobs.finetuning.finetune import finetune
 from stopgrad.jobs.images import all_images as all_images
 from stopgrad.jobs.inputs import Data
 from stopgrad.jobs.loading import load_encoder
@@ -23,6 +24,7 @@ __all__ = [
     "adapt",
     "embed",
     "export",
+    "finetune",
     "load_encoder",
     "pretrain",
     "probe",

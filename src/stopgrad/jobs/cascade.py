@@ -22,7 +22,7 @@ from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import CheapVectors, FolderVectors
 from stopgrad.errors import UsageError
 from stopgrad.evaluation._nearest import nearest
-from stopgrad.jobs.fitting import Answers, Routed, applied, from_fit, stretched_of
+from stopgrad.jobs.fitting import Answers, Routed, applied, figures_of, from_fit, stretched_of
 from stopgrad.jobs.images import Collection, Source
 from stopgrad.labels.known import Known
 
@@ -119,9 +119,9 @@ class Cascading:
         if (routed := self._routed(collection, cascade.model, cascade.gate)) is None:
             return self.fitted(of_source)
         collection = self._delivered(collection, routed)
-        return Cascaded(
-            collection, from_fit(cascade.fit, collection, known, routed)._replace(model=cascade.model)
-        )
+        answers = from_fit(cascade.fit, collection, known, routed)
+        without_gate = figures_of(cascade.alone, known)
+        return Cascaded(collection, answers._replace(model=cascade.model, without_gate=without_gate))
 
     def applied(self, model: Model, gate: Gate | None) -> Cascaded | None:
         """Apply a saved model. Without a gate, one is fitted here; None if the cheap vectors do not serve."""

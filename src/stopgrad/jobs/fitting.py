@@ -14,7 +14,7 @@ from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined, jo
 from stopgrad.classifiers.cascade import Gate
 from stopgrad.classifiers.classifier import Fit, fit_classes
 from stopgrad.classifiers.held_out import Stretched
-from stopgrad.classifiers.labels import Mask
+from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.classifiers.model import Model, chance_of, lead
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.jobs.counts import count_classes
@@ -43,6 +43,8 @@ class Answers(NamedTuple):
     gate: Gate | None = None
     groups: torch.Tensor | None = None
     """Those that the figures hold out, see `joined_groups`."""
+    without_gate: dict[str, Any] | None = None
+    """Of a new cascade: the figures of the model on full vectors alone."""
 
 
 class Routed(NamedTuple):
@@ -67,7 +69,7 @@ def _classes(collection: Collection, known: Known) -> Answers:
 
 def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | None = None) -> Answers:
     """Return the table and the figures of a fitted classifier."""
-    labels, unseen = known.labels, ~known.learned
+    labels = known.labels
     with phase("Classifying", kept=False):
         columns = _columns(fit.model, collection, routed)
         if fit.by_groups is not None:
@@ -85,15 +87,21 @@ def from_fit(fit: Fit, collection: Collection, known: Known, routed: Routed | No
             columns[DECIDED_BY][row] = LABEL
     numbers = {name: number for number, name in enumerate(labels.classes)}
     predicted = np.array([numbers[name] for name in columns["class"]])
-    figures = trust.assess(
-        labels, fit.left_out, unseen, fit.by_groups, predicted=predicted, lots=known.lots, later=known.later
-    )
+    figures = figures_of(fit, known, predicted)
     figures["calibrated"] = fit.is_calibrated
     figures["counts"] = count_classes(collection, known.group_names, columns["class"], labels.classes)
     sizes = Counter(columns["class"])
     figures["classes"] = [{**one, "images": sizes[one["name"]]} for one in figures["classes"]]
     gate = None if routed is None else routed.gate
     return Answers(fit.model, columns, figures, gate=gate, groups=fit.groups)
+
+
+def figures_of(fit: Fit, known: Known, predicted: Ints | None = None) -> dict[str, Any]:
+    """Return the figures of a classifier; see `trust.assess`."""
+    return trust.assess(
+        known.labels, fit.left_out, ~known.learned, fit.by_groups, predicted=predicted, lots=known.lots,
+        later=known.later,
+    )  # fmt: skip
 
 
 def stretched_of(collection: Collection, known: Known) -> Stretched | None:

@@ -11,6 +11,7 @@ from stopgrad._utils.progress import display, phase
 from stopgrad._utils.resize import Fit
 from stopgrad.config import flags
 from stopgrad.config.inspection import inspect
+from stopgrad.config.layers import section
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
@@ -41,6 +42,7 @@ def pretrain(
     tile: int | None = None,
     model: str | nn.Module | None = None,
     weights: str | Path | None = None,
+    stages: int | None = None,
     ignore: str | Sequence[str] | None = None,
     fit: Fit | None = None,
     epochs: int | None = None,
@@ -79,6 +81,8 @@ def pretrain(
             module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.
+        stages: keep only the first stages of a ResNet, from 1 to all 4. A short run from published weights
+            keeps 2 by default, unless the images are everyday photographs.
         ignore: what does not matter in the images, as for `adapt`. It is added to the usual views.
         fit: how images become square, in the training and later: "crop", "pad" or "squeeze".
         epochs: number of passes over all images.
@@ -138,7 +142,11 @@ def pretrain(
     given = given_settings(changes, config, Path(out) if out is not None and resume else None)
 
     def again(more: Mapping[str, Any]) -> RunSettings:
-        return resolve(merge(given, more), facts)
+        """Return the settings with the changes of a plan. The user's sizes of evaluations stay."""
+        changed = merge(merge(given, more), {"evaluation": section(given, "evaluation")})
+        # with ample work the whole network learns from a teacher, about which there are no facts yet
+        is_outdated = facts.start is not None and facts.arrangement is not None and more.get("work")
+        return resolve(changed, None if is_outdated else facts)
 
     with display(not quiet), listed_once(), scans_limited(seconds, plan):
         with phase("Looking at the images", kept=False):

@@ -16,6 +16,7 @@ from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.frozen import Frozen
 from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.errors import UsageError, first_line, require, unknown
+from stopgrad.networks import stages
 from stopgrad.networks._given import MODULE, required
 from stopgrad.networks.adapted import ADAPTED, Adapted, Source, SourceName, parse_name
 from stopgrad.networks.patches import PATCHES, PatchEncoder
@@ -55,7 +56,8 @@ class EncoderSettings(Frozen):
     """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), resnet-p (resnet-s with one
     wide first layer, for first_layer=patches), resnet-w (resnet-p with more channels, for long runs),
     convnet-s (for the bundled digits), resnet18, resnet50, or timm/NAME for any model of timm, also with
-    arguments: timm/resnet18(act_layer='silu'). auto chooses one that suits the images and the device."""
+    arguments: timm/resnet18(act_layer='silu'). timm/resnet18(stages=2) has only the first two stages, which
+    --stages 2 asks for too. auto chooses one that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
     table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). cifar-pooled: the same,
@@ -193,9 +195,16 @@ def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[s
         own = {**own, "channels": [64, *own["channels"][:-1]], "layers": [0, *own["layers"][:-1]]}
     arguments: dict[str, Any] = {"pretrained": False, "num_classes": 0, "in_chans": channels, **own}
     arguments.pop("bands", None)
+    if arguments.pop("stages", None):
+        arguments |= stages.for_timm(encoder)
     if published_config(name).get("fixed_input_size"):
         arguments["img_size"] = image_size
     return name, arguments
+
+
+def is_small(encoder: str) -> bool:
+    """Whether an encoder is one of our small ResNets, or at most two stages of a published one."""
+    return encoder in SMALL or (stages.stages_of(encoder) or stages.STAGES) <= 2
 
 
 def patch_size(encoder: str) -> int | None:

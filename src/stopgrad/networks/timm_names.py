@@ -1,9 +1,9 @@
 """Names of timm's networks: ``timm/ARCHITECTURE[.TAG][(ARGUMENT=VALUE,...)]``.
 
 The arguments are those of ``timm.create_model``, as Python literals. They are part of the name, so that
-teachers, adapted encoders and exports build the same network again. Two arguments are not passed as they are:
-``mlp_layer`` names a class of ``timm.layers``, and ``bands`` says for each channel of the images which band
-of the weights it is, counted from 1.
+teachers, adapted encoders and exports build the same network again. Three arguments are not passed as they
+are: ``mlp_layer`` names a class of ``timm.layers``, ``bands`` says for each channel of the images which band
+of the weights it is, counted from 1, and ``stages`` keeps only the first stages of a ResNet.
 """
 
 import ast
@@ -16,6 +16,8 @@ from typing import Any
 from stopgrad.errors import UsageError, nearest, require
 
 TIMM_PREFIX = "timm/"
+STAGES = 4
+"""Number of stages of a whole ResNet."""
 MLP_LAYERS = ("Mlp", "GluMlp", "GatedMlp", "SwiGLU", "SwiGLUPacked")
 _NOT_ARCHITECTURE = re.compile(
     r"num_classes|in_chans|img_size|features_only|out_indices|device|dtype|model_name"
@@ -52,6 +54,8 @@ def split_name(name: str) -> tuple[str, dict[str, Any]]:
         raise UsageError(
             f"encoder.name: the bands in {name!r} must be numbers from 1 on, as in bands=[4,3,2]"
         )
+    if type(stages := arguments.get("stages", STAGES)) is not int or not 1 <= stages <= STAGES:
+        raise UsageError(f"stages: must be a number from 1 to {STAGES}, not {stages!r}")
     return model, arguments
 
 

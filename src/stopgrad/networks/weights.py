@@ -19,6 +19,7 @@ from torch import Tensor, nn
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.shell import quote
 from stopgrad.errors import UsageError, require
+from stopgrad.networks import stages
 from stopgrad.networks.encoders import (
     RESNETS,
     SMALL,
@@ -96,7 +97,7 @@ def timm_weights(encoder: Encoder) -> dict[str, Tensor]:
         raise UsageError(
             f"timm has no weights for {name}; choose one of timm's networks with --model timm/NAME"
         )
-    called, arguments = timm_call(name, encoder.channels, encoder.image_size)
+    called, arguments = timm_call(stages.whole(name), encoder.channels, encoder.image_size)
     published = published_config(called)
     if not any(published.get(place) for place in ("hf_hub_id", "url", "file")):
         raise UsageError(f"timm has no weights for {name}; timm.list_pretrained() lists those that it has")
@@ -239,7 +240,7 @@ def load(
                 f"the network that was trained, or change {size}"
             )
     known = {match.key(key) for key in own}
-    heads = HEADS | _classifiers(encoder.body)
+    heads = HEADS | _after_the_features(encoder)
     more = [
         key for key in weights
         if key.startswith(match.prefix) and key not in known and not key.endswith(COUNTER)
@@ -324,7 +325,7 @@ def fill_checked(
         fitted = {**fitted, **_converted(fitted, encoder.body)}
     load(source, encoder, {**weights, **{match.key(key): fitted[key] for key in own}}, match, model, size)
     unused = ignored(encoder, weights, match, others)
-    usual = HEADS | HARMLESS | _classifiers(encoder.body)
+    usual = HEADS | HARMLESS | _after_the_features(encoder)
     if not match.prefix and (odd := [name for name in unused if name not in usual]):
         doubts.append(f"{source}: {model} does not use its weights {', '.join(odd)}")
     left = [*(prefix.rstrip(".") for prefix in others), *unused]
@@ -353,6 +354,15 @@ def first_name(key: str, prefix: str) -> str:
 
 def _is_head(key: str, heads: Iterable[str]) -> bool:
     return any(key == head or key.startswith(f"{head}.") for head in heads)
+
+
+def _after_the_features(encoder: Encoder) -> set[str]:
+    """Return the names of the layers of the published network that come after the encoder's last one."""
+    later = stages.left_out(encoder.settings.name)
+    numbered = {
+        layout.rename(f"{name}.").rstrip(".") for layout in _layouts(encoder.body)[:2] for name in later
+    }
+    return _classifiers(encoder.body) | numbered
 
 
 def _classifiers(body: nn.Module) -> set[str]:

@@ -10,6 +10,7 @@ from typing import Any, Literal, TypeGuard
 from stopgrad._utils.shell import quote
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, as_flags
+from stopgrad.report import finetuned
 from stopgrad.report.cautions import cautions
 from stopgrad.report.published import comparison
 from stopgrad.stored.run import Run
@@ -85,6 +86,10 @@ class Step:
 
 def answer(run: Run) -> Answer:
     """Return how good the encoder of a run is. The run may still be training."""
+    if about := run.summary.get("finetuned"):
+        tone: Tone = "good" if about["delivered"] == "network" else "open"
+        verdict = "fine-tuned" if about["delivered"] == "network" else "teacher kept"
+        return Answer(tone, verdict, finetuned.headline(about), " ".join(finetuned.sentences(about)))
     if run.diagnosis is None and run.adapted:
         return Answer("open", "adapting", "Nothing has been measured yet.", "The run has not ended.")
     if run.diagnosis is None:
@@ -147,6 +152,8 @@ def next_steps(run: Run) -> list[Step]:
 
 def _commands(run: Run) -> list[Step]:
     folder = str(run.summary.get("run", run.path)).rstrip("/")
+    if run.is_finetuned or "finetuned" in run.summary:
+        return list(_after_finetuning(run, folder))
     if run.facts.get("blank") and run.summary:
         return [Step(f"First {LOOK.change}."), *(_using(run, folder) if run.summary.get("exported") else ())]
     if run.adapted:
@@ -246,6 +253,22 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
         yield Step("Make a faster encoder, for many more images.", f"{again} --out {quote(f'{folder}-fast')}")
 
 
+def _after_finetuning(run: Run, folder: str) -> Iterator[Step]:
+    if not run.summary:
+        yield Step("If the run was stopped, repeat its command with --resume.")
+        return
+    classify = f"stopgrad classify {quote(folder)} --out classes.csv"
+    yield Step("Classify all images, and see the accuracy.", classify)
+    if run.folder.small_run.is_dir():
+        small = quote(f"{folder}/{run.folder.small_run.name}")
+        yield Step(
+            "The small network is a run of its own. It is faster, but less accurate.",
+            f"stopgrad classify {small}",
+        )
+    else:
+        yield Step("Get one file that classifies images in other programs.", f"{classify} --onnx model.onnx")
+
+
 def _gained(run: Run) -> str:
     summary = run.summary
     if not summary:
@@ -287,7 +310,7 @@ def _probe_fall(run: Run) -> str:
     A summary does not say which images were right, so the two accuracies count as independent samples.
     """
     now, before = run.summary.get("linear_probe"), run.before[1].get("linear_probe")
-    tested = _part(_part(run.summary, "read"), "splits").get("test")
+    tested = run.summary.get("test_images") or _part(_part(run.summary, "read"), "splits").get("test")
     if not (finite(now) and finite(before) and tested):
         return ""
     pooled = (now + before) / 2

@@ -82,7 +82,7 @@ def _fresh_learner(settings: RunSettings, facts: DataFacts, module: nn.Module | 
         raise UsageError(
             f"supervised: {settings.data.name} has no labels; sort its images into one folder per class"
         )
-    return method.build(encoder, len(facts.classes))
+    return (settings.self_training or method).build(encoder, len(facts.classes))
 
 
 def build_embedder(

@@ -52,7 +52,7 @@ class Learned:
         run = Run(loaded.folder.path)
         self._search = _Search(loaded, settings, part)
         self._own, self._earlier = _own_lessons(run), inherited(run)
-        self._is_supervised = loaded.settings.method == "supervised"
+        self._is_supervised = loaded.settings.method == "supervised" and not run.is_finetuned
 
     def among(self, labelled: Mask) -> tuple[Mask, Mask]:
         """Return the learned images, and those of them that the run has from an earlier one.
@@ -100,6 +100,19 @@ def inherited(run: Run) -> list[Lesson]:
         raise UsageError(f"{file}: damaged; delete it to look at the earlier runs again") from error
 
 
+def lessons_of(run: Run) -> list[Lesson]:
+    """Return all labels that have shaped a run's encoder."""
+    return [*_own_lessons(run), *inherited(run)]
+
+
+def lesson_of(settings: DataSettings, part: Part, images: NDArray[np.int64]) -> Lesson:
+    """Return the lesson of some images of a part that was found with these settings."""
+    rows = np.array([part.row(image) for image in images.tolist()], np.int64)
+    names = (composed(part.name(image)) for image in images.tolist())
+    checksums = part.store.checksums(rows, settings.workers).tolist()
+    return Lesson(_place(settings), settings.tile, dict(zip(names, checksums, strict=True)))
+
+
 def to_inherit(folder: RunFolder, settings: Mapping[str, Any]) -> list[Lesson]:
     """Return `inherited` for a run with these settings, which may not have begun yet."""
     return inherited(Run(folder.path)) if folder.config.is_file() else _of_sources(settings, set())
@@ -131,7 +144,8 @@ def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]
 
 def _own_lessons(run: Run) -> list[Lesson]:
     ids: Collection[str] = run.labelled_ids
-    if run.settings.get("method") == "supervised" and (kept := Kept.read(run.folder.splits)) is not None:
+    has_all = run.settings.get("method") == "supervised" and not run.is_finetuned  # that one inherits its own
+    if has_all and (kept := Kept.read(run.folder.splits)) is not None:
         ids = [kept.ids[at] for at in np.flatnonzero(kept.split == TRAIN) if kept.labels[at] is not None]
     return [_lesson(run, ids)] if ids else []
 

@@ -59,6 +59,9 @@ class RunFolder:
         self.known_vectors = path / "known-vectors"
         self.cheap_head = path / "cheap-head.pt"
         self.cheap_vectors = path / "cheap-vectors"
+        self.material = path / "material.pt"
+        self.teacher_run = path / "teacher"
+        self.small_run = path / "small-network"
         self.sheet = path / "views.png"
         self.report = path / "report.html"
         self.tensorboard = path / "tensorboard"
@@ -170,6 +173,11 @@ class Run:
     def adapted(self) -> bool:
         """Whether `stopgrad adapt` made the run."""
         return self.settings.get("method") == ADAPT
+
+    @property
+    def is_finetuned(self) -> bool:
+        """Whether `stopgrad finetune` has trained the run's encoder, or is training it."""
+        return self.settings.get("self_training") is not None
 
     @property
     def before(self) -> tuple[str, JsonObject]:

@@ -33,8 +33,11 @@ class Outcome(TypedDict, total=False):
     copies: dict[str, int] | None
     # only of `adapt`
     adapted: dict[str, Any]
+    # only of `finetune`
+    finetuned: dict[str, Any]
     # only of `pretrain`
     epochs: float
+    test_images: int
     compiled: str | None
     loss: float | None
     diverged_at_step: int | None

@@ -45,6 +45,8 @@ def given_settings(
 def _of_training(settings: Mapping[str, Any]) -> Mapping[str, Any]:
     if settings.get("method") == ADAPT:
         raise UsageError(f"method {ADAPT}: is not a training; use the command `stopgrad adapt`")
+    if settings.get("self_training") is not None:
+        raise UsageError("self_training: these are the settings of a fine-tuning; use `stopgrad finetune`")
     return settings
 
 

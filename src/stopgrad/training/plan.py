@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from stopgrad._utils.progress import clock
-from stopgrad.config.schema import RunSettings
+from stopgrad.config.schema import RunSettings, apply_changes
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.errors import UsageError
@@ -29,6 +29,13 @@ CALIBRATED = 256
 """Maximum number of images from which the untrained encoder gets the statistics of batch normalisation."""
 SEVERAL = 8
 """Number of epochs from which a plan has only whole epochs on all images."""
+EVALUATING = 0.08
+"""Share of a time limit for the evaluations of a run from trained weights."""
+LIGHTER = (
+    {"images": 512, "labelled": 4000, "scored": 2000},
+    {"images": 256, "labelled": 2000, "scored": 1000},
+)
+"""Smaller and smaller evaluations. With the last, an accuracy is still known to about 3 points."""
 
 
 @dataclass(frozen=True)
@@ -148,13 +155,22 @@ class Plan:
 
     @property
     def tested(self) -> float:
-        """Number of test images. The other held-out images are for validation."""
+        """Number of test images that are evaluated."""
+        return min(self._test_images, self.settings.evaluation.scored or math.inf)
+
+    @property
+    def validated(self) -> float:
+        """Number of validation images that are evaluated."""
+        return min(self.held_out - self._test_images, self.settings.evaluation.scored or math.inf)
+
+    @property
+    def _test_images(self) -> float:
         return self.held_out / 2 if self.test is None else self.test
 
     @property
     def sample(self) -> float:
         """Time to embed the validation images of an evaluation once."""
-        return min(self.settings.evaluation.images, self.held_out - self.tested) * self.pace.image
+        return min(self.settings.evaluation.images, self.validated) * self.pace.image
 
     @property
     def look(self) -> float:
@@ -167,7 +183,7 @@ class Plan:
         """Time of the evaluation before the first step. It loads the images that all evaluations keep."""
         calibrated = self.settings.evaluation.calibrated and not self.settings.has_start
         most = self.settings.evaluation.images
-        kept = min(most, self.held_out - self.tested) + self.labelled * min(most, self.images)
+        kept = min(most, self.validated) + self.labelled * min(most, self.images)
         loading = self.held_out * self.pace.load + (kept + calibrated * CALIBRATED) * self.pace.read
         return loading + self.look + calibrated * CALIBRATED * self.pace.image
 
@@ -202,7 +218,9 @@ class Plan:
         # on test images, the trained encoder is measured as in `look`, and the others in one mode
         passes = 3 * (self.pace.modes + self.encoders - 1)
         if self.labelled:
-            held_out = self.held_out * (self.embedding + self.evaluates_teacher * self.pace.teacher)
+            held_out = (self.validated + self.tested) * (
+                self.embedding + self.evaluates_teacher * self.pace.teacher
+            )
         else:
             held_out = min(SHOWN, self.tested) * (self.pace.image + self.pace.read)
             held_out += 2 * self.encoders * self.settings.has_start * self.sample  # to choose among them
@@ -223,7 +241,8 @@ class Plan:
     @property
     def comparing(self) -> float:
         """Time to compare one training image with all held-out images, for all encoders and the teacher."""
-        return self.labelled * (self.encoders + self.evaluates_teacher) * self.held_out * PAIR
+        held_out = self.validated + self.tested
+        return self.labelled * (self.encoders + self.evaluates_teacher) * held_out * PAIR
 
     @property
     def evaluation(self) -> float:
@@ -240,6 +259,16 @@ class Plan:
         after = self.look + self.evaluation  # the last epoch is evaluated too
         earliest, latest = (started + share * seconds - after for share in (TARGET, 1))
         return TimeLimit(earliest, latest)
+
+    def lighter_evaluation(self, seconds: float) -> dict[str, Any]:
+        """Return the changes that make all evaluations fit into their share of ``seconds``, if any can."""
+        changes: dict[str, Any] = {}
+        for sizes in LIGHTER:
+            lighter = replace(self, settings=apply_changes(self.settings, changes), comparison=0.0)
+            if 3 * lighter.look + lighter.evaluation <= EVALUATING * seconds:
+                break
+            changes = {"evaluation": sizes}
+        return changes
 
     def fitted(self, seconds: float) -> dict[str, Any]:
         """Return the changes to the settings that make the run fit into ``seconds``.

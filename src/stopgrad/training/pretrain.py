@@ -12,7 +12,7 @@ from torch import nn
 
 from stopgrad._utils.progress import display, phase
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
-from stopgrad.config.parse import read_yaml
+from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
 from stopgrad.data.sources import survey
 from stopgrad.data.sources.finding.data_names import moved
@@ -45,6 +45,8 @@ from stopgrad.training.trainer import Collapsed, Diverged, Trainer
 
 log = logging.getLogger(__name__)
 
+COMPARING = 0.04
+"""Share of a time limit for the comparison with the frozen network."""
 
 Again = Callable[[Mapping[str, Any]], RunSettings]
 """Function that returns the settings of a run with more changes, and with the defaults adapted to them."""
@@ -115,7 +117,7 @@ def run(
             session = Session.open(settings, fabric, start, lessons, module)
         if checkpoint is not None:
             _check_images(DataFacts(*checkpoint["data"]), session.facts)
-        return _run(session, folder, checkpoint, check, limit, comparison_time(seconds))
+        return _run(session, folder, checkpoint, check, limit, _comparison_time(seconds))
 
 
 def plan(
@@ -170,14 +172,23 @@ def prepare(
     if (published := published_start(settings)) is not None:
         each = pace.image * (1 + (published.size / settings.view_size) ** 2) + 2 * pace.read
         images = min(2 * MOST, found.held_out + planned.labelled * found.images)
-        planned = replace(planned, comparison=min(comparison_time(seconds), each * images))
+        planned = replace(planned, comparison=min(_comparison_time(seconds), each * images))
     if seconds is not None:
-        changes = fabric.broadcast(planned.fitted(seconds))
+        lighter: dict[str, Any] = {}
+        if settings.has_start and again is not None:
+            lighter = fabric.broadcast(planned.lighter_evaluation(seconds))
+            planned = replace(planned, settings=complete(again(lighter)))
+        changes = merge(lighter, fabric.broadcast(planned.fitted(seconds)))
         fitted = complete(again(changes) if again else apply_changes(settings, changes))
         settings = fitted.but(data=fitted.data.but(opened=settings.data.opened))
         images = min(found.images, settings.data.limit or found.images)
         planned = replace(planned, settings=settings, images=images, timed=True)
     return planned
+
+
+def _comparison_time(seconds: float | None) -> float:
+    """Return the time for the comparison with the frozen network. A time limit is for the training."""
+    return comparison_time(None) if seconds is None else COMPARING * seconds
 
 
 def _run(
@@ -196,7 +207,7 @@ def _run(
         for warning in warnings:
             log.warning("preflight: %s", warning)
         warnings = []
-        loss, diverged_at, failure = _train(trainer)
+        loss, diverged_at, failure = train_to_end(trainer)
         if failure is None or not trainer.rescuable(failure):
             compiled = None if trainer.compiled is None else trainer.compiled.mode
             return finish(
@@ -205,7 +216,7 @@ def _run(
         session, checkpoint = rescued(session, folder, failure, trainer.state.step)
 
 
-def _train(trainer: Trainer) -> tuple[float, int | None, Diagnosis | None]:
+def train_to_end(trainer: Trainer) -> tuple[float, int | None, Diagnosis | None]:
     """Train to the end, or until a failure that stops the training.
 
     Returns:

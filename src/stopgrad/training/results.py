@@ -128,12 +128,13 @@ def evaluate_run(
     if bare in figures:
         figures[bare] |= spread
     result = Prepared(learners[exported].encoder, dataset.mean, dataset.std)
-    minutes = _minutes(run, settings.batch_size)
+    minutes = minutes_of(run, settings.batch_size)
     groups = (shown if probed[exported] is None else dataset.test).groups
     outcome = Outcome(
         epochs=run.epochs[-1]["epoch"] if run.epochs else 0,
+        test_images=len(dataset.test),
         compiled=compiled,
-        images_per_second=_throughput(run),
+        images_per_second=throughput_of(run),
         loss=loss,
         copies=None if pixels is None else pixels.copies(dataset),
         learned=_learned(
@@ -232,7 +233,7 @@ def _leads(before: Tensor, after: Tensor, groups: Tensor | None) -> bool:
     return each and gain(before, after).low > 0
 
 
-def _throughput(run: Run) -> float:
+def throughput_of(run: Run) -> float:
     """Median of the run's step rows in images per second, over all its processes; 0 when there is none."""
     rates = [row["images_per_second"] for row in run.steps]
     return statistics.median(rates) if rates else 0.0
@@ -262,7 +263,7 @@ def _learned(
     return learned(minutes)
 
 
-def _minutes(run: Run, batch_size: int) -> float:
+def minutes_of(run: Run, batch_size: int) -> float:
     """Return the minutes of training over all starts of the run, without the evaluations in between."""
     rows = [{"step": 0}, *run.steps]
     pairs = ((now["step"] - before["step"], now) for before, now in pairwise(rows))

@@ -79,10 +79,12 @@ class Session:
         if dataset.decided:
             settings = settings.but(data=settings.data.but(**dataset.decided))
         labels = dataset.train.labels
-        if not isinstance(settings.full_method, Method) and labels is not None and (labels < 0).any():
+        is_reference = not isinstance(settings.full_method, Method) and settings.self_training is None
+        if is_reference and labels is not None and (labels < 0).any():
             # the supervised reference learns from the labelled images alone
             dataset = replace(dataset, train=dataset.probe, probe_rows=torch.arange(len(dataset.probe)))
         facts, dataset = DataFacts.of(dataset), dataset.with_labelled(settings.evaluation.labelled)
+        dataset = dataset.with_scored(settings.evaluation.scored)
         seed_device(fabric.device, settings.seed)  # dropout draws from the generator of its device
         learner = build_learner(settings, facts, start, module)
         embedder = build_embedder(settings, facts, fabric, learner)

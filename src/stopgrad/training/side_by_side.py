@@ -18,22 +18,22 @@ from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.methods.method import Branch, Learner, Method, Nodes
-from stopgrad.networks.encoders import CONVNET_S, SMALL
+from stopgrad.networks.encoders import CONVNET_S, is_small
 from stopgrad.runs.fabric import Fabric
 
 
 def runs_side_by_side(settings: RunSettings, fabric: Fabric) -> bool:
     """Whether `SideBySide` supports a run: two views, one CPU process, one thread, small and not compiled.
 
-    timm's networks are excluded because they may draw random numbers in their forward pass. Losses that call
-    the predictor again are excluded because they would use the batch normalisation of one view. Compiled
+    timm's other networks are excluded because they may draw random numbers in their forward pass. Losses that
+    call the predictor again are excluded because they would use the batch normalisation of one view. Compiled
     networks in two threads have crashed the process (PyTorch 2.15).
     """
     eager = settings.compile == "none"
     alone = eager and fabric.device.type == "cpu" and fabric.world_size == 1 and settings.threads == 1
-    method = settings.full_method
+    method, name = settings.full_method, settings.encoder.name
     in_branches = not isinstance(method, Method) or (method.views == 2 and not method.calls_predictor)
-    return alone and settings.encoder.name in (CONVNET_S, *SMALL) and in_branches
+    return alone and (name == CONVNET_S or is_small(name)) and in_branches
 
 
 class TwoThreads:

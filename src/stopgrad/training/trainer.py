@@ -261,15 +261,15 @@ class Trainer:
             return
         if self.settings.stop_when_flat and self.fabric.broadcast(plateau.is_flat):
             epochs = plateau.end(round(self.epoch), decays=self.settings.schedule.name != "constant")
-            self._end_at(min(self.total, epochs * len(self.batches)), "the quality has stopped rising")
+            self.end_at(min(self.total, epochs * len(self.batches)), "the quality has stopped rising")
         else:
-            self._end_at(self._last_step_in_time(), "to keep to the time limit")
+            self.end_at(self._last_step_in_time(), "to keep to the time limit")
 
     def _adapt_last_epoch(self) -> None:
         """Keep to the time limit within the last epoch, which is the only one of a short run."""
         whole = math.ceil(self.epoch) * len(self.batches)
         if self.total <= whole:
-            self._end_at(min(whole, self._last_step_in_time()), "to keep to the time limit")
+            self.end_at(min(whole, self._last_step_in_time()), "to keep to the time limit")
 
     def _last_step_in_time(self) -> int:
         """Return the length of the run in steps that fits the time limit. It is the same on all ranks."""
@@ -281,7 +281,8 @@ class Trainer:
         # even if there is no time left, the learning rate needs some steps to fall
         return step + self.fabric.broadcast(max(fitting, min(left, 10 + step // 10)))
 
-    def _end_at(self, last: int, why: str) -> None:
+    def end_at(self, last: int, why: str) -> None:
+        """Change the number of steps of the whole run. The rest of its schedules is stretched to fit."""
         if last != self.total:
             self.state.length.change(self.state.step, self._planned_steps, last)
             log.info("%s: the training ends after %.3g epochs", why, last / len(self.batches))

@@ -80,6 +80,16 @@ class Dataset:
         rows = None if self.probe_rows is None else self.probe_rows[kept]
         return replace(self, probe=self.probe.take(kept), probe_rows=rows)
 
+    def with_scored(self, most: int | None) -> "Dataset":
+        """Return the data set with a fixed choice of at most ``most`` images in ``val``, and in ``test``."""
+        if most is None:
+            return self
+        val, test = (
+            part if len(part) <= most else part.take(fixed_permutation(len(part))[:most].sort().values)
+            for part in (self.val, self.test)
+        )
+        return replace(self, val=val, test=test)
+
     @property
     def skipped(self) -> tuple[Skipped, ...]:
         """All files that are not used, including those found damaged later, sorted by path."""

@@ -11,6 +11,7 @@ from stopgrad.jobs.fitting import CHEAP, DECIDED_BY, DOUBTFUL, FIGURES, FULL, LA
 from stopgrad.jobs.images import Collection
 from stopgrad.jobs.purpose import Purpose
 from stopgrad.labels.known import Known
+from stopgrad.stored.run import Run
 
 
 @dataclass
@@ -47,6 +48,7 @@ class Outcome:
             "question": self.purpose.question or None,
             "replaced": self.replaced and str(self.replaced),
             "onnx": onnx,
+            "onnx_model": onnx and self._exported(Path(onnx)),
             "maps": maps,
             "fitted": answers.is_new,
             "labels": sum(label is not None for label in answers.columns["label"]),
@@ -60,8 +62,28 @@ class Outcome:
             DECIDED_BY: _deciders(self.table),
             "unfamiliar": flags[UNFAMILIAR],
             "doubtful": flags[DOUBTFUL],
-            "notes": list(dict.fromkeys([*about["notes"], *self.notes])),
+            "notes": list(dict.fromkeys([*about["notes"], *self.notes, *self._about_finetuning()])),
         }
+
+    @cached_property
+    def _run(self) -> Run:
+        return Run(self.collection.source.loaded.folder.path)
+
+    def _exported(self, file: Path) -> dict[str, Any]:
+        """Say which encoder an ONNX file holds, and the accuracy of that model, which has no cascade."""
+        figures = self.answers.without_gate or self.answers.figures
+        return {
+            "encoder": "fine-tuned" if self._run.is_finetuned else "full",
+            "megabytes": file.stat().st_size / 1e6,
+            **{name: figures.get(name) for name in ("accuracy", "cross_validated")},
+        }
+
+    def _about_finetuning(self) -> list[str]:
+        if (self._run.summary.get("finetuned") or {}).get("delivered") != "teacher":
+            return []
+        if self._run.is_finetuned:
+            return ["this fine-tuned network does not match its teacher, which the run around it holds"]
+        return ["the fine-tuned network did not match its teacher, so these classes are the teacher's"]
 
 
 def _deciders(table: dict[str, list[Any]]) -> dict[str, int] | None:

@@ -1,5 +1,7 @@
 """The result of `sg.classify`."""
 
+from typing import Any
+
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.batches import BatchFigures
 from stopgrad.classifiers.trust import ClassFigures, Confusion, Estimate
@@ -58,3 +60,5 @@ class Classified(TableResult):
     """With tiles and ``out``, the folder that has a picture of each scene's classes."""
     out: str | None
     onnx: str | None
+    onnx_model: dict[str, Any] | None
+    """Its ``encoder``, "fine-tuned" or "full", its ``megabytes``, ``accuracy`` and ``cross_validated``."""

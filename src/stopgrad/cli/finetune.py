@@ -1,0 +1,72 @@
+"""The finetune command."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.runs import Device, Ignore, Labels, Stages, summary_lines, with_assignments
+
+app = typer.Typer()
+
+
+@app.command()
+def finetune(
+    run: Annotated[
+        Path, typer.Argument(metavar="RUN", help="Folder of a run, which is not changed, or of images.")
+    ],
+    labels: Labels = None,
+    out: Annotated[Path | None, typer.Option(help="Folder of the new run. Default: RUN-finetuned.")] = None,
+    time: Annotated[
+        str | None, typer.Option(help="Time limit for everything, such as 90s, 20m or 2h. Default: 8m.")
+    ] = None,
+    epochs: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Number of passes through all images.")
+    ] = None,
+    data: Annotated[
+        str | None, typer.Option(help="Folder of more images to train on, such as those of another lab.")
+    ] = None,
+    data_labels: Annotated[
+        str | None, typer.Option(metavar="FILE", help="Table of labels for the images of --data, or none.")
+    ] = None,
+    model: Annotated[str | None, typer.Option(help="Network to train, such as timm/NAME.")] = None,
+    weights: Annotated[
+        str | None,
+        typer.Option(
+            help="Weights to start from: pretrained, hf:OWNER/NAME, a run, or a file or folder of weights."
+        ),
+    ] = None,
+    stages: Stages = None,
+    ignore: Ignore = None,
+    seed: Annotated[
+        int | None, typer.Option(min=0, metavar="N", help="Random seed. Another number gives another run.")
+    ] = None,
+    sets: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set", metavar="PATH=VALUE", help="Change a setting of the training, such as view_size."
+        ),
+    ] = None,
+    device: Device = "auto",
+    resume: Annotated[
+        bool, typer.Option("--resume", help="Continue the run in --out from its last checkpoint.")
+    ] = False,
+    plan: Annotated[
+        bool, typer.Option("--plan", help="Only print what would be done and how long it would take.")
+    ] = False,
+    quiet: Quiet = False,
+    as_json: Json = False,
+) -> None:
+    """Train a small, fast network on all images, from few labels."""
+    named = {"epochs": epochs, "seed": seed, "device": device, "stages": stages, "ignore": ignore}
+    with at_work(quiet) as jobs:
+        from stopgrad.config.schema import RunSettings
+
+        known = [name for name in (*RunSettings.model_fields, *named) if name != "data"]
+        summary = jobs.finetune(
+            run, labels, out, data, data_labels=data_labels, time=time, model=model, weights=weights,
+            resume=resume, plan=plan, quiet=quiet, **with_assignments(named, sets, known),
+        )  # fmt: skip
+    if summary:  # only the first process of a distributed run has one
+        show(summary, as_json, summary["says"] if plan else summary_lines(summary))

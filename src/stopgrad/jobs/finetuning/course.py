@@ -1,0 +1,140 @@
+"""The images and labels of a fine-tuning: those of the run's folder, and perhaps those of another.
+
+Shapes: N images of a folder.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from stopgrad.adaptation.late_labels import LateLabels
+from stopgrad.classifiers.labels import RANDOM, Ints, Mask
+from stopgrad.data.sources.labels.interpreter import same
+from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.errors import UsageError
+from stopgrad.jobs.finetuning.withheld import withheld, without
+from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
+from stopgrad.labels.known import Known
+from stopgrad.labels.record import Record
+from stopgrad.runs.seen_labels import Lesson, lesson_of
+
+FEWEST_IMAGES = 32
+"""Number of images that a fine-tuning needs."""
+
+
+@dataclass(frozen=True, eq=False)
+class Folder:
+    """Images with their labels. The ``held`` ones (N,) are withheld, and ``test`` (N,) is the test part."""
+
+    source: Source
+    record: Record
+    known: Known
+    held: Mask
+    test: Mask
+
+    @property
+    def taught(self) -> Mask:
+        """The images (N,) whose labels are learned."""
+        return self.known.labels.known & ~self.held
+
+    def lesson(self) -> Lesson:
+        """Return the record of the labels that are learned."""
+        return lesson_of(self.source.settings, self.source.images.part, np.flatnonzero(self.taught))
+
+    def numbers(self, classes: Sequence[str]) -> Ints:
+        """Return the position (N,) of each label in ``classes``; -1 for no label, and for another class."""
+        position = {same(name): number for number, name in enumerate(classes)}
+        own = [position.get(same(name), -1) for name in self.known.labels.classes]
+        return np.array([*own, -1])[self.known.labels.index]
+
+
+@dataclass(frozen=True, eq=False)
+class Course:
+    """What is taught: the labels of the run's ``own`` images, and those of ``other`` ones."""
+
+    own: Folder
+    late: LateLabels
+    other: Folder | None
+
+    @classmethod
+    def open(cls, inputs: Inputs, others: Inputs | None) -> "Course":
+        """Find the images and read the labels; `UsageError` if no network can be trained on them."""
+        source, record = Source.labelled(inputs)
+        check_labels(known := record.read())
+        if record.folder.listed is None:
+            raise UsageError(f"finetune: {source.settings.name} is not a folder; name a run of your images")
+        late = LateLabels.read(source.loaded, record, "finetune")
+        test = late.held.numpy()
+        own = Folder(source, record, known, withheld(known, test), test)
+        _check_taught(without(known, own.held))
+        return cls(own, late, None if others is None else _other_folder(others, known))
+
+    @property
+    def for_teacher(self) -> Known:
+        """What the teacher may know. Its classes are those that the network learns."""
+        return without(self.own.known, self.own.held)
+
+    def counts(self) -> dict[str, int]:
+        """Return how many labels are learned and withheld, for the summary."""
+        own, other = self.own, self.other
+        is_kept = own.known.labels.labelled_as(RANDOM) | own.test
+        return {
+            "taught": int(own.taught.sum()),
+            "withheld": int(own.held.sum()),
+            "set_aside": int((own.held & ~is_kept).sum()),
+            "taught_other": 0 if other is None else int(other.taught.sum()),
+        }
+
+    def notes(self) -> Iterator[str]:
+        """Say what reading has found, and which classes cannot be learned."""
+        yield from self.own.known.notes
+        if lacking := set(self.own.known.labels.classes) - set(self.for_teacher.labels.classes):
+            yield (
+                f"all labels of {some(sorted(lacking))} are withheld, so the network has not learned to tell "
+                "these classes; label more of them in stopgrad label"
+            )
+        if self.other is not None:
+            yield from self.other.known.notes
+
+
+def check_labels(known: Known) -> None:
+    """Raise `UsageError` unless a folder has enough images, and labels of two classes."""
+    if known.values is not None:
+        raise UsageError("finetune learns classes, but these labels are measurements; use stopgrad classify")
+    if not known.labels.classes:
+        why = f" ({'; '.join(known.notes)})" if known.notes else ""
+        raise UsageError(
+            f"finetune: no image has a label{why}; add --labels FILE, or run stopgrad label first"
+        )
+    if len(known.labels.classes) < 2:
+        raise UsageError(
+            f"all labels are of one class, '{known.labels.classes[0]}'; label a second class too"
+        )
+    if (count := len(known.lots)) < FEWEST_IMAGES:
+        raise UsageError(
+            f"finetune needs {FEWEST_IMAGES} images, and finds {count}; use stopgrad classify for so few"
+        )
+
+
+def _check_taught(known: Known) -> None:
+    if (count := len(known.labels.classes)) < 2:
+        raise UsageError(
+            f"finetune: without the random sample and the test part, which are kept to test it, the labels "
+            f"have {count} of two classes; label more images in stopgrad label"
+        )
+
+
+def _other_folder(inputs: Inputs, own: Known) -> Folder:
+    """Open the images of another lab. Their random and test labels are withheld, but none is set aside."""
+    source, record = Source.labelled(inputs)
+    known, test = record.read(), record.test_part()
+    usual = set(map(same, own.labels.classes))
+    if new := [name for name in known.labels.classes if same(name) not in usual]:
+        raise UsageError(
+            f"--data {source.settings.name}: has {counted(len(new), 'label')} that the run's images lack "
+            f"({some(new)}); use the same classes, or add --data-labels none"
+        )
+    held = known.labels.known & (known.labels.labelled_as(RANDOM) | test)
+    return Folder(source, record, known, held, test)

@@ -1,0 +1,296 @@
+"""`stopgrad finetune`: train a small network on a whole folder, from few labels."""
+
+import zlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from torch import nn
+
+from stopgrad._utils.files import to_json, write_text
+from stopgrad._utils.progress import clock, display, phase, warn
+from stopgrad.config import flags
+from stopgrad.config.finetune import settings_for
+from stopgrad.config.machine import resolve_device, resolve_precision
+from stopgrad.config.parse import merge, read_yaml
+from stopgrad.config.schema import RunSettings, validate
+from stopgrad.data.sources import DataSettings, listed_once
+from stopgrad.data.sources.objects.labels import LabelsLike
+from stopgrad.errors import UsageError, local_output
+from stopgrad.jobs import new_runs
+from stopgrad.jobs.adapting import adapt
+from stopgrad.jobs.finetuning import preparing, teacher
+from stopgrad.jobs.finetuning.course import Course, check_labels
+from stopgrad.jobs.finetuning.delivery import deliver
+from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.labels.places import are_own
+from stopgrad.labels.record import Record
+from stopgrad.networks._given import template_of
+from stopgrad.networks.encoders import build_encoder
+from stopgrad.report.notebook import PlanSummary, Summary
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.folder import holds_run
+from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.runs.processes import connect, on_first, peers
+from stopgrad.runs.time_limit import seconds_of
+from stopgrad.starting_weights import read_start
+from stopgrad.stored.run import Run, RunFolder
+from stopgrad.training.finetuning import run as training
+from stopgrad.training.finetuning.material import Material
+from stopgrad.training.pace import work_of
+from stopgrad.training.pretrain import complete
+
+USUAL_TIME, SHORTEST = "8m", 30.0
+"""The default of ``time``, and the fewest seconds that it may have."""
+ADAPTING, TEACHING = 0.3, 0.15
+"""Shares of the time for making a run, if none is given, and for the teacher's vectors."""
+
+
+@job()
+def finetune(
+    run: str | Path,
+    labels: LabelsLike = None,
+    out: str | Path | None = None,
+    data: Data = None,
+    *,
+    data_labels: LabelsLike = None,
+    time: str | float | None = None,
+    epochs: int | None = None,
+    model: str | nn.Module | None = None,
+    weights: str | Path | None = None,
+    stages: int | None = None,
+    ignore: str | Sequence[str] | None = None,
+    seed: int | None = None,
+    device: flags.Device = "auto",
+    resume: bool = False,
+    plan: bool = False,
+    quiet: bool = False,
+    **settings: Any,
+) -> dict[str, Any]:
+    """Train a small network on all images of a run, from few labels, and write it as a new run.
+
+    The run's own classes teach the network at first, and then a moving average of the network does. Random
+    and test labels are withheld from both, so that `classify` can test the result. If the network does not
+    match its teacher, the new run keeps the teacher's encoder, and says so.
+
+    Args:
+        run: a run of `adapt`, `refit`, `pretrain` or `finetune`, which is not changed. The encoder of the
+            last two is continued. For a folder of images, an adapted run is made first.
+        labels: a table, an array, a mapping or a DataFrame, as for `classify`; by default the run's.
+        out: folder of the new run; by default the name of ``run`` with "-finetuned".
+        data: more images to train on, such as those of another lab. If they are the run's own images, it
+            only says where these are now.
+        data_labels: the labels of those further images; by default as for `classify`, and "none" for none.
+        time: time limit for everything, "8m" by default.
+        epochs: number of passes over all images, in place of a time limit. Such a run can be repeated.
+        model, weights, stages: the network, as for `pretrain`. By default the first two stages of ResNet-18.
+        ignore: what does not matter in the images, as for `adapt`; by default as for the run.
+        seed: random seed.
+        device: "auto", "cpu", "cuda" or "mps".
+        resume: whether to continue the stopped run in ``out``, or start one if there is none.
+        plan: whether to only return what would be done.
+        quiet: whether to hide the progress.
+        settings: any other setting of a training, nested: ``optimizer={"lr": 0.001}``.
+
+    Returns:
+        The summary, or the plan. The summary's ``["finetuned"]["delivered"]`` is "network" or "teacher".
+
+    Raises:
+        UsageError: for bad input, such as labels of one class, or measurements.
+        Interrupted: if SIGINT or SIGTERM stopped the training; the run is saved first.
+
+    Examples:
+        >>> sg.finetune("runs/first", "labels.csv", "runs/small", epochs=2)  # doctest: +SKIP
+        >>> sg.classify("runs/small").headline  # doctest: +SKIP
+    """
+    named = {"weights": weights, "stages": stages, "ignore": ignore, "seed": seed, "epochs": epochs}
+    module = model if isinstance(model, nn.Module) else None
+    changes = merge(
+        flags.settings_of({**named, "model": None if module else model, "device": device}), settings
+    )
+    seconds = _seconds(time, "epochs" in changes)
+    local_output(out)
+    resume = new_runs.resumes(resume, out)
+    given = Path(run)
+    folder = RunFolder(Path(out) if out is not None else Path(f"{given.resolve()}-finetuned"))
+    is_images = given.is_dir() and not RunFolder(given).is_run()
+    source = folder.teacher_run if is_images else _ended(given).path
+    is_new = plan or _is_new(folder, given, resume)
+    precision = resolve_precision(changes.get("precision", "auto"), resolve_device(device))
+    fabric = connect(device, precision)
+    with freed_memory_kept(), peers(fabric), display(not quiet) as shown, listed_once():
+        if is_new and is_images:
+            on_first(fabric, lambda: _check_folder(given, source, labels))
+            adapting = seconds and ADAPTING * seconds
+            made = adapt(given, source, time=adapting, device=device, resume=not plan, plan=plan, quiet=quiet)
+            if plan:
+                return PlanSummary({"says": [*made["says"], "then a small network is trained for the rest"]})
+        request = _Request(source, labels, data, data_labels, module, changes, work_of(fabric, seconds))
+        if plan:
+            return PlanSummary(_plan(request, fabric, seconds))
+        if is_new:
+            until = seconds and shown.started + (TEACHING + ADAPTING * is_images) * seconds
+            on_first(fabric, lambda: _prepare(request, folder, seconds, until))
+        if ended := on_first(fabric, lambda: Run(folder.path).summary):
+            _check_resumed(folder, ended["finetuned"]["asked"], request)
+        else:
+            material = Material.read(folder.material)
+            if not is_new:
+                _check_resumed(folder, material.about["asked"], request)
+            stored = validate(read_yaml(folder.config)).but(device=device, precision=precision)
+            training.run(stored, fabric, folder, material, request.template)
+        if not fabric.is_global_zero:
+            return Summary({})
+        summary = deliver(folder, source)
+        with phase("Writing the report"):
+            for finished in filter(RunFolder.is_run, (folder, RunFolder(folder.small_run))):
+                new_runs.write_report(finished)
+    return Summary(summary)
+
+
+@dataclass(frozen=True)
+class _Request:
+    """The arguments of `finetune` that say what is trained, and on what."""
+
+    run: Path
+    labels: LabelsLike
+    data: Data
+    data_labels: LabelsLike
+    module: nn.Module | None
+    changes: Mapping[str, Any]
+    work: float
+
+    @cached_property
+    def template(self) -> nn.Module | None:
+        """The user's own network, of which the run's encoder is a copy."""
+        return template_of(self.module)
+
+    @property
+    def asked(self) -> dict[str, str]:
+        """What must stay the same when the run is resumed: the teacher, and each setting that is given."""
+        given = {name: to_json(value) for name, value in self.changes.items() if name != "device"}
+        return {"RUN": str(zlib.crc32(RunFolder(self.run).summary.read_bytes())), **given}
+
+    def open(self) -> tuple[Course, RunSettings]:
+        """Find the images, read the labels, and complete the settings."""
+        device = self.changes["device"]
+        own, others = Inputs.open(self.run, None, self.labels, device, model=self.module), None
+        if self.data is not None:
+            others = Inputs.open(self.run, self.data, self.data_labels, device, model=self.module)
+            if are_own(others.loaded, others.settings):
+                own, others = Inputs.open(self.run, self.data, self.labels, device, model=self.module), None
+        if others is None and self.data_labels is not None:
+            raise UsageError("--data-labels: needs --data with other images than the run's; use --labels")
+        course = Course.open(own, others)
+        loaded, adapted = own.loaded, Run(own.loaded.folder.path).summary.get("adapted") or {}
+        data = course.own.source.settings.read_as(loaded.reading)
+        ignored = tuple(adapted.get("ignored") or ())
+        settings = settings_for(loaded.settings, loaded.folder.path, ignored, data, self.work, self.changes)
+        if "batch_size" not in self.changes:
+            settings = settings.but(batch_size=min(settings.batch_size, len(course.own.held) // 32 * 8))
+        return course, complete(settings)
+
+
+def _seconds(time: str | float | None, has_epochs: bool) -> float | None:
+    if has_epochs and time is not None:
+        raise UsageError(
+            "--time and --epochs: remove one of them, because --time chooses the number of epochs"
+        )
+    seconds = None if has_epochs else seconds_of(USUAL_TIME if time is None else time)
+    if seconds is not None and seconds < SHORTEST:
+        raise UsageError(f"--time {time}: too short to learn anything; give --time 2m or more")
+    return seconds
+
+
+def _ended(run: Path) -> RunFolder:
+    folder = RunFolder.existing(run)
+    if not Run(folder.path).summary:
+        raise UsageError(f"{folder.path}: the run has not ended; repeat its command with --resume")
+    return folder
+
+
+def _is_new(folder: RunFolder, given: Path, resume: bool) -> bool:
+    """Whether the training has yet to be prepared; `UsageError` if the folder holds anything else."""
+    if folder.path.resolve().is_relative_to(given.resolve()):
+        raise UsageError(f"--out {folder.path}: lies in {given}, which is not changed; choose another folder")
+    if holds_run(folder, resume):
+        begun = Run(folder.path)
+        if not begun.is_finetuned and "finetuned" not in begun.summary:
+            raise UsageError(f"--out {folder.path}: holds a run of another command; choose another folder")
+        return False
+    was_stopped = resume and (folder.teacher_run.exists() or folder.label_table.exists())
+    if folder.path.is_dir() and any(folder.path.iterdir()) and not was_stopped:
+        raise UsageError(f"--out {folder.path}: is not empty; choose a new folder, or add --resume")
+    return True
+
+
+def _check_folder(images: Path, run: Path, labels: LabelsLike) -> None:
+    """Refuse unusable labels before the minutes that `adapt` takes."""
+    check_labels(Record(DataSettings(name="folder", dir=images), run, labels=labels).read())
+
+
+def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until: float | None) -> None:
+    """Write all that the training needs. The settings come last, since they mark the folder as a run."""
+    course, settings = request.open()
+    if read_start(settings, request.template) is None:  # a wrong network is refused before the teacher's work
+        build_encoder(settings.encoder, settings.data.count, settings.view_size, request.template)
+    with display() as shown:
+        for line in _about_labels(course) if shown.visible else ():
+            shown.note(line)
+    about = {
+        "from": str(request.run),
+        "teacher_is_adapted": Run(request.run).adapted,
+        "asked": request.asked,
+        "seconds": seconds,
+        "labels": course.counts(),
+        "notes": list(course.notes()),
+    }
+    material = preparing.load(course, teacher.ask(course, until), settings, about)
+    settings = preparing.begin_run(folder, course, settings)
+    material.save(folder.material)
+    write_text(folder.config, settings.to_yaml())
+
+
+def _check_resumed(folder: RunFolder, before: Mapping[str, Any], request: _Request) -> None:
+    """Refuse another teacher, and other settings. ``before`` is an earlier `_Request.asked`."""
+    for name, value in request.asked.items():
+        if before.get(name) != value:
+            raise UsageError(
+                f"--resume: {name} is not as when {folder.path} began; undo this, or choose a new --out"
+            )
+    if request.labels is not None or request.data is not None:
+        warn(f"{folder.path} keeps the images and labels that it began with; for others, choose a new --out")
+
+
+def _about_labels(course: Course) -> list[str]:
+    counts, classes = course.counts(), len(course.for_teacher.labels.classes)
+    images = f"{len(course.own.held):,} images"
+    if course.other is not None:
+        images += f", and {len(course.other.held):,} of another folder with {counts['taught_other']:,} labels"
+    labels = f"{counts['taught']:,} labels of {classes} classes are learned, {counts['withheld']:,} withheld"
+    return [f"{images}; {labels}", *course.notes()]
+
+
+def _plan(request: _Request, fabric: Fabric, seconds: float | None) -> dict[str, Any]:
+    """Measure the speed of the training on noise, which takes as long as images. No file is written."""
+    course, settings = request.open()
+    classes, side = list(course.for_teacher.labels.classes), preparing.side_of(settings)
+    noise = Material.of_noise(classes, 2 * settings.batch_size, settings.data.count, side)
+    step = training.seconds_of_step(settings, fabric, noise, request.template)
+    images = min(len(course.own.held), preparing.most_images(settings))
+    if seconds is None:
+        steps = settings.epochs * images // settings.batch_size
+    else:
+        steps = int(((1 - 2 * TEACHING) * seconds - training.seconds_after(settings, step)) / step)
+    limit = [] if seconds is None else [f"done within {clock(seconds)}; a quick teacher leaves more for that"]
+    return {
+        "images": images,
+        "labels": course.counts(),
+        "model": settings.encoder.name,
+        "view_size": settings.view_size,
+        "steps": steps,
+        "images_per_second": settings.batch_size / step,
+        "says": [*_about_labels(course), *training.describe(settings, fabric, step, steps), *limit],
+    }

@@ -1,0 +1,37 @@
+"""The result of `stopgrad finetune` in words. No HTML."""
+
+from collections.abc import Iterator
+
+from stopgrad._utils.files import JsonObject
+
+
+def headline(about: JsonObject) -> str:
+    """Say which encoder a fine-tuning has delivered. ``about`` is the summary's entry ``finetuned``."""
+    if about["delivered"] == "network":
+        return f"A network of {about['megabytes']:.1f} MB has learned your classes."
+    return "The fine-tuned network does not match its teacher, so the teacher's encoder was kept."
+
+
+def sentences(about: JsonObject) -> Iterator[str]:
+    """Say what the network has learned from, and how it compares with its teacher."""
+    labels, compared = about["labels"], about["comparison"]
+    other = ""
+    if about["other_images"]:
+        other = f", and on {about['other_images']:,} of another folder with {labels['taught_other']:,} labels"
+    yield f"It was trained on {about['images']:,} images with {labels['taught']:,} labels{other}."
+    aside = f", of which {labels['set_aside']:,} were set aside for this" if labels["set_aside"] else ""
+    yield f"Labels withheld to test it: {labels['withheld']:,}{aside}."
+    yield (
+        f"Of {compared['images']:,} images that it was not trained on, it classifies "
+        f"{100 * compared['differing']:.0f} % otherwise than its teacher, which expects to be wrong on "
+        f"{100 * compared['doubted']:.0f} %."
+    )
+    if compared["labels"]:
+        yield (
+            f"Of {compared['labels']:,} withheld labels, the network gets {compared['network_right']:,} "
+            f"right and the teacher {compared['teacher_right']:,}."
+        )
+    if about["unreadable"]:
+        yield f"Images that could not be read: {about['unreadable']:,}."
+    for note in about["notes"]:
+        yield f"Note: {note}."

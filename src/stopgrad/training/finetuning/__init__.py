@@ -1,0 +1,1 @@
+"""The training of `stopgrad finetune`. ``jobs/finetuning/`` prepares its material and delivers its result."""

@@ -1,0 +1,197 @@
+"""Train on a `Material` with the usual loop, and write the files of a finished run."""
+
+import math
+import time
+from typing import Any
+
+import numpy as np
+import torch
+from torch import nn
+
+from stopgrad._utils.progress import clock, display, phase
+from stopgrad.classifiers.classifier import fit_classes
+from stopgrad.classifiers.labels import GIVEN, Labels
+from stopgrad.classifiers.space import Space
+from stopgrad.config.machine import describe_device
+from stopgrad.config.schema import RunSettings
+from stopgrad.data.sources.parts import fixed_permutation
+from stopgrad.evaluation.measures import materialise, measure_learner
+from stopgrad.evaluation.probes import ACCURACIES
+from stopgrad.evaluation.published import Prepared
+from stopgrad.methods.self_training import SelfTrainingLearner
+from stopgrad.runs.fabric import Fabric
+from stopgrad.runs.results import save_embedding, save_export, write_summary
+from stopgrad.runs.time_limit import TARGET
+from stopgrad.starting_weights import read_start, saved_start
+from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import Run, RunFolder
+from stopgrad.stored.summary import Outcome, learned
+from stopgrad.training.finetuning.comparison import Comparison
+from stopgrad.training.finetuning.material import Material
+from stopgrad.training.plan import TimeLimit
+from stopgrad.training.pretrain import train_to_end
+from stopgrad.training.results import minutes_of, throughput_of
+from stopgrad.training.session import Session
+from stopgrad.training.setup import build_trainer, introduce
+
+NEIGHBOURS = 1500
+"""Number of images without a label that the network's classifier gets for the comparison."""
+WARMUP = 0.08
+"""Share of the run in which the learning rate rises."""
+FEWEST_STEPS, MOST_EPOCHS = 20, 300
+"""Bounds of the length that a time limit gives."""
+FILES = 8.0
+"""Seconds for the files and the report after the training."""
+
+
+def open_session(
+    settings: RunSettings,
+    fabric: Fabric,
+    material: Material,
+    folder: RunFolder | None,
+    module: nn.Module | None,
+) -> Session:
+    """Build the learner, and hand it the teacher's opinions. A run that has begun has its own start."""
+    has_begun = folder is not None and folder.config.exists() and folder.start.exists()
+    start = saved_start(folder.start) if folder is not None and has_begun else read_start(settings, module)
+    session = Session.of(settings, fabric, material.dataset(settings), start, module)
+    assert isinstance(session.learner, SelfTrainingLearner)
+    session.learner.teach(material.opinions[material.epoch()], material.shares)
+    return session
+
+
+def seconds_of_step(
+    settings: RunSettings, fabric: Fabric, material: Material, module: nn.Module | None
+) -> float:
+    """Measure the time of a training step. All processes must call it together."""
+    with phase("Measuring the speed of this machine", kept=False):
+        seconds: float = fabric.broadcast(
+            build_trainer(open_session(settings, fabric, material, None, module), None, None).pace()
+        )
+    return seconds
+
+
+def describe(settings: RunSettings, fabric: Fabric, step: float, steps: int) -> list[str]:
+    """Return the lines of a plan about the training."""
+    size = f"{settings.view_size}x{settings.view_size}"
+    return [
+        f"trains {settings.encoder.name} at {size} pixels for about {steps:,} steps",
+        *describe_device(fabric.device, fabric.world_size),
+        f"{settings.batch_size / step:,.0f} images per second: {clock(steps * step)} of training",
+    ]
+
+
+def seconds_after(settings: RunSettings, step: float) -> float:
+    """Return the time after the last step. A pass without gradients takes a tenth of an image's training."""
+    return FILES + 2 * NEIGHBOURS * 0.1 * step / settings.batch_size
+
+
+def run(
+    settings: RunSettings, fabric: Fabric, folder: RunFolder, material: Material, module: nn.Module | None
+) -> dict[str, Any]:
+    """Train, or continue to; return the summary in the first process, and an empty one in the others.
+
+    Without a time limit in the material, the settings' epochs are trained. ``module`` is a user's network.
+    """
+    checkpoint = load_checkpoint(folder.checkpoint) if folder.checkpoint.exists() else None
+    seconds, steps, limit = material.about["seconds"], None, None
+    if checkpoint is None and seconds is not None:
+        step = seconds_of_step(settings, fabric, material, module)
+        settings, steps, limit = _fitted(settings, fabric, material, step, seconds)
+    if not settings.schedule.warmup_epochs or steps is not None:
+        settings = settings.but(schedule=settings.schedule.but(warmup_epochs=WARMUP * settings.epochs))
+    session = open_session(settings, fabric, material, folder, module)
+    trainer = build_trainer(session, folder, checkpoint)
+    if steps is not None:
+        trainer.limit = limit
+        trainer.end_at(steps, "to keep to the time limit")
+    introduce(session, trainer.state.step)
+    loss, diverged_at, _ = train_to_end(trainer)
+    with phase("Comparing the network with its teacher"):
+        return _finish(session, folder, material, loss, diverged_at)
+
+
+def _fitted(
+    settings: RunSettings, fabric: Fabric, material: Material, step: float, seconds: float
+) -> tuple[RunSettings, int, TimeLimit]:
+    """Return the settings with the epochs that the time allows, the exact number of steps, and its limit."""
+    each_epoch = len(material.epoch()) // settings.batch_size
+    with display() as shown:
+        earliest, latest = (
+            shown.started + share * seconds - seconds_after(settings, step) for share in (TARGET, 1)
+        )
+        steps = fabric.broadcast(max(FEWEST_STEPS, int((earliest - time.monotonic()) / step)))
+        if steps > MOST_EPOCHS * each_epoch:  # so few images need less time
+            steps, earliest = MOST_EPOCHS * each_epoch, shown.started
+        for line in describe(settings, fabric, step, steps) if shown.visible else ():
+            shown.note(line)
+    epochs = math.ceil(steps / each_epoch)
+    evaluation = settings.evaluation.but(every=math.ceil(epochs / 4))
+    return settings.but(epochs=epochs, evaluation=evaluation), steps, TimeLimit(earliest, latest)
+
+
+def _finish(
+    session: Session, folder: RunFolder, material: Material, loss: float, diverged_at: int | None
+) -> dict[str, Any]:
+    settings, embedder, learner = session.settings, session.embedder, session.evaluated()
+    checked = torch.nonzero(material.checked)[:, 0]
+    shown = materialise(material.part(checked, material.withheld), len(checked), embedder.size)
+    measured = measure_learner(learner, embedder, shown, session.views)
+    rows = torch.cat([checked, _examples(material)])
+    vectors = embedder.outputs(learner.encoder, material.part(rows))
+    if not session.fabric.is_global_zero:
+        return {}
+    is_finite = diverged_at is None and bool(vectors.isfinite().all())
+    classes = torch.full((len(checked),), -1)
+    if is_finite:
+        classes = _classes(vectors, material.labels[rows], material.classes)[: len(checked)]
+    compared = Comparison.of(
+        classes,
+        material.opinions[checked].argmax(1),
+        material.confidence[checked],
+        material.withheld[checked],
+    )
+    # a teacher that is the network's own start is no better for being different
+    is_good = compared.matches if material.about["teacher_is_adapted"] else not compared.is_refuted
+    weights = sum(w.nbytes for w in learner.encoder.state_dict().values())
+    written = Run(folder.path)
+    outcome = Outcome(
+        epochs=written.epochs[-1]["epoch"],
+        images_per_second=throughput_of(written),
+        loss=loss,
+        learned=learned(minutes_of(written, settings.batch_size)),
+        exported="trained" if is_finite else None,
+        diverged_at_step=diverged_at,
+        start=None,
+        published=None,
+        finetuned={
+            **material.about,
+            "delivered": "network" if is_finite and is_good else "teacher",
+            "megabytes": weights / 1e6,
+            "comparison": compared._asdict(),
+        },
+    )
+    save_embedding(folder, shown, embedder.size, session.dataset, measured.plain.h)
+    if is_finite:
+        own = material.part(torch.nonzero(material.checked & ~material.foreign)[:, 0])
+        save_export(folder, Prepared(learner.encoder, session.facts.mean, session.facts.std), settings, own)
+    ended = {"loss": loss, "diverged_at_step": diverged_at, **measured.nodes}
+    return write_summary(
+        folder, settings, session.dataset, figures=dict.fromkeys((*ACCURACIES, "quality")),
+        nodes=measured.nodes, diagnosis=written.examined(written.readings_with(ended)), outcome=outcome,
+    )  # fmt: skip
+
+
+def _examples(material: Material) -> torch.Tensor:
+    """Return the rows of the run's own folder from which the network's classifier is fitted."""
+    order = fixed_permutation(len(material.ids))
+    order = order[~material.checked[order]]
+    is_labelled = material.labels[order] >= 0
+    others = order[~is_labelled & ~material.foreign[order]]
+    return torch.cat([order[is_labelled][: 2 * NEIGHBOURS], others[:NEIGHBOURS]])
+
+
+def _classes(vectors: torch.Tensor, labels: torch.Tensor, names: list[str]) -> torch.Tensor:
+    """Return the classes (N,) that `classify` would give to vectors (N, D), of which some have a label."""
+    known = Labels(tuple(names), labels.numpy(), np.full(len(labels), GIVEN))
+    return fit_classes(Space(vectors), known).model.scores(vectors).argmax(1)

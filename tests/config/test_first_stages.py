@@ -1,0 +1,66 @@
+"""How much of a published network a short run trains, and how."""
+
+import pytest
+
+from stopgrad.config.facts import Facts, Machine, Weights
+from stopgrad.config.resolve import resolve
+from stopgrad.data.arrangement import Arrangement
+from stopgrad.data.sources import Survey
+from stopgrad.training.plan import Pace, Plan
+
+CELLS, SIGNS = Arrangement(centred=True, upright=False), Arrangement(handed=True)
+WHOLE, CUT = "timm/resnet18", "timm/resnet18(stages=2)"
+
+
+def chosen(arrangement, name=WHOLE, **changes):
+    start = Weights(encoder={"name": name, "resize": {"crop": 0.95}}, size=224)
+    images = Survey(14_000, 3400, 360, 360, ("a", "b"))
+    facts = Facts(Machine("cpu", threads=2), images, start, start, 512, arrangement=arrangement)
+    encoder = {"weights": "pretrained", **changes.pop("encoder", {})}
+    return resolve({"data": {"name": "photos"}, "encoder": encoder, **changes}, facts)
+
+
+@pytest.mark.parametrize(("images", "views"), [(CELLS, "mild-turned"), (SIGNS, "mild-unflipped")])
+def test_unusual_images_train_two_stages_with_isoloss(images, views):
+    own = chosen(images)
+    assert (own.encoder.name, own.method, own.views, own.view_size) == (CUT, "isoloss", views, 48)
+    assert (own.optimizer.name, own.encoder.batch_norm, own.target.kind) == ("muon", "batch", "same")
+    assert own.any_teacher is None
+
+
+@pytest.mark.parametrize(
+    ("images", "changes"),
+    [
+        (Arrangement(), {}),
+        (None, {}),
+        (CELLS, {"work": 2}),
+        (CELLS, {"stages": 4}),
+        (CELLS, {"encoder": {"name": WHOLE}}),
+        (CELLS, {"method": "distil"}),
+    ],
+    ids=["everyday", "few", "ample", "all stages", "named network", "named method"],
+)
+def test_otherwise_the_whole_network_is_its_own_teacher(images, changes):
+    own = chosen(images, **changes)
+    assert (own.encoder.name, own.method, own.encoder.batch_norm) == (WHOLE, "distil", "fixed")
+    assert own.is_own_teacher
+
+
+def test_only_resnets_are_cut():
+    assert chosen(CELLS, "timm/convnext_atto").encoder.name == "timm/convnext_atto"
+
+
+def test_stages_can_be_asked_for_with_any_method_and_repeat_from_the_stored_settings():
+    own = chosen(Arrangement(), stages=3, method="byol")
+    assert (own.encoder.name, own.target.kind, own.teacher) == ("timm/resnet18(stages=3)", "ema", None)
+    assert chosen(None, **own.model_dump(mode="json")) == own
+    assert chosen(None, **own.model_dump(mode="json"), stages=3) == own
+
+
+def test_a_short_time_gets_a_smaller_evaluation():
+    plan = Plan(chosen(CELLS), 14_000, 3400, 10**6, Pace(0.2, 1e-3), 10.0)
+    assert plan.lighter_evaluation(3600) == {}
+    sizes = plan.lighter_evaluation(240)["evaluation"]
+    lighter = Plan(chosen(CELLS, evaluation=sizes), 14_000, 3400, 10**6, Pace(0.2, 1e-3), 10.0)
+    assert (lighter.searched, lighter.tested, lighter.validated) == (2000, 1000, 1000)
+    assert lighter.evaluation < 0.5 * plan.evaluation

@@ -1,0 +1,162 @@
+"""`stopgrad finetune` from a run to the classes of the new one."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import stopgrad as sg
+from stopgrad.errors import UsageError
+from stopgrad.jobs.finetuning import teacher
+from stopgrad.stored.checkpoint import load_checkpoint
+from stopgrad.stored.run import Run, RunFolder
+from stopgrad.training.finetuning.comparison import Comparison
+
+from .conftest import kind, paint, write_rows
+
+TINY = {"epochs": 3, "view_size": 16, "model": "convnet-s", "ignore": "none", "quiet": True}
+NAMES = [f"{i:03}.png" for i in range(135)]
+LABELS = {name: kind(name) for name in NAMES[:60]}
+
+
+@pytest.fixture(autouse=True)
+def _no_report(request, monkeypatch):
+    if "journey" not in request.node.name:
+        monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+
+
+def files_of(folder):
+    return {path: path.read_bytes() for path in Path(folder).rglob("*") if path.is_file()}
+
+
+def learned_by(run):
+    lessons = json.loads(RunFolder(Path(run)).inherited_labels.read_bytes())["lessons"]
+    return [set(lesson["checksums"]) for lesson in lessons]
+
+
+def weights_of(run):
+    return load_checkpoint(RunFolder(Path(run)).checkpoint)["learner"]
+
+
+def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad):
+    write_rows(Path("labels.csv"), [["file", "label"], *LABELS.items()])
+    before = files_of(run), Path("labels.csv").read_bytes()
+    tiny = "--epochs", 3, "--model", "convnet-s", "--set", "view_size=16"
+    ended = stopgrad("finetune", run, "--labels", "labels.csv", "--out", "small", *tiny)
+    assert ended.status == 0, ended.err
+    assert "has learned your classes" in ended.out
+    assert (files_of(run), Path("labels.csv").read_bytes()) == before
+    assert "has learned your classes" in Path("small/report.html").read_text(encoding="utf-8")
+    assert not Path("small/material.pt").exists()
+
+    result = sg.classify("small", onnx="model.onnx", quiet=True)
+    assert result.table["class"].tolist() == list(map(kind, NAMES))
+    assert result["cross_validated"]["images"] == 20  # only those that were set aside
+    assert result["onnx_model"]["encoder"] == "fine-tuned"
+    assert result["onnx_model"]["cross_validated"] == result["cross_validated"]
+    assert stopgrad("pretrain", "--resume", "--out", "small").status == 2
+
+
+def test_a_withheld_label_changes_neither_teacher_nor_network(run):
+    sg.finetune(run, LABELS, "first", **TINY)
+    (taught,) = learned_by("first")
+    assert len(taught) == 40
+    wrong = {name: label if name in taught else "red" for name, label in LABELS.items()}
+    sg.finetune(run, wrong, "second", **TINY)
+    torch.testing.assert_close(weights_of("second"), weights_of("first"), rtol=0, atol=0)
+
+
+def test_labels_by_coin_claim_no_skill_also_after_a_second_finetune(run, monkeypatch):
+    monkeypatch.setattr(Comparison, "matches", True)
+    coins = dict(zip(NAMES[:100], np.random.default_rng(0).choice(["heads", "tails"], 100), strict=False))
+    sg.finetune(run, coins, "once", **TINY | {"epochs": 12})
+    sg.finetune("once", coins, "twice", epochs=12, quiet=True)
+    assert Run(Path("twice")).settings["encoder"]["weights"] == "once"
+    (taught,) = learned_by("twice")
+    assert len(taught) == 80
+    for name in ("once", "twice"):
+        result = sg.classify(name, labels=coins, quiet=True)
+        assert result["cross_validated"]["images"] == 20
+        assert result["cross_validated"]["low"] < 0.5
+        assert result.table["confidence"][100:].mean() < 0.7
+
+
+def test_a_stopped_run_resumes_to_the_same_weights(run, dying_at):
+    sg.finetune(run, LABELS, "whole", **TINY)
+    with dying_at(7):
+        sg.finetune(run, LABELS, "stopped", **TINY)
+    with pytest.raises(UsageError, match="epochs is not as when"):
+        sg.finetune(run, None, "stopped", resume=True, **TINY | {"epochs": 4})
+    for _ in range(2):
+        sg.finetune(run, None, "stopped", resume=True, quiet=True)
+    torch.testing.assert_close(weights_of("stopped"), weights_of("whole"), rtol=0, atol=0)
+
+
+def test_a_network_that_does_not_match_leaves_the_teacher_in_charge(run, monkeypatch):
+    monkeypatch.setattr("stopgrad.training.finetuning.run._classes", lambda _, labels, __: 0 * labels)
+    before = files_of(run)
+    summary = sg.finetune(run, LABELS, "new", **TINY | {"epochs": 1})
+    assert summary["finetuned"]["delivered"] == "teacher"
+    assert sg.finetune(run, None, "new", resume=True, quiet=True) == summary
+    delivered, small = (sg.classify(name, labels=LABELS, quiet=True) for name in ("new", "new/small-network"))
+    assert files_of(run) == before
+    assert delivered.table.equals(sg.classify(run, labels=LABELS, quiet=True).table)
+    assert "these classes are the teacher's" in delivered["notes"][-1]
+    assert "does not match its teacher" in small["notes"][-1]
+
+
+def test_another_folder_is_learned_with_its_labels(run):
+    other = paint(Path("other"), range(300, 340))
+    theirs = {f"{i}.png": kind(f"{i}.png") for i in range(300, 306)}
+    about = sg.finetune(run, LABELS, "both", other, data_labels=theirs, **TINY)["finetuned"]
+    assert (about["other_images"], about["labels"]["taught_other"]) == (40, 6)
+    assert learned_by("both")[1] == set(theirs)
+    with pytest.raises(UsageError, match="that the run's images lack"):
+        sg.finetune(run, LABELS, "wrong", other, data_labels={"300.png": "plate 1", "301.png": "red"}, **TINY)
+
+
+def test_a_folder_of_images_gets_its_run_first(photos, first_run, tmp_path, monkeypatch):
+    made = []
+    monkeypatch.setattr(
+        "stopgrad.jobs.finetuning.finetune.adapt",
+        lambda images, out, **_: made.append((images, shutil.copytree(first_run, out))),
+    )
+    with pytest.raises(UsageError, match="no image has a label"):
+        sg.finetune(photos, None, tmp_path / "new", **TINY)
+    summary = sg.finetune(photos, LABELS, tmp_path / "new", **TINY)
+    assert made == [(photos, tmp_path / "new/teacher")]
+    assert summary["finetuned"]["labels"]["taught"] == 40
+
+
+def test_a_time_limit_sets_the_steps_and_a_plan_writes_nothing(run, monkeypatch):
+    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+    monkeypatch.setattr("stopgrad.training.finetuning.run.MOST_EPOCHS", 2)
+    monkeypatch.setattr(teacher, "FEWEST", 20)
+    timed = TINY | {"epochs": None, "time": "1h"}
+    planned = sg.finetune(run, LABELS, "new", plan=True, **timed)
+    assert planned["labels"] == {"taught": 40, "withheld": 20, "set_aside": 20, "taught_other": 0}
+    assert not Path("new").exists()
+    summary = sg.finetune(run, LABELS, "new", **timed)
+    assert (summary["epochs"], summary["finetuned"]["teacher_images"]) == (2, 135)
+
+
+@pytest.mark.parametrize(
+    ("changes", "why"),
+    [
+        ({"labels": dict.fromkeys(NAMES[:9], "red")}, "one class"),
+        ({"labels": {name: 0.37 * i for i, name in enumerate(NAMES[:40])}}, "measurements"),
+        ({"labels": None}, "no image has a label"),
+        ({"epochs": None, "time": "5s"}, "too short"),
+        ({"time": "5m"}, "remove one"),
+        ({"model": "timm/nothing"}, "no model"),
+        ({"data_labels": "none"}, "needs --data"),
+        ({"out": "run/inside"}, "is not changed"),
+    ],
+)
+def test_bad_input_gets_one_line_and_leaves_nothing(run, changes, why):
+    with pytest.raises(UsageError, match=why):
+        sg.finetune(run, **{"labels": LABELS, "out": "new", **TINY, **changes})
+    assert [path.name for path in Path().iterdir()] == ["run"]
