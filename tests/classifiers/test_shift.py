@@ -141,7 +141,9 @@ def test_the_page_leaves_out_the_same_islands_as_the_classifier():
     rows, truth = np.arange(400), np.arange(400) % 4
     home = torch.tensor(vectors(truth, seed=0) + np.outer(rows >= 393, 14 * AXES[10])).float()
     labels = Labels(tuple("abcd"), np.where((rows < 60) | (rows == 399), truth, -1), np.full(400, ""))
-    known = SimpleNamespace(labels=labels, lots=np.ones(400), take=lambda _: known)
+    known = SimpleNamespace(
+        labels=labels, learned=np.zeros(len(rows), bool), groups=None, lots=np.ones(400), take=lambda _: known
+    )
     classes, leads = predictions(SimpleNamespace(rows=rows, space=Space(home)), known)
     scores = fit_classes(Space(home), labels).model.scores(home)
     assert classes.tolist() == scores.argmax(1).tolist()
