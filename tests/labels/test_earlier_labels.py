@@ -33,13 +33,11 @@ def assert_same(table, earlier, numbers):
 def test_tables_and_classifiers_give_the_same_classes(name, monkeypatch):
     sg.classify("run", "c.csv", "data", classifier=f"{name}.safetensors")
     assert_same("c.csv", f"{name}-applied.csv", {"confidence", "value", "low", "high"})
-    monkeypatch.setattr(
-        "stopgrad.classifiers.held_out.BALANCE", 0.0
-    )  # that release fitted without class weights
-    monkeypatch.setattr("stopgrad.classifiers.space.ISLAND", float("inf"))  # kept the islands
-    monkeypatch.setattr(
-        "stopgrad.classifiers.trust._mutual_errors", lambda *_: 1
-    )  # and had narrower intervals
+    # that release had no class weights and one kernel, kept the islands, and had narrower intervals
+    monkeypatch.setattr("stopgrad.classifiers.held_out.BALANCE", 0.0)
+    monkeypatch.setattr("stopgrad.classifiers._locality.FEWEST", float("inf"))
+    monkeypatch.setattr("stopgrad.classifiers.space.ISLAND", float("inf"))
+    monkeypatch.setattr("stopgrad.classifiers.trust._mutual_errors", lambda *_: 1)
     before = Path(f"{name}.csv").read_bytes()
     result = sg.classify("run", "c.csv", "data", labels=f"{name}.csv")
     assert_same("c.csv", f"{name}-classes.csv", {"value"})

@@ -127,7 +127,9 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
     sg.export(name, out="again")
     for path in (name, f"{name}/exported", "again"):
         assert_encodes(sg.load_encoder(path), name)
-    assert files == {file: file.read_bytes() for file in Path(name).rglob("*") if file.is_file()}
+    cache = Path(name, "known-vectors")  # `embed` adds to it; all that the release wrote stays as it is
+    now = [file for file in Path(name).rglob("*") if file.is_file()]
+    assert files == {file: file.read_bytes() for file in now if file in files or cache not in file.parents}
 
 
 @pytest.mark.parametrize(("commit", "name"), TRAININGS)
