@@ -13,8 +13,10 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.data.sources.caches.space import cache_folder
+from stopgrad.data.sources.receipts import NOT_OURS
 from stopgrad.embedding import compute, vector_store
 from stopgrad.embedding.vector_store import DAY, RECORD, VectorStore
+from stopgrad.jobs.tables import write_result
 
 
 def size_of(folder):
@@ -56,6 +58,15 @@ def test_an_output_gives_its_vectors_back_but_only_to_their_encoder(run, embed, 
     shutil.rmtree(cache)
     embed(fast=True)
     assert sum(len(np.load(piece)) for piece in cache.glob("*.piece")) == 20
+
+
+def test_a_table_and_a_file_of_vectors_do_not_replace_each_other(run, embed):
+    embed()
+    vectors = (out := Path("v.parquet")).read_bytes()
+    assert write_result(out, {"id": ["x"]}) == [f"{out} {NOT_OURS}; it is kept as v.parquet.bak"]
+    table = out.read_bytes()
+    embed()
+    assert [Path(f"{out}.bak{number}").read_bytes() for number in ("", 1)] == [vectors, table]
 
 
 def as_of_release(release, out, run, stopped):

@@ -17,7 +17,7 @@ from filelock import FileLock
 from stopgrad._utils.progress import phase
 from stopgrad.data.sources.buckets.clients import Object
 from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.receipts import NOT_OURS, Receipt
+from stopgrad.data.sources.receipts import NOT_OURS, VECTORS, Receipt
 from stopgrad.data.sources.storage import Place, Url
 from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.importer import OldCache, import_output, is_among
@@ -82,7 +82,7 @@ class Export:
             return reason is not None
 
         with _writing(self._out, advice=f"; {AGAIN}" if cache.store.saves else ""):
-            origin = cache.how.hex().encode() + b"\n" + array_bytes(records)
+            origin = VECTORS + cache.how.hex().encode() + b"\n" + array_bytes(records)
             backup = self._receipt.replace(write, origin, keep)
         if backup is not None:
             log.warning("%s: %s; it is kept as %s", self._out, reason, backup)
@@ -94,7 +94,7 @@ class Export:
         self._download()
         if not (origin := self._receipt.origin(self._copy)):
             return None, self._old.records()
-        how, _, records = origin.partition(b"\n")
+        how, _, records = origin.removeprefix(VECTORS).partition(b"\n")
         try:
             return bytes.fromhex(how.decode()), np.load(io.BytesIO(records))
         except (ValueError, EOFError):

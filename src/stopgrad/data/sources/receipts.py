@@ -15,6 +15,8 @@ from stopgrad.data.sources.storage import Place, Url, file_digest, stamp_of, who
 from stopgrad.errors import ReadFailure
 
 NOT_OURS = "was written or changed by something else"
+VECTORS = b"vectors "
+"""How the origin of a file of `embed` begins."""
 
 
 class Receipt:
@@ -41,7 +43,8 @@ class Receipt:
     ) -> str | None:
         """Replace the file by what ``write`` puts at a path, whole or not at all.
 
-        An earlier file is kept if ``keep`` says so, and by default if it is not ours. Return its new name.
+        An earlier file is kept if ``keep`` says so, and by default unless it is a table or a map of ours.
+        Return its new name.
         """
         kept = None
         try:
@@ -49,7 +52,7 @@ class Receipt:
                 write(temporary)
                 digest = file_digest(temporary)
                 has_content = self.file.is_file() and stamp_of(self.file).size
-                if has_content and (self.origin() is None if keep is None else keep()):
+                if has_content and (keep or self._is_foreign_or_vectors)():
                     kept = _back_up(self.file)
         except OSError:
             with suppress(OSError):  # through a link, an edit of the file would change its backup too
@@ -69,6 +72,10 @@ class Receipt:
             if self._place.is_file():
                 self._place.unlink()
         return is_gone
+
+    def _is_foreign_or_vectors(self) -> bool:
+        origin = self.origin()
+        return origin is None or origin.startswith(VECTORS)
 
 
 def _back_up(file: Place) -> str:
