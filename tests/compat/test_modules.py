@@ -7,6 +7,8 @@ import pytest
 from ray import cloudpickle
 
 from stopgrad._compat.table import NAMES
+from stopgrad.config.schema import RunSettings
+from stopgrad.data.sources import DataSettings
 
 
 @pytest.mark.parametrize("name", ["diagnostics", "report.figures.eigenvalues", "data.sources.reading"])
@@ -48,3 +50,8 @@ def test_one_row_forwards_all_modules_of_a_moved_package(old, new, name):
 def test_a_moved_package_invents_no_modules():
     with pytest.raises(ModuleNotFoundError):
         import_module("stopgrad.answers.nothing")
+
+
+def test_the_json_schema_of_the_settings_has_what_a_run_stores():
+    schema = RunSettings.model_json_schema()["$defs"]["DataSettings"]
+    assert schema["properties"].keys() == DataSettings().model_dump().keys()

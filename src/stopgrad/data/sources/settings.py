@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator
+from pydantic.json_schema import SkipJsonSchema
 
 from stopgrad._utils.resize import Fit
 from stopgrad.data.sources._versions import OPTIONS, Options
@@ -133,7 +134,7 @@ class DataSettings(Reading):
     """Folders: the lab, plate or day of each image, which adapt and classify then compare. A column of the
     table or of metadata.csv; a level of subfolders, 1 for the top; a regular expression as for data.group; or
     none. null uses the level batch of data.layout, if it has one."""
-    opened: Opened = Field(default=Opened(), exclude=True, repr=False)
+    opened: SkipJsonSchema[Opened] = Field(default=Opened(), exclude=True, repr=False)
 
     @field_validator("tile", mode="before")
     @classmethod
