@@ -7,10 +7,15 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from torch import nn
 
 import stopgrad as sg
+from stopgrad.config.facts import Weights
+from stopgrad.config.finetune import settings_for
+from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning import teacher
+from stopgrad.runs.seen_labels import lessons_of
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.finetuning.comparison import Comparison
@@ -59,6 +64,10 @@ def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad):
     assert result["onnx_model"]["cross_validated"] == result["cross_validated"]
     assert stopgrad("pretrain", "--resume", "--out", "small").status == 2
 
+    RunFolder(Path("small")).inherited_labels.unlink()  # as the message about a damaged one advises
+    assert sg.classify("small", quiet=True)["cross_validated"] is None
+    assert [set(lesson.checksums) for lesson in lessons_of(Run(Path("small")))] == [set(LABELS)]
+
 
 def test_a_withheld_label_changes_neither_teacher_nor_network(run):
     sg.finetune(run, LABELS, "first", **TINY)
@@ -101,7 +110,7 @@ def test_a_network_that_does_not_match_leaves_the_teacher_in_charge(run, monkeyp
     summary = sg.finetune(run, LABELS, "new", **TINY | {"epochs": 1})
     assert summary["finetuned"]["delivered"] == "teacher"
     assert sg.finetune(run, None, "new", resume=True, quiet=True) == summary
-    delivered, small = (sg.classify(name, labels=LABELS, quiet=True) for name in ("new", "new/small-network"))
+    delivered, small = (sg.classify(name, quiet=True) for name in ("new", "new/small-network"))
     assert files_of(run) == before
     assert delivered.table.equals(sg.classify(run, labels=LABELS, quiet=True).table)
     assert "these classes are the teacher's" in delivered["notes"][-1]
@@ -126,9 +135,27 @@ def test_a_folder_of_images_gets_its_run_first(photos, first_run, tmp_path, monk
     )
     with pytest.raises(UsageError, match="no image has a label"):
         sg.finetune(photos, None, tmp_path / "new", **TINY)
-    summary = sg.finetune(photos, LABELS, tmp_path / "new", **TINY)
+    monkeypatch.setattr(Comparison, "matches", False)
+    summary = sg.finetune(photos, LABELS, tmp_path / "new", **TINY | {"epochs": 1})
     assert made == [(photos, tmp_path / "new/teacher")]
     assert summary["finetuned"]["labels"]["taught"] == 40
+    assert Run(tmp_path / "new/teacher").summary == Run(first_run).summary
+    assert sg.finetune(photos, None, tmp_path / "new", resume=True, quiet=True) == summary
+
+
+def test_a_users_own_network_is_continued_and_exported(photos, tmp_path):
+    network = nn.Sequential(nn.Conv2d(3, 16, 3), nn.ReLU(), nn.AdaptiveAvgPool2d(1), nn.Flatten())
+    sg.pretrain(photos, model=network, out=tmp_path / "first", epochs=1, view_size=16, quiet=True)
+    summary = sg.finetune(tmp_path / "first", LABELS, tmp_path / "new", model=network, epochs=1, quiet=True)
+    assert summary["exported"] == "trained"
+
+
+def test_stages_are_those_of_the_run_that_is_continued(monkeypatch):
+    start = Weights(of_run=True, encoder={"name": "resnet18", "stem": "imagenet"}, data={}, size=96)
+    monkeypatch.setattr("stopgrad.config.finetune.inspect_weights", lambda *_: start)
+    first = resolve({"data": {"name": "digits"}})
+    encoder = settings_for(first, Path("first"), (), first.data, 0.0, {"stages": 2}).encoder
+    assert (encoder.name, encoder.weights) == ("timm/resnet18(stages=2)", "first")
 
 
 def test_a_time_limit_sets_the_steps_and_a_plan_writes_nothing(run, monkeypatch):
@@ -154,9 +181,10 @@ def test_a_time_limit_sets_the_steps_and_a_plan_writes_nothing(run, monkeypatch)
         ({"model": "timm/nothing"}, "no model"),
         ({"data_labels": "none"}, "needs --data"),
         ({"out": "run/inside"}, "is not changed"),
+        ({"run": "run/checkpoints/last.ckpt"}, "name its folder"),
     ],
 )
 def test_bad_input_gets_one_line_and_leaves_nothing(run, changes, why):
     with pytest.raises(UsageError, match=why):
-        sg.finetune(run, **{"labels": LABELS, "out": "new", **TINY, **changes})
+        sg.finetune(**{"run": run, "labels": LABELS, "out": "new", **TINY, **changes})
     assert [path.name for path in Path().iterdir()] == ["run"]

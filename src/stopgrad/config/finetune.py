@@ -44,9 +44,9 @@ def settings_for(
     for name in ("method", "data", "recipe"):
         if name in changes:
             raise UsageError(f"{name}: finetune has its own, or takes that of the run; remove it")
-    is_named = bool({"name", "weights"} & section(changes, "encoder").keys()) or "stages" in changes
+    is_named = bool({"name", "weights"} & section(changes, "encoder").keys())
     if isinstance(teacher, RunSettings) and not is_named:
-        network = _continued(teacher, run)
+        network = _continued(run, changes.get("stages"))
     else:
         network = _small(teacher, work, changes)
     common = {
@@ -72,10 +72,13 @@ def settings_for(
     return settings.but(views=ignoring(settings.make_views(), names)) if names else settings
 
 
-def _continued(teacher: RunSettings, run: Path) -> Nested:
-    """Return the encoder of a run of `pretrain`, and the preprocessing that it was trained with."""
+def _continued(run: Path, kept: Any) -> Nested:
+    """Return the encoder of a run of `pretrain`, or its ``kept`` stages, and the run's preprocessing."""
     start = inspect_weights(str(run), None)
-    return {"encoder": {**start.encoder, "weights": str(run)}, "data": start.data, "view_size": start.size}
+    encoder = {**start.encoder, "weights": str(run)}
+    if kept is not None:
+        encoder |= stages.encoder_with(encoder, kept)
+    return {"encoder": encoder, "data": start.data, "view_size": start.size}
 
 
 def _small(teacher: RunSettings | AdaptSettings, work: float, changes: Nested) -> Nested:
@@ -83,7 +86,7 @@ def _small(teacher: RunSettings | AdaptSettings, work: float, changes: Nested) -
     given, is_ample = section(changes, "encoder"), work >= auto.AMPLE
     fit = teacher.fit if isinstance(teacher, AdaptSettings) else teacher.encoder.resize.fit
     name, weights = given.get("name"), given.get("weights")
-    if name is None and weights is None:
+    if name is None and weights is None and isinstance(teacher, AdaptSettings):
         name, weights = _start_of(teacher)
     encoder: dict[str, Any] = {"name": name, "resize": {"fit": fit}}
     size, statistics = AMPLE_SIZE if is_ample else SIZE, {"mean": None, "std": None}
@@ -105,10 +108,8 @@ def _small(teacher: RunSettings | AdaptSettings, work: float, changes: Nested) -
     return {"encoder": encoder, "data": statistics, "view_size": size}
 
 
-def _start_of(teacher: RunSettings | AdaptSettings) -> tuple[str | None, str | None]:
+def _start_of(teacher: AdaptSettings) -> tuple[str | None, str | None]:
     """Return the name and the weights of the network to start from: if possible, the run's own ResNet."""
-    if not isinstance(teacher, AdaptSettings):
-        return None, START
     published = [source for source in teacher.sources if source.weights != PATCHES]
     for source in published:
         if source.model and stages.has_stages(source.model):

@@ -52,7 +52,8 @@ class Learned:
         run = Run(loaded.folder.path)
         self._search = _Search(loaded, settings, part)
         self._own, self._earlier = _own_lessons(run), inherited(run)
-        self._is_supervised = loaded.settings.method == "supervised" and not run.is_finetuned
+        is_recorded = run.is_finetuned and run.folder.inherited_labels.is_file()
+        self._is_supervised = loaded.settings.method == "supervised" and not is_recorded
 
     def among(self, labelled: Mask) -> tuple[Mask, Mask]:
         """Return the learned images, and those of them that the run has from an earlier one.
@@ -89,7 +90,7 @@ def recognised(ids: Collection[str], loaded: LoadedRun, settings: DataSettings, 
 def inherited(run: Run) -> list[Lesson]:
     """Return what the runs had learned from which this one has started, or which have taught it."""
     if not (file := run.folder.inherited_labels).is_file():  # earlier releases wrote none
-        return _of_sources(run.settings, {run.path.resolve()})
+        return _unrecorded(run, {run.path.resolve()})
     try:
         content = json.loads(file.read_bytes())
         LEARNED.check(content[KEY], file)
@@ -138,7 +139,16 @@ def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]
             source = Run(folder)
             lessons += _own_lessons(source)
             has_file = source.folder.inherited_labels.is_file()
-            lessons += inherited(source) if has_file else _of_sources(source.settings, visited)
+            lessons += inherited(source) if has_file else _unrecorded(source, visited)
+    return lessons
+
+
+def _unrecorded(run: Run, visited: set[Path]) -> list[Lesson]:
+    """Return `inherited` without its file. A fine-tuning may then have learned any of its labels."""
+    lessons = _of_sources(run.settings, visited)
+    if run.is_finetuned and (kept := Kept.read(run.folder.splits)) is not None:
+        labelled = [name for name, label in zip(kept.ids, kept.labels, strict=True) if label is not None]
+        lessons.append(_lesson(run, labelled))
     return lessons
 
 

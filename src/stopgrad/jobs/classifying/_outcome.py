@@ -81,7 +81,7 @@ class Outcome:
     def _about_finetuning(self) -> list[str]:
         if (self._run.summary.get("finetuned") or {}).get("delivered") != "teacher":
             return []
-        if self._run.is_finetuned:
+        if self._run.is_finetuned and not self._run.folder.small_run.is_dir():  # a teacher may be fine-tuned
             return ["this fine-tuned network does not match its teacher, which the run around it holds"]
         return ["the fine-tuned network did not match its teacher, so these classes are the teacher's"]
 

@@ -15,6 +15,9 @@ from stopgrad.errors import UsageError
 from stopgrad.labels.places import Places
 from stopgrad.stored.run import Run, RunFolder
 
+LABELS = "finetune-labels.jsonl"
+"""The copy of labels that came from Python, or from a table that is not written."""
+
 
 def deliver(folder: RunFolder, teacher: Path) -> dict[str, Any]:
     """Finish a run that has its summary, and return the summary of what it holds then."""
@@ -43,10 +46,16 @@ def _put_teacher_first(folder: RunFolder, teacher: RunFolder, small: dict[str, A
         raise
     inner = RunFolder(folder.small_run)
     write_text(inner.summary, to_json({**small, "run": str(inner.path)}, indent=2) + "\n")
-    shutil.rmtree(inner.teacher_run, ignore_errors=True)  # the run that was made for it, and has been copied
-    if (table := Places(inner.path, suffix="").last) is not None:
-        Places(folder.path, suffix="").remember(table)
+    if inner.teacher_run.exists():  # the run that was made for a folder of images, perhaps with labels by now
+        inner.teacher_run.rename(folder.teacher_run)
+    _pass_labels_on(inner, folder)
     return summary
+
+
+def _pass_labels_on(small: RunFolder, new: RunFolder) -> None:
+    """Make the labels of the fine-tuning the default of the teacher's copy, which may have older ones."""
+    table = Places(small.path, suffix="").last or shutil.copy2(small.label_table, new.path / LABELS)
+    Places(new.path, suffix="").remember(Path(table))
 
 
 def _copy_encoder(old: RunFolder, new: RunFolder) -> None:

@@ -206,6 +206,8 @@ def _seconds(time: str | float | None, has_epochs: bool) -> float | None:
 
 def _ended(run: Path) -> RunFolder:
     folder = RunFolder.existing(run)
+    if run.is_file():
+        raise UsageError(f"{run}: finetune starts from the result of a run; name its folder, {folder.path}")
     if not Run(folder.path).summary:
         raise UsageError(f"{folder.path}: the run has not ended; repeat its command with --resume")
     return folder

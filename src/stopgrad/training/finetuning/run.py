@@ -174,7 +174,8 @@ def _finish(
     save_embedding(folder, shown, embedder.size, session.dataset, measured.plain.h)
     if is_finite:
         own = material.part(torch.nonzero(material.checked & ~material.foreign)[:, 0])
-        save_export(folder, Prepared(learner.encoder, session.facts.mean, session.facts.std), settings, own)
+        result = Prepared(learner.encoder, session.facts.mean, session.facts.std)
+        save_export(folder, result, settings, own, session.module)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **measured.nodes}
     return write_summary(
         folder, settings, session.dataset, figures=dict.fromkeys((*ACCURACIES, "quality")),
