@@ -280,6 +280,33 @@ def test_numbers_in_any_array(labels, read):
     assert read(PIXELS, labels()).labels == [None, "0", "1"] * 4
 
 
+@readers
+@pytest.mark.parametrize("column", ["lesion", "group", "split", "id", "taxon"])
+def test_a_column_that_is_named_holds_classes_whatever_its_heading(column, read):
+    codes = [10 * (i + 1) for i in range(COUNT)]
+    table = pd.DataFrame({"path": saved(), column: codes})
+    assert read(table, column).labels == list(map(str, codes))
+
+
+@readers
+def test_the_column_of_labels_is_not_their_group(read):
+    table = pd.DataFrame({"path": saved(), "group": (kinds := list("abcdef" * 2))})
+    assert read(table, "group")[:2] == read(table, label="group")[:2] == (kinds, None)
+    assert read(table.assign(patient=PATIENTS), [*kinds[:-1], None]).groups == PATIENTS
+
+
+def test_minus_one_is_a_class_if_a_subfolder_has_that_name():
+    names = ["-1"] * 6 + ["1"] * 6
+    assert as_adapt(ImageFolder(sorted_into(names))).labels == as_adapt("data").labels == names
+
+
+def test_a_run_of_the_fourth_rules_keeps_the_answers_in_its_table():
+    cells = ["no label", "a"] * 6
+    table = written(pd.DataFrame({"id": NAMES, "label": cells, "asked": "chosen"}))
+    known = Record(DataSettings(name=folder(), labels=table, rules=4, workers=0), Path("no-run")).read()
+    assert [known.labels.classes[number] for number in known.labels.index] == cells
+
+
 def test_a_run_of_the_fourth_rules_keeps_its_labels():
     cells = ["Cat", "cat", "unlabeled", -1] * 3
     assert as_adapt(PIXELS, cells, rules=4).labels == ["Cat", "cat", "unlabeled", None] * 3
@@ -339,6 +366,23 @@ def test_an_index_of_file_numbers_names_the_files(first, read, silent):
         assert read(images, table["label"]).labels == wanted
         assert read(images, table.assign(patient=PATIENTS)).labels == wanted
         assert read(images, table["label"][5:7]).labels.count(None) == COUNT - 2
+
+
+@readers
+def test_positions_are_not_taken_for_the_numbers_of_files(read):
+    paths = saved([f"{i + 1}.png" for i in range(COUNT)])
+    for images in ("data", paths):
+        with pytest.raises(UsageError, match="got 5 for 12 images"):
+            read(images, pd.Series([None, *KINDS[1:6]]).dropna())
+    with pytest.warns(UserWarning, match="the index of the Series differs"):
+        assert read(paths[::-1], pd.Series(KINDS, range(1, COUNT + 1))).labels == KINDS
+
+
+@readers
+@pytest.mark.parametrize("index", ["row", "id"])
+def test_row_numbers_beside_a_column_of_files_are_no_column(index, read):
+    table = pd.DataFrame({index: range(100, 100 + COUNT), "file": NAMES, "kind": KINDS}).set_index(index)
+    assert read(folder(), table).labels == KINDS
 
 
 def test_groups_and_batches_may_name_their_files(silent):
@@ -403,6 +447,9 @@ def test_the_estimators_match_indexes(silent):
     assert sg.Regressor().fit(table, values).score(table, VECTORS[:, 0]) > 0.9
     groups = pd.Series(np.arange(60) // 7, table.index)
     figures = [sg.Classifier().fit(table, labels, one).figures_ for one in (groups.to_numpy(), groups[::-1])]
+    assert figures[0] == figures[1]
+    drawn = pd.Series(np.arange(60) < 25, table.index)
+    figures = [sg.Classifier().fit(table, labels, random=one).figures_ for one in (range(25), drawn[::-1])]
     assert figures[0] == figures[1]
     sg.Classifier().fit(VECTORS[::-1], labels)  # as after train_test_split
     with pytest.warns(UserWarning, match="y: the index"):

@@ -87,6 +87,17 @@ def test_label_studio_with_two_questions_needs_a_choice(labels):
     assert labels(export, label="size")[0] == "A B - - - -"
 
 
+@pytest.mark.parametrize("question", ["species", "Label", "class_name"])
+def test_of_two_questions_that_with_a_usual_heading_has_the_labels(labels, question):
+    export = tasks(*([answer("good", question="choice"), answer(one, question=question)] for one in "ab"))
+    assert labels(export)[0] == "a b - - - -"
+
+
+def test_the_columns_of_pandas_are_not_taken_for_fiftyones_labels(labels):
+    with pytest.raises(UsageError, match="an entry for each column"):
+        labels({"file": {"0": NAMES[1], "1": NAMES[0]}, "labels": {"0": "a", "1": "b"}})
+
+
 @pytest.mark.parametrize("form", ["csv", "json-min"])
 def test_label_studio_flat_forms(labels, form, tmp_path):
     votes = [(0, "a"), (1, "b"), (1, "b"), (1, "a"), (2, "a"), (2, "b")]

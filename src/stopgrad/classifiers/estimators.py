@@ -185,8 +185,8 @@ class Classifier(_FewLabels, ClassifierMixin, BaseEstimator):
         earlier = copy.copy(earlier)  # it may be this estimator
         vectors = self._training_vectors(X)
         count = len(vectors)
-        if getattr(random, "dtype", None) == np.bool_:
-            [random] = _in_order(X, random=random)
+        if has_index(random) and getattr(random, "dtype", None) == np.bool_:
+            random = _in_order(X, random=random)[0].eq(True)  # a row that it lacks was not drawn
         y, groups, batches = _in_order(X, y=y, groups=groups, batches=batches)
         known, given = self._labelled(y, count)
         lots = _lots(count)

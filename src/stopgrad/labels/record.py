@@ -17,7 +17,7 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.folder_tables import without_label_rasters
 from stopgrad.data.sources.labels.interpreter import one_spelling, same
 from stopgrad.data.sources.labels.usual_names import counted, some
-from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.sources.objects import names_objects, without_own_labels
 from stopgrad.data.sources.objects.labels import LabelsLike, is_in_memory, text_for
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place
@@ -59,7 +59,7 @@ class Record:
                 settings = without_label_rasters(settings, None if table is None else str(table), root)
         self.settings = settings.but(labels=NONE) if no_table and root else settings
         replaces_own = names_objects(settings) and settings.labels is None and is_in_memory(labels)
-        without_own = self.settings.but(labels=NONE) if replaces_own else self.settings
+        without_own = without_own_labels(self.settings, labels) if replaces_own else self.settings
         self.folder = Folder.find(without_own, labels is not None or self._places.last is not None)
         self.images, self.own = self.folder.images, own
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)

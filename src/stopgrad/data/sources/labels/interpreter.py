@@ -147,15 +147,15 @@ class LabelTable:
         )
 
 
-def interpret(rows: Rows, kind: str | None, lists: bool = True) -> LabelTable:
-    """Return what the rows of one source mean. For the other arguments see `LabelTable.finish`.
+def interpret(rows: Rows, kind: str | None, lists: bool = True, one_meaning: bool = True) -> LabelTable:
+    """Return what the rows of one source mean. For the other arguments see `LabelTable` and `meanings`.
 
     >>> table = interpret(Rows(range(4), {"label": ["cat", "NA", "Cat", "cat"]}), "auto")
     >>> table.columns["label"], table.notes[0]
     ({0: 'cat', 2: 'cat', 3: 'cat'}, 'read as no label: NA')
     """
     table = LabelTable()
-    table.add(rows)
+    table.add(rows, one_meaning)
     table.finish(kind, lists, rows.classes.values(), rows.answers)
     return table
 

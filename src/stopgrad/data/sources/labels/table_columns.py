@@ -10,7 +10,7 @@ from stopgrad.data.sources.labels._positions import Positions, find_positions, i
 from stopgrad.data.sources.labels.interpreter import EMPTY, meanings, plain
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.labels.spreadsheet import Row
-from stopgrad.data.sources.labels.usual_names import GROUPS, SPLITS, some, splits_among
+from stopgrad.data.sources.labels.usual_names import GROUPS, LABELS, SPLITS, some, splits_among
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.errors import UsageError
@@ -22,10 +22,7 @@ HEADINGS = {
         "filepath", "imagepath", "imgpath", "path", "filename", "filenames", "file", "files", "fname",
         "imagename", "imagefile", "image", "images", "img", "imageid", "photo", "name", "id",
     ),
-    "label": (
-        "label", "labels", "labelname", "class", "classes", "classname", "classlabel", "category", "target",
-        "classid", "labelid", "categoryid", "diagnosis", "dx", "species", "breed",
-    ),
+    "label": LABELS,
     "split": ("split", "splits", "set", "subset", "partition", "part", "dataset", "usage", "phase", "fold"),
     "group": tuple(name + end for name in ("group", *GROUPS) for end in ("", "s", "id", "name", "number")),
 }  # fmt: skip

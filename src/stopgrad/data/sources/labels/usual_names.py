@@ -21,6 +21,10 @@ MASKS = frozenset(
         "segmentationmasks", "segmentationmaps", "binarymasks", "trimaps", "seg", "segs",
     }
 )  # fmt: skip
+LABELS = (
+    "label", "labels", "labelname", "class", "classes", "classname", "classlabel", "category", "target",
+    "classid", "labelid", "categoryid", "diagnosis", "dx", "species", "breed",
+)  # fmt: skip
 GROUPS = ("patient", "subject", "case", "slide", "lesion", "video", "clip")
 _KINDS_OF_SPLIT = LABELLED | UNLABELLED | {"public", "private"}
 _NNUNET = {"r": "train", "s": "test"}  # imagesTr, imagesTs

@@ -90,6 +90,14 @@ def has_given_labels(settings: DataSettings) -> bool:
     return (given := settings.opened.images) is not None and given.labels is not None
 
 
+def without_own_labels(settings: DataSettings, labels: Any) -> DataSettings:
+    """Return settings that read no labels of some objects, since ``labels`` in memory replace them."""
+    opened = settings.opened
+    if isinstance(labels, Cells):  # their column must not be taken for groups
+        opened = Opened(replace(opened.images, labels=labels), opened.splits, opened.exactly)
+    return settings.but(labels=NONE, opened=opened)
+
+
 def is_settings(images: ImagesLike) -> bool:
     """Whether this is a mapping of data settings."""
     of_arrays = type(images).__module__.partition(".")[0] in ("h5py", "zarr", "numpy", "datasets")
@@ -130,7 +138,8 @@ def labels_in_order(labels: Any, images: ImagesLike, data: Mapping[str, Any]) ->
     images = images.images if isinstance(images, Images) else images
     if labels is None or not is_object(images) or _is_table(labels, images):
         return labels
-    return _in_order("labels", labels, images, data["opened"].images.store)
+    cells = _in_order("labels", labels, images, data["opened"].images.store)
+    return cells.as_chosen() if isinstance(labels, str) else cells
 
 
 def _is_table(labels: Any, images: Any) -> bool:

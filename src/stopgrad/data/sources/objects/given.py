@@ -1,6 +1,6 @@
 """Attach to images in Python what came with them, what was given for them, or a table."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -8,7 +8,6 @@ from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.labels.folder_layout import FEWEST_GROUPS
 from stopgrad.data.sources.labels.interpreter import LabelTable, interpret
-from stopgrad.data.sources.labels.label_kinds import names_measurement
 from stopgrad.data.sources.labels.label_table import read_tables
 from stopgrad.data.sources.objects.items import columns_of
 from stopgrad.data.sources.objects.labels import (
@@ -70,9 +69,8 @@ def _labels(given: GivenImages, settings: DataSettings) -> LabelTable:
     if not settings.options.one_meaning:
         first = [column_of(given.table, name) for name in class_columns(given.table)[:1]]
         return _as_in_earlier_runs(cells or given.own or next(iter(first), Cells([])), settings.label_kind)
-    if cells is not None and not names_measurement(cells.title):  # whole numbers are classes, however many
-        cells = replace(cells, title="label")
-    if (cells := cells or given.own) is None and given.table is not None:
+    cells = given.own if cells is None else cells.as_chosen()
+    if cells is None and given.table is not None:
         cells, notes = labels_in_columns(given.table, settings.label)
     if cells is None:
         return LabelTable()
@@ -94,11 +92,19 @@ def _groups(given: GivenImages, table: LabelTable, settings: DataSettings) -> Ce
         return given.groups or _named_column(given.table, settings.group_column)
     for name in usual_columns(given.table, "group"):
         cells = column_of(given.table, name)
+        if name == settings.label or _are_taken_from(given.labels, cells):
+            continue
         if len(set(cells.values) - {None}) >= FEWEST_GROUPS:
             return cells
         if settings.labels != NONE:
             table.notes.append(f"the column '{name}' has too few values for groups (see data.group)")
     return None
+
+
+def _are_taken_from(labels: Cells | None, column: Cells) -> bool:
+    """Whether the labels are some or all of the values in a column, which then names no groups."""
+    pairs = () if labels is None else zip(labels.values, column.values, strict=True)
+    return {label == value for label, value in pairs if label not in (None, -1)} == {True}
 
 
 def _named_column(table: Any, name: str | None) -> Cells | None:

@@ -6,7 +6,7 @@ import io
 import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from numbers import Integral
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -18,7 +18,9 @@ from stopgrad._utils.files import write_text
 from stopgrad._utils.order import counts_rows, has_index, matched, shares_index, warn_of_index, warn_of_order
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches.space import tables_folder
+from stopgrad.data.sources.decoding.decode import SUFFIXES, suffix_of
 from stopgrad.data.sources.labels.interpreter import Rows, named_classes
+from stopgrad.data.sources.labels.label_kinds import names_measurement
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
 from stopgrad.data.sources.labels.spreadsheet import clean
 from stopgrad.data.sources.labels.table_columns import HEADINGS, heading
@@ -44,6 +46,13 @@ class Cells:
     def texts(self) -> list[str]:
         """The values as the cells of a table."""
         return ["" if value is None else clean(str(value)) for value in self.values]
+
+    def as_chosen(self) -> "Cells":
+        """Return them as labels that a user has chosen. Their heading counts only if it names a measurement.
+
+        Under any other, whole numbers are classes, however many, and a "lesion" is no group.
+        """
+        return self if names_measurement(self.title) else replace(self, title="label")
 
     def rows(self, role: str) -> Rows:
         """Return them as the labels, groups or batches of their images."""
@@ -141,7 +150,7 @@ def by_position(what: str, given: Any, images: Any, ids: Sequence[str], root: Pl
         values = _cells(what, matched(what, given, images))
     elif isinstance(given, Mapping):
         values = _of_mapping(what, given, ids, root)
-    elif has_index(given) and (rows := _rows_of_index(given.index, ids, root)):
+    elif has_index(given) and (rows := _rows_of_index(given.index, ids, root, images is not None)):
         values = _spread(what, rows, given, ids)
     else:
         values = _cells(what, given)
@@ -208,14 +217,20 @@ def _of_mapping(what: str, given: Mapping[Any, Any], ids: Sequence[str], root: P
     return _cells(what, [given.get(row) for row in range(len(ids))])
 
 
-def _rows_of_index(index: Any, ids: Sequence[str], root: Place | None) -> list[int]:
-    """Return the file that each entry of an index names; none if the index may just number rows."""
+def _rows_of_index(index: Any, ids: Sequence[str], root: Place | None, are_listed: bool) -> list[int]:
+    """Return the file that each entry of an index names; none if the index may just number rows.
+
+    If the images ``are_listed`` in an order of the user's, their rows may also be numbered from 1.
+    """
     if root is None or counts_rows(index) or (index.name is None and set(index) == set(range(len(ids)))):
         return []
     names, keys = FileNames(root, Texts(ids)), list(map(str, index))
     if any(map(names.is_ambiguous, keys)):
         return []
     rows = names.rows(keys, range(1, len(keys) + 1))
+    may_be_positions = index.name is None and set(index) <= set(range(len(ids) + are_listed))
+    if may_be_positions and rows not in (list(index), list(range(len(ids)))):
+        return []
     # numbers fit by chance unless all do
     return rows if MISSING not in rows or (index.dtype.kind not in "iuf" and max(rows) >= 0) else []
 
@@ -250,11 +265,20 @@ def table_text(labels: Any) -> str:
     """Return labels for which `names_images` holds as CSV."""
     if not (columns := columns_of(labels := _as_series(labels))):
         return _csv([("file" if len(labels) else "id", _title(labels)), *labels.items()])
-    if has_index(labels) and (any(labels.index.names) or labels.index.dtype.kind not in "iu"):
+    if has_index(labels) and _has_telling_index(labels):
         labels = labels.reset_index(drop=any(name in columns for name in labels.index.names if name))
     with_names = {name: column_of(labels, name).values for name in class_columns(labels)}
     cells = (with_names.get(name) or labels[name] for name in columns_of(labels))
     return _csv([columns_of(labels), *zip(*cells, strict=True)])
+
+
+def _has_telling_index(table: Any) -> bool:
+    """Whether the index of a DataFrame may name its files, or holds its labels or groups."""
+    index = table.index
+    if index.dtype.kind not in "iu" or heading(str(index.name)) in (*HEADINGS["label"], *HEADINGS["group"]):
+        return True
+    has_files = any(suffix_of(str(cell)) in SUFFIXES for cell in table.head(1).to_numpy().flat)
+    return bool(index.name) and not has_files
 
 
 def text_for(labels: Any, ids: Sequence[str], root: Place | None) -> str:
@@ -271,7 +295,7 @@ def text_for(labels: Any, ids: Sequence[str], root: Place | None) -> str:
 
 def without_lone_mark(labels: Cells) -> Cells:
     """Read -1 as no label even beside the only class 1. In a table, these are two classes."""
-    if not set(labels.texts) <= {"", "1", "-1"}:
+    if "-1" in labels.classes or not set(labels.texts) <= {"", "1", "-1"}:
         return labels
     return Cells([1 if text == "1" else None for text in labels.texts], labels.title)
 

@@ -87,7 +87,7 @@ def of_sheet(
         answers={at for at in body if asked[at] or settings.label_kind == "classes"},
         lines=[at + 1 for at in body],
     )
-    table = interpret(rows, kind, lists=False)
+    table = interpret(rows, kind, lists=False, one_meaning=settings.options.one_meaning)
     table.title = history.origin.question or "label"
     names, lines = _names({at: own["id"] for at, own in body.items()}, contents, history), []
     for at, own in body.items():

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.sources.labels.usual_names import counted, some, spelling
 from stopgrad.errors import UsageError
 
 Record = tuple[int, Mapping[str, Any]]
@@ -32,7 +32,8 @@ def one_cell(labels: Sequence[Any]) -> str:
 
 def only_field(fields: Sequence[str], named: str | None, usual: Sequence[str]) -> str:
     """Return the field of the labels: the ``named`` one, the only one, or the first with a ``usual`` name."""
-    chosen = [named] if named else fields if len(fields) == 1 else [one for one in usual if one in fields]
+    known = [field for name in usual for field in fields if spelling(field).replace(" ", "") == name]
+    chosen = [named] if named else fields if len(fields) == 1 else known
     if not chosen:
         raise UsageError(
             f"has several kinds of labels; choose with --set data.label=NAME: {some(fields, 12)}"

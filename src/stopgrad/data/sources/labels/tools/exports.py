@@ -60,8 +60,10 @@ def _of_json(content: Any, settings: DataSettings, is_image: Callable[[str], boo
             isinstance(one, dict) and one.keys() >= {*label_studio.OF_ANNOTATION} for one in content
         )
         return label_studio.read_annotations(enumerate(content, 1)) if is_flat else None
-    if isinstance(content.get("labels"), dict):
-        return fiftyone.read_labels(content["labels"], content.get("classes"))
+    if isinstance(labels := content.get("labels"), dict):
+        if sum(isinstance(one, dict) and one.keys() == labels.keys() for one in content.values()) > 1:
+            raise UsageError('has an entry for each column; save it with to_json(orient="records")')
+        return fiftyone.read_labels(labels, content.get("classes"))
     if isinstance(content.get("samples"), list):
         return fiftyone.read_samples(content["samples"], settings.label)
     if {"images", "annotations", "categories"} <= content.keys():

@@ -33,7 +33,7 @@ def read_samples(samples: Sequence[Mapping[str, Any]], named: str | None) -> Exp
         labelled[name] = sum(map(bool, given))
         for record, own in zip(records, given, strict=True):
             record[name] = one_cell([one["label"] for one in own])
-    label = only_field([name for name in names if labelled[name]] or [*names][:1], named, ["ground_truth"])
+    label = only_field([name for name in names if labelled[name]] or [*names][:1], named, ["groundtruth"])
     notes = prediction_notes(predicted.get(label, 0), labelled.get(label, 0), _PREDICTED)
     return Export(list(enumerate(records, 1)), "filepath", label, notes)
 

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from stopgrad.data.sources.labels.tools.export import Export, Record, one_cell, only_field, prediction_notes
-from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.data.sources.labels.usual_names import LABELS, counted
 
 _UPLOAD = re.compile(r"(?:.*/)?upload/\d+/[0-9a-f]{8}-([^/]+)|[0-9a-f]{8}-([^/]+\.\w+)")
 _LOCAL = "/data/local-files/?d="
@@ -19,7 +19,7 @@ OF_ANNOTATION = ("annotation_id", "annotator")
 _BOOKKEEPING = {*OF_ANNOTATION, "id", "created_at", "updated_at", "lead_time"}
 _KINDS = ("choices", "taxonomy", "number", "rating")
 _OF_REGION = {"x", "points", "rle"}
-_USUAL = ("choice", "label", "class", "category", "taxonomy")
+_USUAL = (*LABELS, "choice", "taxonomy")
 
 
 def uploaded_name(cell: str) -> str | None:
