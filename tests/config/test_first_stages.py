@@ -37,8 +37,9 @@ def test_unusual_images_train_two_stages_with_isoloss(images, views):
         (CELLS, {"stages": 4}),
         (CELLS, {"encoder": {"name": WHOLE}}),
         (CELLS, {"method": "distil"}),
+        (CELLS, {"data": {"name": "digits"}}),
     ],
-    ids=["everyday", "few", "ample", "all stages", "named network", "named method"],
+    ids=["everyday", "few", "ample", "all stages", "named network", "named method", "data set"],
 )
 def test_otherwise_the_whole_network_is_its_own_teacher(images, changes):
     own = chosen(images, **changes)

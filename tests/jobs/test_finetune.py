@@ -82,7 +82,7 @@ def test_labels_by_coin_claim_no_skill_also_after_a_second_finetune(run, monkeyp
     monkeypatch.setattr(Comparison, "matches", True)
     coins = dict(zip(NAMES[:100], np.random.default_rng(0).choice(["heads", "tails"], 100), strict=False))
     sg.finetune(run, coins, "once", **TINY | {"epochs": 12})
-    sg.finetune("once", coins, "twice", epochs=12, quiet=True)
+    assert sg.finetune("once", coins, "twice", epochs=12, quiet=True)["finetuned"]["is_continued"]
     assert Run(Path("twice")).settings["encoder"]["weights"] == "once"
     (taught,) = learned_by("twice")
     assert len(taught) == 80

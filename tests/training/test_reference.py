@@ -45,7 +45,8 @@ def test_defaults_are_as_said():
         if setting.default in ("", "needed", "by the recipe") or "[" in setting.path or group.path == "views":
             continue
         base = {group.path: {"kind": group.kind[5:]}} if group.kind else {}
-        if "." in group.path or group.path == "teacher":  # it may be null, and any of its settings creates it
+        # it may be null, and any of its settings creates it
+        if "." in group.path or group.path in ("teacher", "self_training"):
             base = assignment(f"{group.path}={{}}")
         if group.path == "target.resize":  # only this kind of target has it
             base = {"target": {"kind": "teacher"}}

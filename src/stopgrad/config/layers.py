@@ -10,7 +10,7 @@ from stopgrad.config import auto
 from stopgrad.config.facts import Facts
 from stopgrad.config.messages import shortened
 from stopgrad.config.parse import merge
-from stopgrad.config.recipes import AS_PUBLISHED, RECIPES, STL, recipe_on
+from stopgrad.config.recipes import AS_PUBLISHED, OF_DATA, RECIPES, STL, recipe_on
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.invariances import ignoring, read_ignored
 from stopgrad.errors import UsageError
@@ -102,9 +102,11 @@ class Request:
 
 
 def _may_cut(changes: Nested, facts: Facts) -> bool:
-    """Whether a run is short, starts from a published ResNet, and leaves network and method open."""
+    """Whether a short run on a user's images starts from a published ResNet, and names no method."""
     start, chosen = facts.start, {"method", "stages", "teacher", "target"} & changes.keys()
     if start is None or start.of_run or chosen or _name(changes) not in (None, "auto"):
+        return False
+    if _data(changes) in OF_DATA:
         return False
     is_short = changes.get("recipe", "auto") == "auto" and _work(changes) < auto.AMPLE
     is_whole = stages.stages_of(name := start.encoder.get("name", "")) is None

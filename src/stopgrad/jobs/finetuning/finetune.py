@@ -243,7 +243,7 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
             shown.note(line)
     about = {
         "from": str(request.run),
-        "teacher_is_adapted": Run(request.run).adapted,
+        "is_continued": settings.encoder.weights == str(request.run),
         "asked": request.asked,
         "seconds": seconds,
         "labels": course.counts(),

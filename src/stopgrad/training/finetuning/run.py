@@ -152,7 +152,7 @@ def _finish(
         material.withheld[checked],
     )
     # a teacher that is the network's own start is no better for being different
-    is_good = compared.matches if material.about["teacher_is_adapted"] else not compared.is_refuted
+    is_good = not compared.is_refuted if material.about["is_continued"] else compared.matches
     weights = sum(w.nbytes for w in learner.encoder.state_dict().values())
     written = Run(folder.path)
     outcome = Outcome(
