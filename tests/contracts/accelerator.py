@@ -185,9 +185,9 @@ def as_precise(encoder, images):
     return images[0].to(next(encoder.parameters()).dtype)
 
 
-def precise(settings, facts, start=None):
+def precise(settings, facts, start=None, module=None):
     """A learner in float64: the rounding of one step in float32 can flip a ReLU of the next."""
-    learner = build_learner(settings, facts, start).double()
+    learner = build_learner(settings, facts, start, module).double()
     for encoder in learner.modules():
         if isinstance(encoder, Encoder):
             encoder.register_forward_pre_hook(as_precise)

@@ -29,7 +29,7 @@ def test_few_labels_gain_nothing_from_a_head_that_has_seen_all(name, quick_probe
     ("given", "raw"), [({}, True), ({"time": 600}, False), ({"time": 600, "evaluation": {"raw": True}}, True)]
 )
 def test_a_folder_gets_the_raw_probe_unless_time_is_limited(given, raw, draw, tmp_path, monkeypatch):
-    def plan(settings, _, again):
+    def plan(settings, _, again, module):
         return SimpleNamespace(to_dict=lambda: {"raw": {one.evaluation.raw for one in (settings, again({}))}})
 
     for i in range(24):

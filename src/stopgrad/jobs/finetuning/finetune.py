@@ -173,7 +173,7 @@ class _Request:
         given = {name: to_json(value) for name, value in self.changes.items() if name != "device"}
         return {"RUN": str(zlib.crc32(RunFolder(self.run).summary.read_bytes())), **given}
 
-    def open(self) -> tuple[Course, RunSettings]:
+    def complete(self) -> tuple[Course, RunSettings]:
         """Find the images, read the labels, and complete the settings."""
         device = self.changes["device"]
         own, others = Inputs.open(self.run, None, self.labels, device, model=self.module), None
@@ -235,7 +235,7 @@ def _check_folder(images: Path, run: Path, labels: LabelsLike) -> None:
 
 def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until: float | None) -> None:
     """Write all that the training needs. The settings come last, since they mark the folder as a run."""
-    course, settings = request.open()
+    course, settings = request.complete()
     if read_start(settings, request.template) is None:  # a wrong network is refused before the teacher's work
         build_encoder(settings.encoder, settings.data.count, settings.view_size, request.template)
     with display() as shown:
@@ -277,7 +277,7 @@ def _about_labels(course: Course) -> list[str]:
 
 def _plan(request: _Request, fabric: Fabric, seconds: float | None) -> dict[str, Any]:
     """Measure the speed of the training on noise, which takes as long as images. No file is written."""
-    course, settings = request.open()
+    course, settings = request.complete()
     classes, side = list(course.for_teacher.labels.classes), preparing.side_of(settings)
     noise = Material.of_noise(classes, 2 * settings.batch_size, settings.data.count, side)
     step = training.seconds_of_step(settings, fabric, noise, request.template)
