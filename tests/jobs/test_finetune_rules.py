@@ -106,7 +106,7 @@ def test_a_label_overrules_the_teacher(label, towards):
 
 @pytest.mark.parametrize(
     ("differing", "confidence", "known", "matches"),
-    [(10, 0.92, 0, True), (12, 0.92, 0, False), (40, 0.6, 0, True), (10, 0.9, 4, True), (10, 0.9, 5, False)],
+    [(7, 0.92, 0, True), (9, 0.92, 0, False), (39, 0.6, 0, True), (9, 0.9, 4, True), (9, 0.9, 5, False)],
 )
 def test_a_network_may_differ_as_often_as_its_teacher_doubts(differing, confidence, known, matches):
     rows, teacher = torch.arange(100), torch.zeros(100, dtype=torch.int64)

@@ -385,6 +385,8 @@ def _other_method(run: Run, folder: str) -> list[Step]:
         return []
     if _part(settings, "teacher").get("solved"):  # the other methods would lack it
         return []
+    if "stages=" in str(_part(settings, "encoder").get("name")):  # patches would undo its pretraining
+        return []
     other = next(name for name in OTHERS if name != settings["method"])
     recipe = "" if settings.get("recipe", "auto") == "auto" else f" --recipe {quote(settings['recipe'])}"
     weights = _part(settings, "encoder").get("weights")

@@ -44,7 +44,7 @@ from stopgrad.training.pretrain import complete
 
 USUAL_TIME, SHORTEST = "8m", 30.0
 """The default of ``time``, and the fewest seconds that it may have."""
-ADAPTING, TEACHING = 0.3, 0.15
+ADAPTING, TEACHING = 0.3, 0.3
 """Shares of the time for making a run, if none is given, and for the teacher's vectors."""
 
 
@@ -285,7 +285,7 @@ def _plan(request: _Request, fabric: Fabric, seconds: float | None) -> dict[str,
     if seconds is None:
         steps = settings.epochs * images // settings.batch_size
     else:
-        steps = int(((1 - 2 * TEACHING) * seconds - training.seconds_after(settings, step)) / step)
+        steps = int(((0.85 - TEACHING) * seconds - training.seconds_after(settings, step)) / step)
     limit = [] if seconds is None else [f"done within {clock(seconds)}; a quick teacher leaves more for that"]
     return {
         "images": images,

@@ -25,8 +25,8 @@ MEMORY = 2**29
 """Bytes for the shrunk images. A larger folder is sampled: a short training could not see all of it."""
 MARGIN = 1.25
 """Side of the shrunk images, as a multiple of that of the views."""
-CHECKED = 300
-"""Number of images without a label on which network and teacher are compared, but at most a tenth of all."""
+CHECKED, FEWEST_CHECKED = 300, 20
+"""Most images without a label on which network and teacher are compared, and the fewest of any kind."""
 
 
 def side_of(settings: RunSettings) -> int:
@@ -84,11 +84,12 @@ def _checked(own: Folder, is_seen: Mask) -> Mask:
     checked, labels = own.held & is_seen, own.known.labels
     by_lot = np.argsort(own.known.lots, kind="stable")
     by_lot, wanted = by_lot[is_seen[by_lot]], min(CHECKED, len(checked) // 10)
-    checked[by_lot[~labels.known[by_lot]][:wanted]] = True
+    free = by_lot[~labels.known[by_lot]]
+    checked[free[: min(wanted, len(free) // 4)]] = True  # most of the teacher's classes are for learning
     # if nearly all images are taught, some of them must serve, but never the first of a class
     taught = by_lot[own.taught[by_lot]]
     spare = np.delete(taught, np.unique(labels.index[taught], return_index=True)[1])
-    checked[spare[: max(0, wanted - int(checked.sum()))]] = True
+    checked[spare[: max(0, min(wanted, FEWEST_CHECKED) - int(checked.sum()))]] = True
     return checked
 
 

@@ -2,7 +2,7 @@
 
 There are too few withheld labels to decide that, and a choice by them would flatter the figures that they
 give later. So the teacher's own confidence decides. A network that is always right differs from its teacher
-just where that is wrong. One that differs much more often has made mistakes of its own.
+just where that is wrong. One that differs more often has made mistakes of its own.
 
 Shapes: N images.
 """
@@ -12,10 +12,8 @@ from typing import NamedTuple
 from scipy.stats import binomtest
 from torch import Tensor
 
-TOLERANCE = 0.03
-"""By how much the share of differing classes may exceed that of the teacher's expected mistakes."""
 LEVEL = 0.05
-"""Significance level at which withheld labels overrule that."""
+"""Significance level at which withheld labels speak against the network."""
 
 
 class Comparison(NamedTuple):
@@ -56,4 +54,4 @@ class Comparison(NamedTuple):
     @property
     def matches(self) -> bool:
         """Whether nothing shows that the network is worse than its teacher."""
-        return self.differing <= self.doubted + TOLERANCE and not self.is_refuted
+        return self.differing <= self.doubted and not self.is_refuted
