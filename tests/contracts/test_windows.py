@@ -22,9 +22,11 @@ from stopgrad.data.sources.finding import folder_files, huggingface, webdataset
 from stopgrad.data.sources.storage import check_writable
 from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
+from stopgrad.explorer._notebooks import find_notebook
 from stopgrad.explorer.app import create_app
+from stopgrad.report import answer
 from stopgrad.runs.folder import run_logger
-from stopgrad.stored.run import RunFolder
+from stopgrad.stored.run import Run, RunFolder
 
 QUOTED = [  # a word; for cmd; for pwsh
     (r"C:\runs\细胞", r"C:\runs\细胞", r"C:\runs\细胞"),
@@ -36,6 +38,8 @@ QUOTED = [  # a word; for cmd; for pwsh
     ("a b\\", '"a b\\\\"', "'a b\\'"),
     ("“a’s”", '"“a’s”"', "'“a’’s”'"),
     ("", '""', "''"),
+    ("--data-dir", "--data-dir", "--data-dir"),
+    ("-a.b", '"-a.b"', '"-a.b"'),
 ]
 
 
@@ -67,8 +71,28 @@ def test_commands_are_quoted_for_the_nearest_shell(monkeypatch):
     monkeypatch.setattr(shell, "WINDOWS", True)
     monkeypatch.setattr(shell, "current", shell.current.__wrapped__)
     assert as_flags({"a": "$b"}) == '--set "a=$b"'
-    sources = Path(shell.__file__).parent.rglob("*.py")
+    sources = Path(cli.__file__).parents[1].rglob("*.py")
     assert [file.name for file in sources if b"shlex" in file.read_bytes()] == ["shell.py"]
+
+
+def test_a_system_that_does_not_name_processes_stops_nothing(monkeypatch):
+    def refuse(_):
+        raise OSError(22, "Invalid parameter")
+
+    monkeypatch.setattr(psutil.Process, "parents", refuse)
+    monkeypatch.setattr(shell, "WINDOWS", True)
+    monkeypatch.delenv("JUPYTERHUB_SERVICE_PREFIX", raising=False)
+    assert shell.current.__wrapped__() == "powershell"
+    assert find_notebook(8474) is None
+
+
+def test_the_commands_of_a_report_have_one_kind_of_slash(tmp_path, monkeypatch):
+    monkeypatch.setattr(shell, "WINDOWS", True)
+    monkeypatch.setattr(shell, "current", lambda: "cmd")
+    files.write_text(tmp_path / "config.yaml", "method: byol")
+    commands = [step.command for step in answer._using(Run(tmp_path), r"runs\first")]
+    assert commands[0] == r"stopgrad embed runs\first --out runs\first\vectors.npz"
+    assert shell.quote_path("runs/my first", "config.yaml") == r'"runs\my first\config.yaml"'
 
 
 def test_wildcards_are_expanded_for_runs_but_not_for_shards(stopgrad, tmp_path, monkeypatch):

@@ -8,6 +8,7 @@ import sys
 from contextlib import suppress
 from functools import cache
 from glob import glob
+from pathlib import PureWindowsPath
 from typing import Literal
 
 WINDOWS = sys.platform == "win32"
@@ -25,7 +26,7 @@ def current() -> Shell:
         return "posix"
     import psutil
 
-    with suppress(psutil.Error):
+    with suppress(psutil.Error, OSError):
         for parent in psutil.Process().parents():
             if found := _PROGRAMS.get(parent.name().lower()):
                 return found
@@ -41,7 +42,8 @@ def quote(word: str, shell: Shell | None = None) -> str:
     shell = shell or current()
     if shell == "posix":
         return shlex.quote(word)
-    if re.fullmatch(r"[\w./\\][\w./\\:=+-]*", word):
+    # PowerShell splits a word that begins with a dash at a dot or a colon, which no flag has
+    if re.fullmatch(r"[\w./\\][\w./\\:=+-]*|--[a-z][a-z-]*", word):
         return word
     if word and not re.search(r'["“”„$`%]|\\$', word):
         return f'"{word}"'  # the same in all shells of Windows
@@ -50,6 +52,11 @@ def quote(word: str, shell: Shell | None = None) -> str:
     if shell == "powershell":  # it passes on the quotes in a word as they are
         word = f'"{_escaped(word)}"'
     return "'" + re.sub("['‘’‚‛]", r"\g<0>\g<0>", word) + "'"
+
+
+def quote_path(folder: str, name: str) -> str:
+    """Do `quote` for a file in a folder, with this system's slashes throughout."""
+    return quote(str(PureWindowsPath(folder, name)) if WINDOWS else f"{folder}/{name}")
 
 
 def expanded(words: list[str], wildcards: bool) -> list[str]:

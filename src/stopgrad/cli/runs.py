@@ -339,7 +339,7 @@ def summary_lines(summary: dict[str, Any]) -> list[str]:
         lines += [f"{name:<22}{percent(value)}" for name, value in accuracies(ended)]
     if summary["skipped"]:
         skipped = summarise(Skipped(**file) for file in summary["skipped"])
-        lines.append(f"{'skipped files':<22}{skipped}   (see {summary['run']}/train.log)")
+        lines.append(f"{'skipped files':<22}{skipped}   (see {ended.folder.log})")
     lines += [f"{'note':<22}{note}" for note in (summary.get("read") or {}).get("notes", ())]
     lines.append(
         f"{'report':<22}{ended.folder.report if ended.folder.report.exists() else 'none, see train.log'}"

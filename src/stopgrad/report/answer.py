@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, TypeGuard
 
-from stopgrad._utils.shell import quote
+from stopgrad._utils.shell import quote, quote_path
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.diagnostics.remedies import LOOK, as_flags
 from stopgrad.report import finetuned
@@ -158,7 +158,7 @@ def _commands(run: Run) -> list[Step]:
         return [Step(f"First {LOOK.change}."), *(_using(run, folder) if run.summary.get("exported") else ())]
     if run.adapted:
         return list(_after_adapting(run, folder))
-    again = f"stopgrad pretrain --config {quote(f'{folder}/config.yaml')}"
+    again = f"stopgrad pretrain --config {quote_path(folder, 'config.yaml')}"
     if run.diagnosis is not None and run.diagnosis.verdict != "healthy":
         return list(_remedies(run, folder, again))
     if not run.summary:
@@ -249,7 +249,7 @@ def _after_adapting(run: Run, folder: str) -> Iterator[Step]:
     yield from _using(run, folder)
     share = _part(run.summary, "adapted").get("published_share") or 0
     if 0 < share < REPLACEABLE and not run.settings.get("fast"):
-        again = f"stopgrad adapt --config {quote(f'{folder}/config.yaml')} --fast"
+        again = f"stopgrad adapt --config {quote_path(folder, 'config.yaml')} --fast"
         yield Step("Make a faster encoder, for many more images.", f"{again} --out {quote(f'{folder}-fast')}")
 
 
@@ -260,7 +260,7 @@ def _after_finetuning(run: Run, folder: str) -> Iterator[Step]:
     classify = f"stopgrad classify {quote(folder)} --out classes.csv"
     yield Step("Classify all images, and see the accuracy.", classify)
     if run.folder.small_run.is_dir():
-        small = quote(f"{folder}/{run.folder.small_run.name}")
+        small = quote_path(folder, run.folder.small_run.name)
         yield Step(
             "The small network is a run of its own. It is faster, but less accurate.",
             f"stopgrad classify {small}",
@@ -347,7 +347,7 @@ def _remedies(run: Run, folder: str, again: str) -> Iterator[Step]:
 
 
 def _using(run: Run, folder: str) -> Iterator[Step]:
-    out = quote(f"{folder}/vectors.npz")
+    out = quote_path(folder, "vectors.npz")
     command = f"stopgrad embed {quote(folder)}{_images(run)} --out {out}"
     yield Step("Get the vectors of your images.", command)
     if not finite(run.summary.get("knn")):

@@ -36,7 +36,7 @@ class Summary(Result):
             for name, value in accuracies(run)
         )
         report, folder = run.folder.report, escape(str(run.path))
-        link = f'<a href="{quote(str(report))}" target="_blank">Report</a> of {folder}'
+        link = f'<a href="{quote(report.as_posix())}" target="_blank">Report</a> of {folder}'
         return (
             f"<p><b>{escape(said.verdict)}</b><br>{escape(said.headline)} {escape(said.learned)}</p>"
             f"{published(run)}"

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import JsonObject
-from stopgrad._utils.shell import quote
+from stopgrad._utils.shell import quote, quote_path
 from stopgrad.errors import require
 from stopgrad.report import answer
 from stopgrad.report.answer import finite
@@ -264,7 +264,9 @@ def settings(run: Run) -> str:
     """Return the command to repeat the run, and its whole config.yaml."""
     folder = str(run.summary.get("run", run.path.name)).rstrip("/")
     command = "adapt" if run.adapted else "pretrain"
-    again = f"stopgrad {command} --config {quote(folder + '/config.yaml')} --out {quote(folder + '-again')}"
+    again = (
+        f"stopgrad {command} --config {quote_path(folder, 'config.yaml')} --out {quote(folder + '-again')}"
+    )
     body = escape(run.config) if run.config else "There is no config.yaml."
     return (
         "<p>To repeat this run, type this in the folder where you started it:</p>"
