@@ -23,6 +23,7 @@ from PIL import Image
 from playwright.sync_api import expect
 
 import stopgrad as sg
+from stopgrad.explorer._access import REFUSAL
 
 # adapting would only make the test slow
 CELL = """import stopgrad as sg
@@ -108,6 +109,16 @@ def test_an_image_is_labelled_in_jupyterlab(lab, tab, browser, tmp_path):
         page = stranger.new_page()
         page.goto(proxied)
         assert "/user/ada/login" in page.url
+
+
+def test_an_open_page_says_where_the_token_of_a_new_server_is(photos, tab, monkeypatch):
+    monkeypatch.setattr("stopgrad.explorer._background.Background.start", lambda self: None)
+    monkeypatch.setattr("stopgrad.explorer._connections.Account.holds", lambda *_: False)
+    with sg.label("photos", weights="patches", browser=False, block=False, quiet=True) as server:
+        tab.goto(server.link)
+        expect(tab.locator(".stage img")).not_to_have_js_property("naturalWidth", 0, timeout=LONG)
+        tab.context.clear_cookies()
+        expect(tab.get_by_role("alert").filter(has_text=REFUSAL).first).to_be_visible(timeout=60_000)
 
 
 def test_an_image_is_labelled_in_frames_like_colabs(photos, tab, tmp_path, monkeypatch):

@@ -17,6 +17,7 @@ from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
 
+import stopgrad as sg
 from stopgrad.explorer import _connections, serve
 from stopgrad.explorer._access import REFUSAL
 from stopgrad.explorer._connections import Account, Connection
@@ -179,6 +180,17 @@ def test_only_a_terminal_is_shown_the_token(is_terminal, run, tmp_path, monkeypa
     monkeypatch.setattr(serve, "_run", look)
     serve.serve([run], tmp_path, 0, open_browser=False)
     assert capsys.readouterr() == ("", "")
+
+
+def test_json_names_a_file_since_it_may_be_logged(photos, capfd):
+    with sg.label(
+        "photos", weights="patches", browser=False, block=False, quiet=True, as_json=True
+    ) as server:
+        out, err = capfd.readouterr()
+        file = Path(json.loads(out)["link_file"])
+        assert server.link.partition("token=")[2] not in out + err
+        assert file.read_text("utf-8") == f"{server.link}\n"
+    assert not file.exists()
 
 
 @pytest.mark.parametrize("path", ["/", "/runs", "/runs/", "/runs/one", "/dynamics/mode"])

@@ -72,6 +72,13 @@ def test_only_the_jupyter_servers_process_may_name_another_host():
         assert httpx2.get(address, headers=HUB).status_code == 403
 
 
+def test_the_proxy_is_recognised_although_one_reading_misses_its_socket(monkeypatch):
+    readings = iter([False, True])
+    monkeypatch.setattr(_notebooks, "process_holds", lambda *_: next(readings))
+    with behind(Jupyter("/user/ada/", 1, [os.getpid()])) as address:
+        assert httpx2.get(address, headers=HUB).status_code == 200
+
+
 @pytest.mark.parametrize(("status", "prefix"), [(200, "/user/ada/proxy/7"), (404, None)])
 def test_the_jupyter_server_is_asked_for_its_proxy(status, prefix, tmp_path, monkeypatch):
     asked = []

@@ -12,7 +12,7 @@ import psutil
 TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 """Linux lists all sockets here, each with its account."""
 READINGS = 3
-"""A reading of these tables can miss a socket while others are opened or closed."""
+"""A reading of these tables, also by psutil, can miss a socket while others are opened or closed."""
 _MAPPED = "::ffff:"  # an IPv6 socket writes this before an IPv4 address
 
 Address = tuple[str, int]

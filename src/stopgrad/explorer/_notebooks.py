@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import psutil
 
-from stopgrad.explorer._connections import Connection, process_holds
+from stopgrad.explorer._connections import READINGS, Connection, process_holds
 
 HEIGHT = 760
 """Height of the page in a notebook, in pixels."""
@@ -58,7 +58,9 @@ class Jupyter(Notebook):
 
     def has_sent(self, headers: Mapping[str, str], connection: Connection) -> bool:
         """Check the process: a kernel is not told the server's public name, and anyone can write a header."""
-        return PREFIX_HEADER in headers and any(process_holds(pid, connection) for pid in self._pids)
+        if PREFIX_HEADER not in headers:
+            return False
+        return any(process_holds(pid, connection) for _ in range(READINGS) for pid in self._pids)
 
     def show(self, path: str) -> None:
         """Show the page, and a link to it."""
@@ -157,7 +159,7 @@ def _origin(url: str) -> str | None:
 
 
 def _parents() -> list[int]:
-    with suppress(psutil.Error):
+    with suppress(psutil.Error, OSError):
         return [parent.pid for parent in psutil.Process().parents()]
     return []
 

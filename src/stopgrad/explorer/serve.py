@@ -131,7 +131,7 @@ def label(
         port: 0 chooses a free one.
         browser: whether to open the page in a browser, unless the notebook shows it.
         device: "auto", "cpu", "cuda" or "mps".
-        as_json: whether to print the address, the link with the token and the file as JSON.
+        as_json: whether to print as JSON the address, the file of labels, and a file with the token's link.
         block: whether to print the address and serve until interrupted. Otherwise the server is returned.
         quiet: whether to hide the progress.
         out: for a folder of images, the folder of its run; by default one in ``runs/``.
@@ -173,7 +173,8 @@ def label(
         access.notebook = find_notebook(listener.getsockname()[1])
         page.background.start()
         if as_json:
-            print(to_json({**about, "link": access.link(about["address"])}), flush=True)
+            link_file = resources.enter_context(_link_in_file(app, about["address"]))
+            print(to_json({**about, "link_file": str(link_file)}), flush=True)
         elif block:
             print(_SERVING.format(**about), flush=True)
             resources.enter_context(_link_offered(app, about["address"]))
@@ -202,18 +203,25 @@ def _show_in_notebook(access: "Access", path: str) -> bool:
 @contextmanager
 def _link_offered(app: Any, address: str) -> Iterator[None]:
     """Print the link with the token to a terminal. Other output may be logged, so it only names a file."""
-    link, words = app.state.access.link(address), "if the page asks for a token"
+    words = "if the page asks for a token"
     if sys.stderr is not None and sys.stderr.isatty():
-        print(f"{words}, open {link}", file=sys.stderr, flush=True)
+        print(f"{words}, open {app.state.access.link(address)}", file=sys.stderr, flush=True)
         yield
         return
-    with tempfile.TemporaryDirectory(prefix="stopgrad-") as folder:  # only its owner can enter it
-        file = Path(folder, "link.txt")
-        write_text(file, f"{link}\n")
-        # after a signal such as SIGTERM, uvicorn ends the process without returning
-        app.router.on_shutdown.append(partial(shutil.rmtree, folder, ignore_errors=True))
+    with _link_in_file(app, address) as file:
         print(f"{words}, open the link in {file}", file=sys.stderr, flush=True)
         yield
+
+
+@contextmanager
+def _link_in_file(app: Any, address: str) -> Iterator[Path]:
+    """Yield a file that has the link with the token. It is deleted when the server stops."""
+    with tempfile.TemporaryDirectory(prefix="stopgrad-") as folder:  # only its owner can enter it
+        file = Path(folder, "link.txt")
+        write_text(file, f"{app.state.access.link(address)}\n")
+        # after a signal such as SIGTERM, uvicorn ends the process without returning
+        app.router.on_shutdown.append(partial(shutil.rmtree, folder, ignore_errors=True))
+        yield file
 
 
 @contextmanager

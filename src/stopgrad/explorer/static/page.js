@@ -17,7 +17,8 @@ export function make(tag, properties = {}, ...children) {
 /** The JSON of an address of ours; a refusal becomes an Error with the server's own words. */
 export async function ask(address, signal, request = {}) {
   const answer = await fetch(address, { signal, ...request });
-  const content = await answer.json().catch(() => ({}));
+  const isGuard = answer.status === 403 && answer.headers.get("content-type")?.startsWith("text/plain");
+  const content = isGuard ? { detail: await answer.text() } : await answer.json().catch(() => ({}));
   if (answer.ok) return content;
   const detail = content.detail;
   const words = Array.isArray(detail) ? detail.map((one) => `${one.loc.at(-1)}: ${one.msg}`).join("; ") : detail;

@@ -26,9 +26,12 @@ export class Progress {
   async follow(signal) {
     let before;
     while (!signal.aborted) {
-      const now = await ask(address("progress")).catch(() => undefined);
+      let failure = SILENT;
+      const now = await ask(address("progress")).catch((error) => {
+        if (error.status === 403) failure = error.message; // a new server has a new token
+      });
       if (signal.aborted) return;
-      this.draw(now ?? { failure: SILENT });
+      this.draw(now ?? { failure });
       this.retry.hidden = !now;
       if (now) this.tell(now, before);
       before = now;
