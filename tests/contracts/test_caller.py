@@ -1,6 +1,7 @@
 """A call neither depends on the caller's default device, nor changes the generators of its GPUs."""
 
 from contextlib import nullcontext
+from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
@@ -27,6 +28,11 @@ def test_only_the_chosen_gpu_is_seeded_and_only_during_the_call(kind, monkeypatc
         seed_device(torch.device(kind, 0), 0)
         assert seeds == {"cuda": 123, "mps": 123, kind: 0}
     assert seeds == {"cuda": 123, "mps": 123}
+
+
+def test_no_module_seeds_all_devices():
+    files = Path(sg.__file__).parent.rglob("*.py")
+    assert [file.name for file in files if b"torch.manual_seed(" in file.read_bytes()] == []
 
 
 def test_the_default_device_changes_no_result_and_stays():

@@ -77,10 +77,20 @@ def test_revisions_have_their_own_weights_also_when_the_hub_is_down(hub):
     assert about("hf:a/b@v2").folder == locate("hf:a/b@v2")
 
 
-def test_the_hub_is_not_asked_about_weights_in_the_cache(hub):
+@pytest.mark.parametrize(
+    ("named", "file"),
+    [
+        (None, "model.safetensors"),
+        ("tiny.safetensors", "tiny.safetensors"),
+        ("open_clip_pytorch_model.bin", "open_clip_model.safetensors"),
+    ],
+)
+def test_the_hub_is_not_asked_about_weights_in_the_cache(named, file, hub, monkeypatch):
+    for name in ("test_vit", "test_vit.r160_in1k"):
+        monkeypatch.setattr(timm.models._registry._model_pretrained_cfgs[name], "hf_hub_filename", named)
     encoder = build_encoder(EncoderSettings(name="timm/test_vit"), 3, 160)
     published = timm.create_model("test_vit").state_dict()
-    hub.models["timm/test_vit.r160_in1k"] = {"main": {"model.safetensors": save(published)}}
+    hub.models["timm/test_vit.r160_in1k"] = {"main": {file: save(published)}}
     hub.models["a/b"] = {"main": model_of(1)}
     for is_cached in (False, True):
         hub.asked.clear()

@@ -104,12 +104,20 @@ def timm_weights(encoder: Encoder) -> dict[str, Tensor]:
     arguments = with_classes(arguments)
     if "bands" in arguments_of(name):  # they are chosen later, from all that were published
         del arguments["in_chans"]
-    on_hub = None if published.get("hf_hub_filename") else published.get("hf_hub_id")
-    if on_hub and (file := cached_file(on_hub, "model.safetensors")):  # timm would ask the hub first
+    if file := _cached_by_timm(published):  # timm would ask the hub first
         arguments["pretrained_cfg_overlay"] = {"file": file, "custom_load": False}
     with downloading(f"timm's weights of {name}", published.get("hf_hub_id") or name):
         network = require("timm", "vision").create_model(called, **{**arguments, "pretrained": True})
     return dict(network.state_dict())
+
+
+def _cached_by_timm(published: Mapping[str, Any]) -> str | None:
+    """Return the safetensors file that timm would download for a configuration, if the cache has it."""
+    named = published.get("hf_hub_filename") or "model.safetensors"
+    file = named.replace("pytorch_model.bin", "model.safetensors")  # as timm does, also for open_clip's
+    if not published.get("hf_hub_id") or not file.endswith(".safetensors"):
+        return None
+    return cached_file(published["hf_hub_id"], file)
 
 
 # ---- finding an encoder's keys

@@ -55,7 +55,7 @@ def evaluate(protocol: Protocol, settings: RunSettings, folder: Path) -> Accurac
         fitted = linear_probe(*_embedded(run, data.probe, data.val), *test, device=run.embedder.device)
         return Accuracy(fitted.accuracy, fitted.top5)
     with torch.random.fork_rng([]):
-        torch.manual_seed(settings.seed)
+        torch.default_generator.manual_seed(settings.seed)
         layer = nn.Linear(run.encoder.width, classes).to(run.embedder.device)
     classifier = Classifier(protocol, layer, settings.seed, folder / SAVED)
     if protocol.inputs == "crops":

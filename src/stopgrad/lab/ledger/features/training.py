@@ -56,7 +56,7 @@ class FeatureTraining:
             raise UsageError("accumulate and optimizer.clip do not work on stored features; remove them")
         self.settings, self.features = settings, features_of(settings)
         images = len(self.features.views)
-        torch.manual_seed(settings.seed)
+        torch.default_generator.manual_seed(settings.seed)
         network = PooledLayer(name.inputs, name.units, name.width) if body is None else body(name.inputs)
         with mode(network, training=False):
             width = network(self.features.views[0]).shape[1]

@@ -44,7 +44,7 @@ def correspondence(predictor: Mapping[str, Any], b: float = 1.0, steps: int = 50
     Series: ``loss_gap``, the distance of L_RAFT from L_BYOL' - 4 b at every step.
     """
     with torch.random.fork_rng(devices=[]):
-        torch.manual_seed(seed)
+        torch.default_generator.manual_seed(seed)
         learner = _learner("byol-prime", predictor, b)
         other = copy.deepcopy(learner)
         other.method = _method("raft", predictor, b)

@@ -59,7 +59,7 @@ def measure(name: str, base: Mapping[str, Any]) -> Values:
     inputs = {NONE: None, PLAIN: embedder.pixels(train), VIEWS: embedder.normalise(views)}
     found: dict[str, list[float]] = {kind: [] for kind in inputs}
     for seed in track(SEEDS, description=name):
-        torch.manual_seed(seed)
+        torch.default_generator.manual_seed(seed)
         if name == RESNET:  # timm's ResNet starts with its residual branches at 0
             encoder = resnet18()
             encoder.fc = nn.Identity()
