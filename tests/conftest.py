@@ -266,6 +266,8 @@ def stopgrad(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str])
 @pytest.fixture(scope="session")
 def forks() -> Iterator[Any]:
     """Starts programs in processes of their own without the seconds that imports take, see `ranks.py`."""
+    if not hasattr(os, "fork"):
+        pytest.skip("this system cannot fork")
     path = Path(__file__).with_name("ranks.py")
     spec = spec_from_file_location(path.stem, path)
     assert spec is not None

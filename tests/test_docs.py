@@ -133,7 +133,7 @@ def test_the_links_of_pages_outside_the_site_lead_to_files(name):
     assert not [link for link in links if not (page.parent / link).exists()]
 
 
-MIGRATING = (DOCS / "guides/migrating.md").read_text()
+MIGRATING = (DOCS / "guides/migrating.md").read_text("utf-8")
 
 
 def _cells(heading):

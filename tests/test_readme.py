@@ -18,7 +18,7 @@ from stopgrad.explorer import serve
 from stopgrad.training import trainer
 
 ROOT = Path(__file__).parents[1]
-README = (ROOT / "README.md").read_text()
+README = (ROOT / "README.md").read_text("utf-8")
 FIRST = [ROOT / "docs" / name for name in ("index.md", "guides/pretrain.md", "guides/vectors.md")]
 """These pages make the runs and files that the others use."""
 GUIDES = dict.fromkeys([*FIRST, *sorted(ROOT.glob("docs/guides/*.md")), ROOT / "docs/reference/commands.md"])
@@ -110,7 +110,7 @@ def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
             done += 1
     assert done > 8
     assert (tmp_path / "runs/first/report.html").is_file()
-    assert len((tmp_path / "classes.csv").read_text().splitlines()) == 61
+    assert len((tmp_path / "classes.csv").read_text("utf-8").splitlines()) == 61
     assert (tmp_path / "vectors.parquet").is_file()
 
 
@@ -121,7 +121,7 @@ def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path, monke
     torch.manual_seed(0)
     torch.save(torchvision.models.resnet18().state_dict(), "weights.pt")
     for page in GUIDES:
-        blocks = re.findall(r"^```sh\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
+        blocks = re.findall(r"^```sh\n(.*?)^```$", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
         for line in "".join(blocks).splitlines():
             ended = stopgrad(*shlex.split(line, comments=True)[1:])
             assert ended.status == 0, f"{page.name}: {line}: {ended.err}"

@@ -2,7 +2,6 @@
 
 import ast
 import json
-import resource
 import subprocess
 import sys
 from graphlib import TopologicalSorter
@@ -193,6 +192,7 @@ def test_a_wrong_flag_is_refused_before_torch():
 
 def test_help_is_quick():
     """Processor time, which other work on the machine does not stretch; the best of three."""
+    resource = pytest.importorskip("resource")
 
     def seconds() -> float:
         before = resource.getrusage(resource.RUSAGE_CHILDREN)

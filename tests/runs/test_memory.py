@@ -1,6 +1,6 @@
 """Freed memory goes back to the system."""
 
-import resource
+import mmap
 import subprocess
 import sys
 from pathlib import Path
@@ -14,7 +14,7 @@ BLOCK, COUNT = 2**16, 1024
 
 
 def resident():
-    return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
+    return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
 
 
 @pytest.mark.skipif(not hasattr(memory._LIBRARY, "malloc_trim"), reason="this C library is not glibc")
