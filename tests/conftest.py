@@ -40,6 +40,8 @@ settings.register_profile("same", derandomize=True, deadline=None, max_examples=
 settings.register_profile("search", deadline=None, print_blob=True)
 settings.load_profile("same")
 
+collect_ignore_glob = ["*/make_*.py"]  # these scripts import earlier releases
+
 Rgb = NDArray[np.uint8]
 
 

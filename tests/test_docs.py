@@ -20,7 +20,7 @@ BLOCK = re.compile(r"^```python\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 PAGES = [
     path
     for path in sorted(DOCS.rglob("*.md"))
-    if BLOCK.search(path.read_text()) and path.name not in ("architecture.md", "vectors.md")
+    if BLOCK.search(path.read_text("utf-8")) and path.name not in ("architecture.md", "vectors.md")
 ]
 
 
