@@ -190,9 +190,42 @@ def test_a_faulty_program_is_not_called_bad_input(stopgrad, monkeypatch):
 def test_without_a_command_it_helps(stopgrad):
     result = stopgrad()
     assert result.status == 0
-    for verb in ("pretrain", "probe", "embed", "export", "methods", "cite"):
-        assert verb in result.out
+    listed = re.findall(r"^  (\w+)  ", result.out, re.MULTILINE)
+    assert sorted(listed) == sorted(typer.main.get_command(cli.app).commands)
+    assert re.findall(r"^(\w+):$", result.out, re.MULTILINE)[1:] == [
+        "Classify",
+        "Vectors",
+        "Train",
+        "Research",
+    ]
+    for verb in listed:
         assert stopgrad(verb, "--help").status == 0
+
+
+def test_the_help_begins_where_the_readme_begins(stopgrad):
+    readme = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
+    first = re.search(r"```sh\n(.*?)```", readme, re.DOTALL)[1].splitlines()
+    assert re.findall(r"^ +(stopgrad .*)$", stopgrad("--help").out, re.MULTILINE) == first
+
+
+def test_a_flag_has_one_meaning_in_all_commands():
+    commands, meanings = [typer.main.get_command(cli.app)], {}
+    for command in commands:
+        commands += getattr(command, "commands", {}).values()
+        for flag in command.params:
+            if flag.param_type_name == "option" and not flag.hidden:
+                meanings.setdefault(flag.opts[0], set()).add(flag.help.split(". ")[0].rstrip("."))
+    assert meanings["--out"] == {"Where to write the result"}
+    assert {flag: said for flag, said in meanings.items() if len(said) > 1} == {}
+
+
+@pytest.mark.parametrize(("flags", "fast"), [((), False), (("--fast-decode",), True), (("--fast",), True)])
+def test_embed_takes_both_spellings_of_fast_decoding(stopgrad, monkeypatch, flags, fast):
+    given = {}
+    monkeypatch.setattr("stopgrad.jobs.embed", lambda *_, **named: given.update(named))
+    ended = stopgrad("embed", "run", "--out", "vectors.npz", *flags)
+    assert (ended.status, given["fast"]) == (0, fast)
+    assert ("use --fast-decode" in ended.err) == ("--fast" in flags)
 
 
 def test_version(stopgrad):

@@ -22,6 +22,7 @@ from stopgrad.cli import (
     selftest,
     theory,
 )
+from stopgrad.cli.overview import INTRODUCTION, CommandsByTask
 from stopgrad.cli.urls import check_urls
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.version import VERSION
@@ -30,7 +31,8 @@ app = typer.Typer(
     add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,
-    help="Train an image encoder on images without labels, and see whether it has learned something.",
+    cls=CommandsByTask,
+    help=INTRODUCTION,
 )
 app.add_typer(adapt.app)
 app.add_typer(refit.app)

@@ -17,43 +17,44 @@ def adapt(
     data: Data = None,
     data_dir: DataDir = None,
     time: Annotated[
-        str | None, typer.Option(help="Time limit, such as 90s, 5m or 1h. Downloads are extra.")
+        str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. Downloads are extra.")
     ] = None,
     weights: Annotated[
         list[str] | None,
         typer.Option(
-            help="Network to take features from: hf:OWNER/NAME, pretrained, a run, a file or folder of "
-            "weights, or patches. Can be repeated. Default: DINOv2-small, ResNet-18 and patches."
+            help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder. "
+            "Can be repeated. patches needs no download. Default: DINOv2-small, ResNet-18 and patches."
         ),
     ] = None,
     model: Annotated[
-        list[str] | None, typer.Option(help="Network of weights that do not name theirs, such as timm/NAME.")
+        list[str] | None,
+        typer.Option(help="Architecture of the network. Only for weights that do not name theirs."),
     ] = None,
     ignore: Ignore = None,
     out: Annotated[
-        Path | None, typer.Option(help="Folder to write to. Default: a new folder in runs/.")
+        Path | None, typer.Option(help="Where to write the result. Default: a new folder in runs/.")
     ] = None,
-    seed: Annotated[int | None, typer.Option(min=0, metavar="N", help="Random seed of the views.")] = None,
-    device: Annotated[flags.Device | None, typer.Option(help="Default: a GPU if there is one.")] = None,
+    seed: Annotated[int | None, typer.Option(min=0, metavar="N", help="Random seed.")] = None,
+    device: Annotated[
+        flags.Device | None, typer.Option(help="Device to compute on. Default: a GPU if there is one.")
+    ] = None,
     resume: Annotated[bool, typer.Option("--resume", help="Continue the stopped run in --out.")] = False,
     config: Annotated[
-        Path | None, typer.Option(help="YAML file, such as config.yaml of an adapted run.")
+        Path | None, typer.Option(help="YAML file of settings. A run's config.yaml repeats that run.")
     ] = None,
     sets: Annotated[
         list[str] | None,
         typer.Option(
-            "--set", metavar="PATH=VALUE", help="Change a setting, such as width=64. Can be repeated."
+            "--set", metavar="PATH=VALUE", help="Change a setting. `stopgrad settings adapt` lists them."
         ),
     ] = None,
-    plan: Annotated[
-        bool, typer.Option("--plan", help="Only print what would be downloaded and done, and in what time.")
-    ] = False,
+    plan: Annotated[bool, typer.Option("--plan", help="Only print what would be done.")] = False,
     quiet: Quiet = False,
     as_json: Json = False,
     labels: Labels = None,
     fit: Annotated[
         Literal["crop", "pad", "squeeze"] | None,
-        typer.Option(help="How images become square. Default: squeeze, which keeps everything, as pad does."),
+        typer.Option(help="How images become square. crop keeps only the middle. Default: squeeze."),
     ] = None,
     fast: Annotated[
         bool, typer.Option("--fast", help="Make a much cheaper encoder, which is somewhat less accurate.")
@@ -61,7 +62,10 @@ def adapt(
     tile: Tile = None,
     batch: Batch = None,
 ) -> None:
-    """Fit pretrained networks to your images in minutes. No labels are needed. Start here."""
+    """Make an encoder for your images in minutes, without labels.
+
+    It joins pretrained networks, and trains none. `stopgrad label FOLDER` does this step by itself.
+    """
     changes = flags.settings_of(
         {"data": data, "data_dir": data_dir, "labels": labels, "tile": tile, "seed": seed, "device": device}
     )

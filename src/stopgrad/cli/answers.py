@@ -13,7 +13,9 @@ from stopgrad.errors import UsageError
 
 app = typer.Typer()
 
-Folder = Annotated[str | None, typer.Option(help="Folder or s3:// URL of images. Default: the run's images.")]
+Folder = Annotated[
+    str | None, typer.Option(help="The images to work on. A folder or s3:// URL. Default: the run's.")
+]
 LISTED = 20
 """Number of groups, and of images in each, that are printed."""
 
@@ -21,12 +23,14 @@ LISTED = 20
 @app.command()
 def label(
     run: Annotated[
-        str, typer.Argument(metavar="RUN", help="A run, or a folder of images to adapt a run to meanwhile.")
+        str, typer.Argument(metavar="RUN", help="A folder of images, or a run that was made for them.")
     ],
     data: Folder = None,
     labels: Annotated[
         str | None,
-        typer.Option(metavar="FILE", help="CSV file of your labels, new or begun. Default: one in the run."),
+        typer.Option(
+            metavar="FILE", help="Table of labels. Your answers are added to it. Default: one in the run."
+        ),
     ] = None,
     suggest: Annotated[
         int | None,
@@ -37,7 +41,7 @@ def label(
     ] = 0,
     out: Annotated[
         Path | None,
-        typer.Option(help="With --suggest: CSV file to write or extend. Otherwise the folder of a new run."),
+        typer.Option(help="Where to write the result. This is the new run, or the CSV file of --suggest."),
     ] = None,
     port: Annotated[int, typer.Option(min=0, max=65535, help="Port of the page. 0: any free port.")] = PORT,
     browser: Annotated[bool, typer.Option(help="Open the page in the browser.")] = True,
@@ -46,14 +50,28 @@ def label(
     as_json: Json = False,
     tile: Tile = None,
     quiet: Quiet = False,
-    time: Annotated[str | None, typer.Option(help="For a folder of images: as for adapt.")] = None,
-    weights: Annotated[list[str] | None, typer.Option(help="For a folder of images: as for adapt.")] = None,
+    time: Annotated[
+        str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It applies to making the encoder.")
+    ] = None,
+    weights: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder. "
+            "The encoder is made from them, as by adapt."
+        ),
+    ] = None,
     classifier: Annotated[
         str | None,
-        typer.Option(help="Add to the labels of this classifier, or of none. With --data: the run's."),
+        typer.Option(
+            help="Saved classifier to start from, or a run that has one. Your labels add to what it knows. "
+            "With --data, the default is the run's classifier; --classifier none starts afresh."
+        ),
     ] = None,
 ) -> None:
-    """Label a few well-chosen images in the browser."""
+    """Label a few well-chosen images in the browser.
+
+    Given a folder of images, it makes an encoder for them meanwhile, and saves that as a run.
+    """
     images = with_sets(data, sets, tile)
     shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
     shared["classifier"] = classifier
@@ -81,17 +99,23 @@ def label(
 def classify(
     run: Run,
     out: Annotated[
-        Path, typer.Option(help="Table (.csv, .parquet) or map (.tif, .geojson), perhaps in a bucket.")
+        Path,
+        typer.Option(help="Where to write the result. A table (.csv, .parquet) or a map (.tif, .geojson)."),
     ],
     data: Folder = None,
     labels: Annotated[
         str | None,
         typer.Option(
-            metavar="FILE", help="Table of classes or measurements. Default: subfolders and the page's."
+            metavar="FILE",
+            help="Table of labels. Default: your last answers in `stopgrad label`, and subfolders.",
         ),
     ] = None,
     classifier: Annotated[
-        Path | None, typer.Option(help="Apply this saved classifier, or this run's. --labels add to it.")
+        Path | None,
+        typer.Option(
+            help="Saved classifier to start from, or a run that has one. Without --labels, it is applied "
+            "as it is."
+        ),
     ] = None,
     onnx: Annotated[Path | None, typer.Option(help="Also write encoder and classifier as one file.")] = None,
     device: Device = "auto",
@@ -105,7 +129,7 @@ def classify(
     ] = None,
     exact: Annotated[
         bool,
-        typer.Option("--exact", help="Pass all images through the full encoder, also in a large folder."),
+        typer.Option("--exact", help="Use the full encoder for every image, also in a large folder."),
     ] = False,
     batch: Batch = None,
     align: Annotated[
@@ -113,7 +137,10 @@ def classify(
         typer.Option("--align", help="Adjust the saved classifier to images of another lab or camera."),
     ] = False,
 ) -> None:
-    """Give every image a class, from a few labels or with the saved classifier."""
+    """Give every image a class, and estimate the accuracy.
+
+    It learns from a few labels, or applies a saved classifier.
+    """
     with at_work(quiet):
         from stopgrad.jobs.classifying.classify import classify as job
 
@@ -136,7 +163,9 @@ def search(
     as_json: Json = False,
     tile: Tile = None,
     quiet: Quiet = False,
-    exact: Annotated[bool, typer.Option("--exact", help="Compare all images by their full vectors.")] = False,
+    exact: Annotated[
+        bool, typer.Option("--exact", help="Use the full encoder for every image, also in a large folder.")
+    ] = False,
 ) -> None:
     """List the images that are most similar to a picture."""
     with at_work(quiet):
@@ -151,14 +180,16 @@ def search(
 def duplicates(
     run: Run,
     data: Folder = None,
-    out: Annotated[Path | None, typer.Option(help="Table for all groups: .csv or .parquet.")] = None,
+    out: Annotated[
+        Path | None, typer.Option(help="Where to write the result. A .csv or .parquet file.")
+    ] = None,
     device: Device = "auto",
     sets: DataSets = None,
     as_json: Json = False,
     tile: Tile = None,
     quiet: Quiet = False,
 ) -> None:
-    """List groups of copies, those across splits first. No image is changed."""
+    """List the images that are copies of each other. No image is changed."""
     with at_work(quiet):
         from stopgrad.jobs.duplicates.duplicates import duplicates as job
 

@@ -84,7 +84,7 @@ def settings(
     ] = "",
     as_json: Json = False,
 ) -> None:
-    """Explain the settings of `stopgrad pretrain` and `adapt`. Change them with --set or --config."""
+    """Explain the settings of pretrain and adapt. Change them with --set or --config."""
     from stopgrad.config.reference import groups
 
     found = groups(path)

@@ -32,7 +32,8 @@ def diagnose(
     ],
     key: Annotated[str | None, typer.Option(help="Array or column to read, if the file has several.")] = None,
     model: Annotated[
-        str | None, typer.Option(help="For a checkpoint: its network. timm/NAME, resnet18 or resnet50.")
+        str | None,
+        typer.Option(help="Architecture of the network. For a checkpoint: timm/NAME, resnet18 or resnet50."),
     ] = None,
     data: Data = None,
     data_dir: DataDir = None,

@@ -18,7 +18,7 @@ def explore(
     runs: Annotated[
         list[Path] | None, typer.Argument(help="Run folders, or folders that contain runs. Default: runs/.")
     ] = None,
-    store: Annotated[Path, typer.Option(help="Folder with the results of `stopgrad reproduce`.")] = STORE,
+    store: Annotated[Path, typer.Option(help="Folder for the results of `stopgrad reproduce`.")] = STORE,
     port: Annotated[int, typer.Option(min=0, max=65535, help="Port of the page. 0: any free port.")] = PORT,
     browser: Annotated[
         bool, typer.Option("--browser/--no-browser", help="Open the page in the browser.")

@@ -17,25 +17,26 @@ def finetune(
         Path, typer.Argument(metavar="RUN", help="Folder of a run, which is not changed, or of images.")
     ],
     labels: Labels = None,
-    out: Annotated[Path | None, typer.Option(help="Folder of the new run. Default: RUN-finetuned.")] = None,
-    time: Annotated[
-        str | None, typer.Option(help="Time limit for everything, such as 90s, 20m or 2h. Default: 8m.")
+    out: Annotated[
+        Path | None, typer.Option(help="Where to write the result. Default: the folder RUN-finetuned.")
     ] = None,
+    time: Annotated[str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. Default: 8m.")] = None,
     epochs: Annotated[
         int | None, typer.Option(min=1, metavar="N", help="Number of passes through all images.")
     ] = None,
     data: Annotated[
-        str | None, typer.Option(help="Folder of more images to train on, such as those of another lab.")
+        str | None,
+        typer.Option(help="The images to work on. They join the run's own, such as those of another lab."),
     ] = None,
     data_labels: Annotated[
         str | None, typer.Option(metavar="FILE", help="Table of labels for the images of --data, or none.")
     ] = None,
-    model: Annotated[str | None, typer.Option(help="Network to train, such as timm/NAME.")] = None,
+    model: Annotated[
+        str | None, typer.Option(help="Architecture of the network. For example timm/NAME.")
+    ] = None,
     weights: Annotated[
         str | None,
-        typer.Option(
-            help="Weights to start from: pretrained, hf:OWNER/NAME, a run, or a file or folder of weights."
-        ),
+        typer.Option(help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder."),
     ] = None,
     stages: Stages = None,
     ignore: Ignore = None,
@@ -44,17 +45,11 @@ def finetune(
     ] = None,
     sets: Annotated[
         list[str] | None,
-        typer.Option(
-            "--set", metavar="PATH=VALUE", help="Change a setting of the training, such as view_size."
-        ),
+        typer.Option("--set", metavar="PATH=VALUE", help="Change a setting. `stopgrad settings` lists them."),
     ] = None,
     device: Device = "auto",
-    resume: Annotated[
-        bool, typer.Option("--resume", help="Continue the run in --out from its last checkpoint.")
-    ] = False,
-    plan: Annotated[
-        bool, typer.Option("--plan", help="Only print what would be done and how long it would take.")
-    ] = False,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue the stopped run in --out.")] = False,
+    plan: Annotated[bool, typer.Option("--plan", help="Only print what would be done.")] = False,
     quiet: Quiet = False,
     as_json: Json = False,
 ) -> None:

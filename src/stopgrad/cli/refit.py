@@ -17,16 +17,16 @@ def refit(
     run: Annotated[Path, typer.Argument(help="Folder of a run of adapt or refit. It is not changed.")],
     labels: Annotated[
         str,
-        typer.Option(metavar="FILE", help="Table of file names and labels, and perhaps splits and groups."),
+        typer.Option(metavar="FILE", help="Table of labels. It may also give splits and groups."),
     ],
-    out: Annotated[Path, typer.Option(help="Folder of the new run.")],
-    data: Annotated[str | None, typer.Option(help="Folder of the images. Default: that of the run.")] = None,
+    out: Annotated[Path, typer.Option(help="Where to write the result. A folder for the new run.")],
+    data: Annotated[str | None, typer.Option(help="The images to work on. Default: the run's.")] = None,
     sets: DataSets = None,
     device: Device = "auto",
     quiet: Quiet = False,
     as_json: Json = False,
 ) -> None:
-    """Improve an adapted encoder with labels, from the vectors that it has."""
+    """Improve an adapted encoder with labels. It reuses the run's vectors."""
     with at_work(quiet) as jobs:
         images = with_assignments(flags.settings_of({"data": data}), sets, ["data"]).get("data")
         summary = jobs.refit(run, labels=labels, out=out, data=images, device=device, quiet=quiet)

@@ -64,14 +64,16 @@ def reproduce(
     data_dir: Annotated[
         Path | None,
         typer.Option(
-            help="Folder with the archive of the data set, or with a subfolder of images for each class."
+            help="Where the files of the data set are on disk. "
+            "This folder has its archive, or a subfolder of images for each class."
         ),
     ] = None,
     download: Annotated[
-        bool, typer.Option("--download", help="Download the archive if it is missing.")
+        bool, typer.Option("--download", help="Download the data set if it is missing.")
     ] = False,
     store: Annotated[
-        Path | None, typer.Option(help="Folder for the results. Default: results/ledger.")
+        Path | None,
+        typer.Option(help="Folder for the results of `stopgrad reproduce`. Default: results/ledger."),
     ] = None,
     repeat_older: Annotated[
         bool,
@@ -85,15 +87,15 @@ def reproduce(
         typer.Option(
             "--set",
             metavar="PATH=VALUE",
-            help="Change a setting of the scale, such as epochs=2, or linear.epochs=2 for the paper's linear "
-            "evaluation. Arms keep their own changes.",
+            help="Change a setting. For example epochs=2, or linear.epochs=2 for the paper's linear "
+            "evaluation. The variants that a claim compares keep their own settings.",
         ),
     ] = None,
     plan: Annotated[
         bool,
         typer.Option(
             "--plan",
-            help="Only show which trials would be run. On photographs and at full scale, measure their time, "
+            help="Only print what would be done. On photographs and at full scale, the time is measured, "
             "except for 'headlines'.",
         ),
     ] = False,

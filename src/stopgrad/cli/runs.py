@@ -5,21 +5,25 @@ from typing import Annotated, Any, Literal
 
 import typer
 
+from stopgrad._compat.warning import deprecated
 from stopgrad.cli.output import Json, Quiet, at_work, percent, show
 from stopgrad.config import flags
 from stopgrad.errors import UsageError, nearest
 
 app = typer.Typer()
 
-Run = Annotated[Path, typer.Argument(metavar="RUN", help="Folder of a run, written by adapt or pretrain.")]
+Run = Annotated[
+    Path,
+    typer.Argument(metavar="RUN", help="Folder with an encoder, from label, adapt, finetune or pretrain."),
+]
 Data = Annotated[
     str | None,
-    typer.Option(help="Folder or s3:// URL of images, name of a data set, or hf:NAME from Hugging Face."),
+    typer.Option(help="The images to work on. A folder, s3:// URL, name of a data set, or hf:NAME."),
 ]
-DataDir = Annotated[Path | None, typer.Option(help="Where the files of a named data set are on disk.")]
+DataDir = Annotated[Path | None, typer.Option(help="Where the files of the data set are on disk.")]
 Labels = Annotated[
     str | None,
-    typer.Option(metavar="FILE", help="CSV table of file names and labels, and perhaps splits and groups."),
+    typer.Option(metavar="FILE", help="Table of labels. It may also give splits and groups."),
 ]
 Tile = Annotated[
     int | None,
@@ -31,12 +35,16 @@ Batch = Annotated[
     str | None,
     typer.Option(
         metavar="COLUMN|LEVEL",
-        help="Compare labs or plates: their column, or their level of subfolders (1: top).",
+        help="Compare labs or plates. Name their column, or their level of subfolders (1: top).",
     ),
 ]
 DataSets = Annotated[
     list[str] | None,
-    typer.Option("--set", metavar="PATH=VALUE", help="How the data are read, such as data.layout=any/class."),
+    typer.Option(
+        "--set",
+        metavar="PATH=VALUE",
+        help="Change a setting. Only those under data, such as data.layout=any/class.",
+    ),
 ]
 Device = Annotated[flags.Device, typer.Option(help="Device to compute on. auto: a GPU if there is one.")]
 Ignore = Annotated[
@@ -62,26 +70,25 @@ def pretrain(
     model: Annotated[
         str | None,
         typer.Option(
-            help="Network to train: auto, resnet-s, resnet-p, resnet-w, resnet-m, resnet18, timm/NAME."
+            help="Architecture of the network. "
+            "One of auto, resnet-s, resnet-p, resnet-w, resnet-m, resnet18 and timm/NAME."
         ),
     ] = None,
     weights: Annotated[
         str | None,
-        typer.Option(
-            help="Weights to start from: pretrained, hf:OWNER/NAME, a run, or a file or folder of weights."
-        ),
+        typer.Option(help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder."),
     ] = None,
     out: Annotated[
-        Path | None, typer.Option(help="Folder to write to. Default: a new folder in runs/.")
+        Path | None, typer.Option(help="Where to write the result. Default: a new folder in runs/.")
     ] = None,
     epochs: Annotated[
         int | None, typer.Option(min=1, metavar="N", help="Number of passes through all images.")
     ] = None,
     batch_size: Annotated[
-        int | None, typer.Option(min=2, metavar="N", help="Images per training step.")
+        int | None, typer.Option(min=2, metavar="N", help="Number of images in a training step.")
     ] = None,
     lr: Annotated[
-        float | None, typer.Option(min=0, metavar="RATE", help="Learning rate, used exactly as given.")
+        float | None, typer.Option(min=0, metavar="RATE", help="Learning rate. It is used exactly as given.")
     ] = None,
     seed: Annotated[
         int | None, typer.Option(min=0, metavar="N", help="Random seed. Another number gives another run.")
@@ -100,18 +107,16 @@ def pretrain(
         str | None,
         typer.Option(help="Which default settings to use: auto, paper, or a name such as digits-smoke."),
     ] = None,
-    resume: Annotated[
-        bool, typer.Option("--resume", help="Continue the run in --out from its last checkpoint.")
-    ] = False,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue the stopped run in --out.")] = False,
     config: Annotated[
-        Path | None, typer.Option(help="YAML file of settings, such as config.yaml of another run.")
+        Path | None, typer.Option(help="YAML file of settings. A run's config.yaml repeats that run.")
     ] = None,
     sets: Annotated[
         list[str] | None,
         typer.Option(
             "--set",
             metavar="PATH=VALUE",
-            help="Change any setting. `stopgrad settings` lists them. Can be repeated.",
+            help="Change a setting. `stopgrad settings` lists them. Can be repeated.",
         ),
     ] = None,
     fail_on_collapse: Annotated[
@@ -129,25 +134,21 @@ def pretrain(
         typer.Option("--stop-when-flat", help="End the training early once the encoder stops improving."),
     ] = None,
     time: Annotated[
-        str | None, typer.Option(help="Time limit for everything, such as 90s, 20m or 2h. Sets the epochs.")
+        str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It sets the epochs.")
     ] = None,
-    plan: Annotated[
-        bool, typer.Option("--plan", help="Only print what would be done and how long it would take.")
-    ] = False,
+    plan: Annotated[bool, typer.Option("--plan", help="Only print what would be done.")] = False,
     quiet: Quiet = False,
     as_json: Json = False,
     ignore: Ignore = None,
     labels: Labels = None,
     fit: Annotated[
         Literal["crop", "pad", "squeeze"] | None,
-        typer.Option(
-            help="How images become square. crop keeps the middle; pad and squeeze keep everything."
-        ),
+        typer.Option(help="How images become square. Default: crop, which keeps only the middle."),
     ] = None,
     tile: Tile = None,
     stages: Stages = None,
 ) -> None:
-    """Train an encoder on images. Then measure how good it is, and write a report."""
+    """Train an encoder without labels. Then measure how good it is, and write a report."""
     changes = flags.settings_of({**locals(), "fit": None})
     with at_work(quiet) as jobs:
         from stopgrad.config.schema import RunSettings
@@ -221,7 +222,9 @@ def probe(
 @app.command()
 def embed(
     run: Run,
-    out: Annotated[Path, typer.Option(help="File or s3:// URL to write: .npz or .parquet.")],
+    out: Annotated[
+        Path, typer.Option(help="Where to write the result. A .npz or .parquet file, or its URL.")
+    ],
     data: Data = None,
     data_dir: DataDir = None,
     part: Annotated[
@@ -236,13 +239,17 @@ def embed(
     ] = "h",
     device: Device = "auto",
     precision: Annotated[
-        Literal["fp32", "bf16"], typer.Option(help="bf16 is faster on some machines, but less exact.")
+        Literal["fp32", "bf16"],
+        typer.Option(help="Number format. bf16 is faster on some machines, but less exact."),
     ] = "fp32",
     as_json: Json = False,
     labels: Labels = None,
     sets: DataSets = None,
     fast: Annotated[
-        bool, typer.Option("--fast", help="Decode large JPEGs at a smaller size. Changes vectors a little.")
+        bool,
+        typer.Option(
+            "--fast-decode", help="Decode large JPEGs at a smaller size. It changes the vectors a little."
+        ),
     ] = False,
     distributed: Annotated[
         bool, typer.Option(help="Under torchrun or srun, share the work among the processes.")
@@ -252,8 +259,11 @@ def embed(
     ] = False,
     tile: Tile = None,
     quiet: Quiet = False,
+    old_fast: Annotated[bool, typer.Option("--fast", hidden=True)] = False,
 ) -> None:
-    """Write the vectors of images to a file, with paths and labels. Run it again to continue or update."""
+    """Write the vectors of images to a file. Run it again to continue or to update the file."""
+    if old_fast:
+        deprecated("--fast", "--fast-decode", inside="stopgrad")
     with at_work(quiet) as jobs:
         result = jobs.embed(
             run,
@@ -265,7 +275,7 @@ def embed(
             layer=layer,
             device=device,
             precision=precision,
-            fast=fast,
+            fast=fast or old_fast,
             distributed=distributed,
             thumbnails=thumbnails,
         )
@@ -288,10 +298,11 @@ def export(
         Literal["safetensors", "timm", "torch", "onnx"], typer.Option(help="File format.")
     ] = "safetensors",
     out: Annotated[
-        Path | None, typer.Option(help="Folder to write to. Default: exported/ in the run folder.")
+        Path | None, typer.Option(help="Where to write the result. Default: exported/ in the run folder.")
     ] = None,
     data: Annotated[
-        Path | None, typer.Option(help="Folder of images to try the example on. Default: that of the run.")
+        Path | None,
+        typer.Option(help="The images to work on. The example code is tried on them. Default: the run's."),
     ] = None,
     as_json: Json = False,
     quiet: Quiet = False,

@@ -12,7 +12,10 @@ app = typer.Typer()
 
 @app.command()
 def selftest(
-    device: Annotated[Device, typer.Option(help="The device to check.")] = "auto", as_json: Json = False
+    device: Annotated[
+        Device, typer.Option(help="Device to compute on. It is compared with the CPU.")
+    ] = "auto",
+    as_json: Json = False,
 ) -> None:
     """Check your device against the CPU.
 

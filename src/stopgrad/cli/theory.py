@@ -12,19 +12,25 @@ app = typer.Typer(
     help="Solve the equations of the papers. They predict how training develops, and when it collapses."
 )
 
-AlphaP = Annotated[float, typer.Option(help="Predictor's learning rate divided by the encoder's, > 0.")]
-Beta = Annotated[float, typer.Option(help="How fast the target network follows the encoder, >= 0.")]
-Eta = Annotated[float, typer.Option(help="Weight decay, >= 0.")]
-Sigma2 = Annotated[
-    float, typer.Option(help="Variance that the augmentation adds, relative to the data's, >= 0.")
-]
-P0 = Annotated[float, typer.Option(help="Eigenvalue of the predictor at the start.")]
-S0 = Annotated[float, typer.Option(help="Eigenvalue of the projections' correlation at the start, >= 0.")]
-Tau0 = Annotated[
-    float, typer.Option(help="Target network's weights at the start, as a multiple of the encoder's.")
-]
+HELP = {
+    "p0": "Eigenvalue of the predictor at the start.",
+    "s0": "Eigenvalue of the projections' correlation at the start, >= 0.",
+    "tau0": "Target network's weights at the start, as a multiple of the encoder's.",
+    "alpha_p": "Predictor's learning rate divided by the encoder's, > 0.",
+    "beta": "How fast the target network follows the encoder, >= 0.",
+    "eta": "Weight decay, >= 0.",
+    "sigma2": "Variance that the augmentation adds, relative to the data's, >= 0.",
+    "t_end": "Time at which to stop, >= 0.",
+}
+AlphaP = Annotated[float, typer.Option(help=HELP["alpha_p"])]
+Beta = Annotated[float, typer.Option(help=HELP["beta"])]
+Eta = Annotated[float, typer.Option(help=HELP["eta"])]
+Sigma2 = Annotated[float, typer.Option(help=HELP["sigma2"])]
+P0 = Annotated[float, typer.Option(help=HELP["p0"])]
+S0 = Annotated[float, typer.Option(help=HELP["s0"])]
+Tau0 = Annotated[float, typer.Option(help=HELP["tau0"])]
 FixedTau = Annotated[float | None, typer.Option(help="Keep tau constant at this value. 1: as in SimSiam.")]
-TEnd = Annotated[float, typer.Option(help="Time at which to stop, >= 0.")]
+TEnd = Annotated[float, typer.Option(help=HELP["t_end"])]
 Tau = Annotated[
     float,
     typer.Option(help="Constant value of tau: the target network's weights as a multiple of the encoder's."),
@@ -121,7 +127,9 @@ def basin(
 
 @app.command()
 def flow(
-    config: Annotated[Path, typer.Option(help="YAML file with matrices and hyper-parameters.")],
+    config: Annotated[
+        Path, typer.Option(help="YAML file of settings. It has the matrices and hyper-parameters.")
+    ],
     as_json: Json = False,
 ) -> None:
     """Compute the gradient flow of a two-layer linear model.
@@ -147,17 +155,17 @@ def sweep(
             help="Values of one parameter: NAME=FROM:TO:COUNT[:log] or NAME=A,B,... Can be repeated."
         ),
     ],
-    p0: float | None = None,
-    s0: float | None = None,
-    tau0: float | None = None,
-    alpha_p: float | None = None,
-    beta: float | None = None,
-    eta: float | None = None,
-    sigma2: float | None = None,
+    p0: Annotated[float | None, typer.Option(help=HELP["p0"])] = None,
+    s0: Annotated[float | None, typer.Option(help=HELP["s0"])] = None,
+    tau0: Annotated[float | None, typer.Option(help=HELP["tau0"])] = None,
+    alpha_p: Annotated[float | None, typer.Option(help=HELP["alpha_p"])] = None,
+    beta: Annotated[float | None, typer.Option(help=HELP["beta"])] = None,
+    eta: Annotated[float | None, typer.Option(help=HELP["eta"])] = None,
+    sigma2: Annotated[float | None, typer.Option(help=HELP["sigma2"])] = None,
     fixed_tau: FixedTau = None,
-    t_end: float | None = None,
-    out: Annotated[Path | None, typer.Option(help="File to write: .npz.")] = None,
-    device: Annotated[str, typer.Option(help="cpu or cuda.")] = "cpu",
+    t_end: Annotated[float | None, typer.Option(help=HELP["t_end"])] = None,
+    out: Annotated[Path | None, typer.Option(help="Where to write the result. A .npz file.")] = None,
+    device: Annotated[str, typer.Option(help="Device to compute on. Either cpu or cuda.")] = "cpu",
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
     as_json: Json = False,
 ) -> None:
@@ -196,7 +204,7 @@ def predict(
     method: Annotated[str, typer.Option(help="Training method, from `stopgrad methods`.")],
     l_d: Annotated[str, typer.Option(help="Eigenvalues of the part that two views share, such as 1,0.5.")],
     l_s: Annotated[str, typer.Option(help="Eigenvalues of one view, in the same order.")],
-    lr: Annotated[float, typer.Option(help="Learning rate of the encoder, > 0.")],
+    lr: Annotated[float, typer.Option(help="Learning rate. That of the encoder, > 0.")],
     alpha_p: AlphaP = 1.0,
     eta: Eta = 0.0,
     ema: Annotated[float | None, typer.Option(help="Momentum of the target network, 0 to 1.")] = None,
@@ -205,7 +213,8 @@ def predict(
     ] = None,
     steps: Annotated[int | None, typer.Option(help="Number of training steps, >= 1.")] = None,
     batch_size: Annotated[
-        int | None, typer.Option(help="Images in a step, >= 1. A normalised loss needs it, and --steps.")
+        int | None,
+        typer.Option(help="Number of images in a training step. A normalised loss needs it, and --steps."),
     ] = None,
     as_json: Json = False,
 ) -> None:
@@ -285,10 +294,12 @@ def figure(
     name: Annotated[
         str | None, typer.Argument(help="Name of a figure. Without it, all figures are listed.")
     ] = None,
-    out: Annotated[Path | None, typer.Option(help="File to write: .html, .png or .svg.")] = None,
+    out: Annotated[
+        Path | None, typer.Option(help="Where to write the result. An .html, .png or .svg file.")
+    ] = None,
     sets: Annotated[
         list[str] | None,
-        typer.Option("--set", help="Change a parameter of the figure, such as etas=[0,0.05]."),
+        typer.Option("--set", help="Change a setting. For example etas=[0,0.05]."),
     ] = None,
     as_json: Json = False,
 ) -> None:
