@@ -1,6 +1,6 @@
 # The documentation as a site that needs no net: `make docs` writes it to site/.
 site_name: stopgrad
-site_description: Pretraining without negative pairs, its collapse, and its theory
+site_description: From a folder of images to classes and embeddings, by self-supervised learning without negative pairs
 docs_dir: docs
 site_dir: site
 use_directory_urls: false # pages open from the disk
@@ -56,69 +56,76 @@ validation:
   links: {not_found: warn, anchors: warn, unrecognized_links: warn}
   nav: {omitted_files: warn}
 nav:
-  - Start: index.md
-  - how_it_works.md
-  - Tutorials:
+  - Start:
+      - index.md
+      - install.md
       - tutorials/classes.ipynb
-      - tutorials/methods.ipynb
-      - tutorials/collapse.ipynb
-  - Guides:
-      - guides/data.md
-      - guides/python.md
-      - guides/images_in_python.md
-      - guides/bands.md
-      - guides/scenes.md
-      - guides/buckets.md
-      - guides/labels.md
-      - guides/adapt.md
-      - guides/pretrain.md
+      - how_it_works.md
+      - limits.md
+  - Classify:
       - guides/labelling.md
-      - guides/classify.md
       - guides/finetune.md
-      - guides/shift.md
-      - guides/adding_labels.md
-      - guides/batches.md
-      - guides/large_folders.md
+      - guides/classify.md
       - guides/accuracy.md
-      - guides/keeping_labels.md
+      - guides/shift.md
+  - Data:
+      - guides/data.md
+      - guides/scientific_images.md
+      - guides/buckets.md
+  - Vectors:
+      - guides/adapt.md
       - guides/search.md
       - guides/vectors.md
-      - guides/compare.md
-      - guides/diagnosis.md
+      - guides/python.md
+  - Train:
+      - tutorials/methods.ipynb
+      - tutorials/collapse.ipynb
+      - guides/pretrain.md
       - guides/your_loop.md
+      - guides/diagnosis.md
       - guides/machines.md
-      - guides/many_gpus.md
-      - guides/migrating.md
   - Reference:
       - reference/commands.md
       - Python:
-          - Training and losses: reference/python.md
+          - Commands, estimators and losses: reference/python.md
           - reference/diagnostics.md
           - reference/theory.md
       - reference/settings.md
-      - reference/scenes.md
-      - reference/labelling_tools.md
-      - reference/shift.md
-      - reference/images.md
-      - reference/labels.md
-      - reference/adapt.md
-      - reference/server.md
-      - reference/methods.md
-      - reference/recipes.md
-      - reference/verdicts.md
+      - Classifying:
+          - reference/labelling.md
+          - reference/server.md
+          - reference/classifier.md
+          - reference/cascade.md
+          - reference/shift.md
+      - Data:
+          - reference/images.md
+          - reference/images_in_python.md
+          - reference/scenes.md
+          - reference/labels.md
+          - reference/labelling_tools.md
+      - Adapting and training:
+          - reference/adapt.md
+          - reference/methods.md
+          - reference/recipes.md
+          - reference/migrating.md
+          - reference/verdicts.md
+          - reference/monitor.md
+          - reference/processes.md
       - reference/formats.md
       - reference/compatibility.md
       - reference/glossary.md
   - Measurements:
+      - measurements/cascade.md
+      - measurements/few_labels.md
+      - measurements/shift.md
+      - measurements/landsat.md
       - measurements/adapt.md
+      - measurements/ablation.md
       - measurements/accuracy.md
       - measurements/defaults.md
       - measurements/pretrained.md
       - measurements/diagnosis.md
       - measurements/forecasts.md
-      - measurements/few_labels.md
-      - measurements/shift.md
-      - measurements/cascade.md
       - measurements/folders.md
       - measurements/speed.md
   - Research:

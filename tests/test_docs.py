@@ -81,7 +81,7 @@ def test_the_vectors_can_be_used_as_the_page_says(photographs, monkeypatch):
     )  # fmt: skip
     sg.embed("runs/mine", "vectors.npz", "photos")
     names = run_the_examples(DOCS / "guides/vectors.md")
-    assert {str(name) for name, _ in names["search"]("query.jpg", 2)} == {"sea/3.jpg", "sea/copy.jpg"}
+    assert set(names["names"][names["found"][0, :2]]) == {"sea/3.jpg", "sea/copy.jpg"}
     strongest = [np.linalg.eigvalsh(np.cov(names[name].T))[-1] for name in ("vectors", "even")]
     assert (
         strongest[1] / names["even"].var(axis=0).sum()
@@ -89,10 +89,18 @@ def test_the_vectors_can_be_used_as_the_page_says(photographs, monkeypatch):
     )
 
 
+def shown_commands(text):
+    """The commands in fenced or indented blocks; a sentence can begin with "stopgrad" too."""
+    fenced = "".join(re.findall(r"^```.*?^```$", text, re.DOTALL | re.MULTILINE))
+    return re.findall(r"^stopgrad (.+)$", fenced, re.MULTILINE) + re.findall(
+        r"^ {4}stopgrad (.+)$", text, re.MULTILINE
+    )
+
+
 COMMANDS = [
     (path.name, command)
     for path in [*sorted(DOCS.rglob("*.md")), DOCS.parent / "README.md"]
-    for command in re.findall(r"^(?: {4})?stopgrad (.+)$", path.read_text(), re.MULTILINE)
+    for command in shown_commands(path.read_text("utf-8"))
 ]
 
 
@@ -133,7 +141,7 @@ def test_the_links_of_pages_outside_the_site_lead_to_files(name):
     assert not [link for link in links if not (page.parent / link).exists()]
 
 
-MIGRATING = (DOCS / "guides/migrating.md").read_text("utf-8")
+MIGRATING = (DOCS / "reference/migrating.md").read_text("utf-8")
 
 
 def _cells(heading):

@@ -3,7 +3,7 @@
 import multiprocessing
 import re
 import shlex
-import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -12,9 +12,9 @@ import torchvision
 from PIL import Image
 from starlette.testclient import TestClient
 
-from stopgrad import cli
 from stopgrad.config.auto import photographs
 from stopgrad.explorer import serve
+from stopgrad.explorer._background import Background
 from stopgrad.training import trainer
 
 ROOT = Path(__file__).parents[1]
@@ -24,9 +24,22 @@ FIRST = [ROOT / "docs" / name for name in ("index.md", "guides/pretrain.md", "gu
 GUIDES = dict.fromkeys([*FIRST, *sorted(ROOT.glob("docs/guides/*.md")), ROOT / "docs/reference/commands.md"])
 
 
+def follow(page, stopgrad):
+    """Run the `sh` blocks of a page. A fine-tuning would use all its time, and gets one epoch instead."""
+    commands = "".join(re.findall(r"^```sh\n(.*?)^```$", page.read_text("utf-8"), re.DOTALL | re.MULTILINE))
+    for line in commands.splitlines():
+        if line.startswith("stopgrad finetune"):
+            line = re.sub(r"--time \w+", "--epochs 1 --set view_size=16", line)
+        ended = stopgrad(*shlex.split(line, comments=True)[1:])
+        assert ended.status == 0, f"{page.name}: {line}: {ended.err}"
+
+
 def label_a_few(app, *_):
     """Stand in for the person at the page; tests/browser uses the page itself."""
     page = TestClient(app, base_url="http://127.0.0.1/api/label")
+    while (progress := page.get("progress").json())["busy"]:
+        time.sleep(0.1)
+    assert not progress["failure"]
     page.headers["x-table"] = page.get("summary").json()["table"]
     for _ in range(3):
         answers = [{**one, "label": one["id"].partition("/")[0]} for one in page.get("next").json()]
@@ -48,6 +61,8 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
 
     monkeypatch.setattr("stopgrad.config.auto.photographs", short)
     monkeypatch.setattr("stopgrad.explorer.serve._run", label_a_few)
+    # a process of its own would not have these changes
+    monkeypatch.setattr(Background, "_in_process", lambda _, title, call, meanwhile: call())
     monkeypatch.setattr("stopgrad.explorer.serve._listening", lambda _, real=serve._listening: real(0))
     monkeypatch.setattr(trainer, "TRIED", 2)  # steps that tell how fast this machine is
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
@@ -87,31 +102,23 @@ def test_the_readmes_python_and_a_training_need_no_main_guard(forks, tmp_path):
     (script := tmp_path / "script.py").write_text(UNGUARDED % "".join(blocks), encoding="utf-8")
     status, out, err = forks.start(script).wait()
     assert (status, out.count("begins")) == (0, 1), err
-    assert len(list(tmp_path.glob("runs/*/report.html"))) == 2
+    assert len(list(tmp_path.glob("runs/*/report.html"))) == 1
 
 
 @pytest.mark.usefixtures("photos", "spawn")
-def test_the_readmes_commands_work_as_they_stand(tmp_path, monkeypatch, capsys):
+def test_the_readmes_commands_work_as_they_stand(stopgrad, tmp_path, monkeypatch):
     # the real networks, on a sixteenth of their pixels; tests/adaptation/test_hub.py gives them all
     small = property(lambda plan: 0 if plan.sources[0].is_patches else 56)
     monkeypatch.setattr("stopgrad.adaptation.plan.Plan.published_size", small)
-    done = 0
-    for kind, text in re.findall(r"^```(sh|python)\n(.*?)^```$", README, re.DOTALL | re.MULTILINE):
-        if kind == "python":
-            with monkeypatch.context() as patch:
-                patch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})  # the commands run these networks
-                exec(text, {})
-            continue
-        for line in text.splitlines():
-            monkeypatch.setattr(sys, "argv", shlex.split(line, comments=True))
-            with pytest.raises(SystemExit) as ended:
-                cli.main()
-            assert not ended.value.code, f"{line}: {capsys.readouterr().err}"
-            done += 1
-    assert done > 8
-    assert (tmp_path / "runs/first/report.html").is_file()
+    follow(ROOT / "README.md", stopgrad)
+    for name in ("first", "tuned", "trained"):
+        assert (tmp_path / "runs" / name / "report.html").is_file()
     assert len((tmp_path / "classes.csv").read_text("utf-8").splitlines()) == 61
-    assert (tmp_path / "vectors.parquet").is_file()
+    assert (tmp_path / "vectors.npz").is_file()
+
+
+def test_the_readme_is_short():
+    assert len(README.split()) <= 1100
 
 
 @pytest.mark.usefixtures("photos")
@@ -121,9 +128,6 @@ def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path, monke
     torch.manual_seed(0)
     torch.save(torchvision.models.resnet18().state_dict(), "weights.pt")
     for page in GUIDES:
-        blocks = re.findall(r"^```sh\n(.*?)^```$", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
-        for line in "".join(blocks).splitlines():
-            ended = stopgrad(*shlex.split(line, comments=True)[1:])
-            assert ended.status == 0, f"{page.name}: {line}: {ended.err}"
+        follow(page, stopgrad)
     for name in ("runs/first/report.html", "trained/model.safetensors", "vectors.npz", "page.html"):
         assert (tmp_path / name).is_file()

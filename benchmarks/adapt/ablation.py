@@ -8,7 +8,7 @@ For each set, FOLDER/NAME/photos has images whose names are CLASS--ANYTHING. Run
     stopgrad embed run --data photos --out vectors.npz
 
 The benchmark itself passes none of the images through a network. Stored results of other sets are kept.
---write also replaces the tables in docs/how_it_works.md.
+--write also replaces the tables in docs/measurements/ablation.md.
 """
 
 import re
@@ -313,7 +313,7 @@ def write_manual(results: Mapping[str, Mapping[str, Scores]]) -> None:
         "head": markdown(of_heads),
         "classifier": markdown(of_classifiers),
     }
-    path = ROOT / "docs/how_it_works.md"
+    path = ROOT / "docs/measurements/ablation.md"
     text = path.read_text(encoding="utf-8")
     for name, content in made.items():
         text = re.sub(rf"(?s)(<!-- {name} -->).*?(<!-- end -->)", rf"\1\n\n{content}\n\2", text)

@@ -1,6 +1,5 @@
 """The commands keep to the limits of an Apple GPU: no float64, and only the operations that it has."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -10,8 +9,20 @@ from stopgrad.methods.catalog import CATALOG
 from stopgrad.stored.run import Run
 
 SCRIPT = Path(__file__).with_name("apple.py")
-README = (Path(__file__).parents[2] / "README.md").read_text(encoding="utf-8")
-COMMANDS = "".join(re.findall(r"^```sh\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)).splitlines()
+COMMANDS = (
+    "stopgrad adapt --data photos --time 5m --out runs/first",
+    "stopgrad label runs/first --labels labels.csv",
+    "stopgrad classify runs/first --labels labels.csv --out classes.csv",
+    "stopgrad search runs/first photos/cats/0.jpg",
+    "stopgrad duplicates runs/first",
+    "stopgrad embed runs/first --data photos --out vectors.parquet",
+    "stopgrad export runs/first",
+    "stopgrad probe runs/first",
+    "stopgrad pretrain --data photos --plan",
+    "stopgrad pretrain --data photos --out runs/trained",
+    "stopgrad diagnose runs/trained",
+    "stopgrad export runs/trained --format timm",
+)
 
 
 @pytest.fixture
@@ -22,7 +33,7 @@ def place(tmp_path, draw):
     return tmp_path
 
 
-def test_the_readmes_commands(forks, place):
+def test_the_main_commands(forks, place):
     status, _, errors = forks.start(SCRIPT, place, "patches", *COMMANDS).wait(600)
     assert status == 0, errors
     assert errors.count("computing on elsewhere") == 2
