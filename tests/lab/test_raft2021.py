@@ -323,7 +323,7 @@ def test_directions_are_those_of_the_plane_that_holds_the_rows():
 
 def test_a_tight_cone_is_crowded_from_the_origin_and_not_from_its_mean(monkeypatch):
     cone = np.array([1.0, 0, 0, 0]) + 0.01 * np.random.default_rng(0).standard_normal((500, 4))
-    monkeypatch.setattr(fig3, "_projections", lambda changes: cone)
+    monkeypatch.setattr(fig3, "_projections", lambda *_: cone)
     numbers = fig3.circle({}, seed=0).numbers
     assert numbers["entropy"] > 0.95
     assert numbers["entropy_origin"] < 0.25

@@ -1,5 +1,6 @@
 """Claims that train inside their function resume."""
 
+import inspect
 from dataclasses import replace
 from itertools import count
 
@@ -33,6 +34,13 @@ ARGUMENTS = {
     "raft2021-fig3": {},
     "raft2021-lpi": {"untrained": STILL},
 }
+
+
+def test_every_function_that_trains_takes_the_folder_of_its_trial():
+    jobs = runner.plan([one.at(SCALES["cifar10"]) for one in EXPERIMENTS.values() if one.quick], 1).values()
+    functions = {job.trial.function for job in jobs if job.kept} - {None}
+    assert len(functions) >= len(ARGUMENTS)
+    assert [one.__name__ for one in functions if "folder" not in inspect.signature(one).parameters] == []
 
 
 @pytest.mark.parametrize("claim", ARGUMENTS)

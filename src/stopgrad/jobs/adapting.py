@@ -13,7 +13,7 @@ from stopgrad.config import flags
 from stopgrad.data.sources import (
     listed_once,
 )
-from stopgrad.data.sources.tiles.scan import scans_limited
+from stopgrad.data.sources.tiles.scan import deadline_of
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, Temporary, changes_of, job, with_labels
@@ -95,7 +95,8 @@ def adapt(
     resume, seconds = new_runs.resumes(resume, out), None if time is None else seconds_of(time)
     file, place = (None if path is None else Path(path) for path in (config, out))
     given = settings_for(changes, file, None if plan and not resume else place, resume)
-    with display(not quiet), listed_once(), scans_limited(seconds, plan):
+    given = given.but(data=given.data.but(opened=given.data.opened.but(deadline=deadline_of(seconds, plan))))
+    with display(not quiet), listed_once():
         if plan:
             return PlanSummary(adaptation.plan(given, seconds))
         folder = RunFolder(place or new_runs.new_folder(given.data.name, given.method, given.seed))

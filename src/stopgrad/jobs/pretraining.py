@@ -18,7 +18,8 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import (
     listed_once,
 )
-from stopgrad.data.sources.tiles.scan import scans_limited
+from stopgrad.data.sources.settings import Opened
+from stopgrad.data.sources.tiles.scan import deadline_of
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, changes_of, job, with_labels
@@ -140,6 +141,9 @@ def pretrain(
             "--time and --epochs: remove one of them, because --time chooses the number of epochs"
         )
     given = given_settings(changes, config, Path(out) if out is not None and resume else None)
+    if (images := section(given, "data")).get("tile"):
+        opened = images.get("opened", Opened()).but(deadline=deadline_of(seconds, plan))
+        given = merge(given, {"data": {"opened": opened}})
 
     def again(more: Mapping[str, Any]) -> RunSettings:
         """Return the settings with the changes of a plan. The user's sizes of evaluations stay."""
@@ -148,7 +152,7 @@ def pretrain(
         is_outdated = facts.start is not None and facts.arrangement is not None and more.get("work")
         return resolve(changed, None if is_outdated else facts)
 
-    with display(not quiet), listed_once(), scans_limited(seconds, plan):
+    with display(not quiet), listed_once():
         with phase("Looking at the images", kept=False):
             facts = inspect(given, module)
         complete = resolve(given, facts)

@@ -1,5 +1,6 @@
 """Settings of the data set."""
 
+import math
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -26,10 +27,17 @@ class Opened:
         images: the `GivenImages` of a Python object.
         splits: the `Kept` splits of a run, which its images keep. New images get a split too.
         exactly: whether, as for resuming, new images and labels are left out and other changes are errors.
+        deadline: the `time.time` at which the first reading of scenes gives up.
     """
 
-    def __init__(self, images: Any = None, splits: Any = None, exactly: bool = False) -> None:
-        self.images, self.splits, self.exactly = images, splits, exactly
+    def __init__(
+        self, images: Any = None, splits: Any = None, exactly: bool = False, deadline: float = math.inf
+    ) -> None:
+        self.images, self.splits, self.exactly, self.deadline = images, splits, exactly, deadline
+
+    def but(self, **changes: Any) -> "Opened":
+        """Return a changed copy."""
+        return Opened(**vars(self) | changes)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Opened)
@@ -246,7 +254,7 @@ class DataSettings(Reading):
 
     def following(self, splits: Any, exactly: bool = False) -> Self:
         """Return these settings with the splits of a run, or with none; see `Opened`."""
-        return self.but(opened=Opened(self.opened.images, splits, exactly))
+        return self.but(opened=self.opened.but(splits=splits, exactly=exactly))
 
     def is_cut_as(self, other: "DataSettings") -> bool:
         """Whether both give the same tiles of a folder, or none."""

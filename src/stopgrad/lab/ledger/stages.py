@@ -1,12 +1,12 @@
 """Lets the function of a claim resume: it does its work in stages, and each finished stage is saved."""
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, TypeVar
 
 import torch
 
 from stopgrad._utils.files import write_text
-from stopgrad.lab.ledger.trials import kept_folder
 from stopgrad.stored.checkpoint import load_checkpoint, load_tensors, save_checkpoint, save_tensors
 from stopgrad.stored.formats import CHECKPOINT
 from stopgrad.stored.run import RunFolder
@@ -16,19 +16,22 @@ Value = TypeVar("Value")
 
 
 class Stages:
-    """The stages of the running trial. If the store keeps no folder for it, they are only run.
+    """The stages of a trial.
 
     A resumed function starts from its top, and gets the saved value of each finished stage. With the last
     of them, the training gets its saved state. So whatever reads the networks between two stages must itself
     be a stage. A trial has one such object.
 
     Args:
+        folder: where they are saved; with None they are only run.
         trainer: the training that the stages advance; None if they do not depend on each other.
         noise: a generator that they draw from.
     """
 
-    def __init__(self, trainer: Trainer | None = None, noise: torch.Generator | None = None):
-        self._folder, self._noise = kept_folder.get(), noise or torch.Generator()
+    def __init__(
+        self, folder: Path | None, trainer: Trainer | None = None, noise: torch.Generator | None = None
+    ):
+        self._folder, self._noise = folder, noise or torch.Generator()
         self._values: list[Any] = []
         self._saved: Any = {"stages": []}
         if self._folder is None:

@@ -11,6 +11,7 @@ Legend: N images, D width.
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from torch import Tensor
@@ -24,7 +25,7 @@ from stopgrad.evaluation.measures import materialise
 from stopgrad.lab.ledger.features.encoder import on_features
 from stopgrad.lab.ledger.features.training import FeatureTraining
 from stopgrad.lab.ledger.stages import Stages
-from stopgrad.lab.ledger.trials import as_begun, kept_folder
+from stopgrad.lab.ledger.trials import as_begun
 from stopgrad.lab.ledger.vectors import Vectors
 from stopgrad.methods.method import Learner, Nodes
 from stopgrad.methods.precision import threads_of_an_operation
@@ -43,15 +44,17 @@ Loss = Callable[[Nodes], Tensor]
 
 @dataclass
 class Training:
-    """A network in training, whose loss may change between epochs."""
+    """A network in training, whose loss may change between epochs. ``folder`` is `Trial.folder`."""
 
     session: Session
     trainer: Trainer
+    folder: Path | None
 
     @classmethod
     def of(
-        cls, method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None
-    ) -> "Training | FeatureTraining":
+        cls, method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None,
+        folder: Path | None = None,
+    ) -> "Training | FeatureTraining":  # fmt: skip
         """Prepare the training of a method of the catalogue.
 
         ``final_bn`` is the final batch normalisation of the projector, "plain" or "none". ``changes`` are
@@ -62,14 +65,14 @@ class Training:
             "device": "cpu", "precision": "fp32", "threads": 1, "projector": {"final_bn": final_bn},
         }  # fmt: skip
         settings = resolve(merge(base, changes or {}))
-        return FeatureTraining(settings) if on_features(settings) else cls.start(settings)
+        return FeatureTraining(settings) if on_features(settings) else cls.start(settings, folder)
 
     @classmethod
-    def start(cls, settings: RunSettings) -> "Training":
+    def start(cls, settings: RunSettings, folder: Path | None = None) -> "Training":
         """Prepare a training on images with these settings."""
-        settings = complete(as_begun(settings, kept_folder.get()))
+        settings = complete(as_begun(settings, folder))
         session = Session.open(settings, launch(settings))
-        return cls(session, build_trainer(session, None, None))
+        return cls(session, build_trainer(session, None, None), folder)
 
     @property
     def settings(self) -> RunSettings:
@@ -96,7 +99,7 @@ class Training:
             for _ in self.train(1):
                 pass
 
-        stages = Stages(self.trainer)
+        stages = Stages(self.folder, self.trainer)
         for _ in range(self.settings.epochs):
             stages.run(epoch)
 

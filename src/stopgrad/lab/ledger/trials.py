@@ -5,7 +5,6 @@ import math
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
-from contextvars import ContextVar
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -23,16 +22,17 @@ NODES = ("z", "p", "z_train", "p_train")
 SERIES_DIGITS = 5
 """Significant digits of a series: the figures need no more, and the store is kept under version control."""
 
-kept_folder: ContextVar[Path | None] = ContextVar("kept_folder", default=None)
-"""`Trial.folder` of the running trial, for the functions of claims."""
-
 
 def run_trial(trial: Trial) -> Result:
-    """Run a trial. The same trial gives the same result, in any process, before or after any other."""
+    """Run a trial. The same trial gives the same result, in any process, before or after any other.
+
+    If the trial has a folder, its function gets that as the argument ``folder``.
+    """
     with nullcontext() if trial.folder is None else _kept_run(trial.folder):
         if trial.function is None:
             return train(trial.arguments, trial.folder, trial.linear)
-        return compute(trial.function, trial.arguments)
+        kept = {} if trial.folder is None else {"folder": trial.folder}
+        return compute(trial.function, {**trial.arguments, **kept})
 
 
 def compute(function: Function, arguments: Mapping[str, Any]) -> Result:
@@ -167,7 +167,7 @@ def run_folder(kept: Path | None) -> Iterator[Path]:
 
 @contextmanager
 def _kept_run(folder: Path) -> Iterator[None]:
-    """While open, this is the `kept_folder`, and no other command may train in it."""
+    """While open, no other command may train in the folder."""
     if not folder.is_dir():
         raise UsageError(f"{folder}: this worker cannot see the folder; all nodes must share --store")
     lock = FileLock(folder / ".trial.lock")
@@ -175,11 +175,9 @@ def _kept_run(folder: Path) -> Iterator[None]:
         lock.acquire(timeout=0)
     except Timeout:
         raise UsageError(f"{folder}: another command is running this trial; wait for its end") from None
-    before = kept_folder.set(folder)
     try:
         yield
     finally:
-        kept_folder.reset(before)
         lock.release()
 
 

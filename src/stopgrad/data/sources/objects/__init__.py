@@ -94,7 +94,7 @@ def without_own_labels(settings: DataSettings, labels: Any) -> DataSettings:
     """Return settings that read no labels of some objects, since ``labels`` in memory replace them."""
     opened = settings.opened
     if isinstance(labels, Cells):  # their column must not be taken for groups
-        opened = Opened(replace(opened.images, labels=labels), opened.splits, opened.exactly)
+        opened = opened.but(images=replace(opened.images, labels=labels))
     return settings.but(labels=NONE, opened=opened)
 
 

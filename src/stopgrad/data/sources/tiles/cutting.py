@@ -90,9 +90,7 @@ def cut(index: Index, rows: Ints, settings: DataSettings) -> tuple[Tiles, Checks
         except UnreadableImage as error:
             skipped.append(Skipped(files.name(row), str(error)))
     scenes, blank = {}, Counter[tuple[str, str]]()
-    for row, scan in zip(
-        sizes, scan_scenes(files, sizes, grounds, settings.nodata, settings.workers), strict=True
-    ):
+    for row, scan in zip(sizes, scan_scenes(files, sizes, grounds, settings), strict=True):
         if isinstance(scan, str):
             skipped.append(Skipped(files.name(row), scan))
             continue

@@ -4,8 +4,6 @@ import hashlib
 import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from contextvars import ContextVar
 from functools import partial
 from itertools import chain, islice
 from typing import NamedTuple
@@ -18,6 +16,7 @@ from stopgrad.data.sources.caches.file_checks import Ints, read_cache, write_cac
 from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable
 from stopgrad.data.sources.decoding.formats.raster import TRANSPARENT, Raster, Values, with_gaps
 from stopgrad.data.sources.parallel import own_processors
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.storage import exists, file_digest, resolved, stamp_of
 from stopgrad.data.sources.stores import Files
@@ -34,8 +33,6 @@ _SCENES, _PIXELS = 512, 1 << 20
 """Scenes whose headers are held at once, and pixels that a thread takes at a time."""
 FOR_A_PLAN = 60.0
 """Seconds for which a plan without a time limit may read scenes."""
-_deadline: ContextVar[float] = ContextVar("deadline", default=math.inf)
-"""A value of `time.time`, because other machines get it too."""
 
 
 class Scan(NamedTuple):
@@ -75,32 +72,26 @@ def paths_of(files: Files, row: int) -> list[str]:
     return files.reading.files_of(path) if files.reading else [path]
 
 
-@contextmanager
-def scans_limited(seconds: float | None, plan: bool) -> Iterator[None]:
-    """Context of a command with a time limit, or of a plan, after whose time `scan_scenes` gives up."""
-    token = _deadline.set(time.time() + (seconds or (FOR_A_PLAN if plan else math.inf)))
-    try:
-        yield
-    finally:
-        _deadline.reset(token)
+def deadline_of(seconds: float | None, plan: bool) -> float:
+    """Return the deadline of a command that starts now, as a `time.time`, which other machines have too."""
+    return time.time() + (seconds or (FOR_A_PLAN if plan else math.inf))
 
 
 def scan_scenes(
     files: Files,
     sizes: Mapping[int, int],
     grounds: Mapping[int, Ground],
-    nodata: float | None,
-    workers: int | None = None,
+    settings: DataSettings,
 ) -> list[Scan | str]:
     """Return the scan of each scene, or why it cannot be read.
 
     ``sizes`` has the side of each scene's tiles, by its row in ``files``.
 
     Raises:
-        UsageError: if the time of `scans_limited` runs out. Finished scenes are kept.
+        UsageError: if the deadline of ``settings.opened`` passes. Finished scenes are kept.
     """
     found: dict[int, Scan | str] = {}
-    began, tiles_read, scenes = time.time(), 0, list(sizes)
+    began, tiles_read, scenes, nodata = time.time(), 0, list(sizes), settings.nodata
     for start in range(0, len(scenes), _SCENES):
         new: dict[int, Scene] = {}
         for at in scenes[start : start + _SCENES]:
@@ -117,7 +108,7 @@ def scan_scenes(
         if not new:
             continue
         which = f" (scene {start + 1:,} of {len(scenes):,})" if len(scenes) > _SCENES else ""
-        scans = _scanned(files, new, grounds, nodata, workers, f"Finding the tiles, once{which}")
+        scans = _scanned(files, new, grounds, settings, f"Finding the tiles, once{which}")
         for at, scan in zip(new, scans, strict=True):
             tiles_read += len(scan.digests)
             if len(scan.digests) < _count(new[at]):
@@ -190,8 +181,7 @@ def _scanned(
     files: Files,
     scenes: dict[int, Scene],
     grounds: Mapping[int, Ground],
-    nodata: float | None,
-    workers: int | None,
+    settings: DataSettings,
     title: str,
 ) -> Iterator[Scan]:
     """Yield the scan of each scene. After the deadline, it lacks tiles."""
@@ -203,8 +193,9 @@ def _scanned(
             for at in range(0, len(grid), step)
         ]
         counts.append(math.ceil(len(grid) / step))
-    workers = readers(max(scene.held for scene in scenes.values()), workers)
-    results = shared_map(partial(_done, files, nodata, workers, _deadline.get()), tasks, title, workers)
+    workers = readers(max(scene.held for scene in scenes.values()), settings.workers)
+    work = partial(_done, files, settings.nodata, workers, settings.opened.deadline)
+    results = shared_map(work, tasks, title, workers)
     for scene, count in zip(scenes.values(), counts, strict=True):
         tiles = list(chain.from_iterable(islice(results, count)))
         digests, spreads, missing, glass = (

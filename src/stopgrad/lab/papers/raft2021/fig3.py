@@ -1,6 +1,7 @@
 """Fig. 3 of Shi et al. 2020: projections on the circle of their first two components."""
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -10,13 +11,13 @@ from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import All, Greater, HoldsIf
 from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result
 from stopgrad.lab.ledger.statistics import summarise
-from stopgrad.lab.ledger.trials import as_begun, kept_folder, run_folder
+from stopgrad.lab.ledger.trials import as_begun, run_folder
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import ADAM, METHODS, settings
 from stopgrad.theory.figures import style
 
 
-def circle(changes: Mapping[str, Any], seed: int, arcs: int = 36) -> Result:
+def circle(changes: Mapping[str, Any], seed: int, arcs: int = 36, folder: Path | None = None) -> Result:
     """Fig. 3: the directions of the test images' projections in the plane of their first two components.
 
     ``changes`` are settings of a run. The projections have length 1. The circle is divided into ``arcs``
@@ -32,20 +33,21 @@ def circle(changes: Mapping[str, Any], seed: int, arcs: int = 36) -> Result:
     """
     from stopgrad.config.parse import merge
 
-    z = torch.nn.functional.normalize(torch.from_numpy(_projections(merge(changes, {"seed": seed}))), dim=-1)
+    projections = _projections(merge(changes, {"seed": seed}), folder)
+    z = torch.nn.functional.normalize(torch.from_numpy(projections), dim=-1)
     angles = _angles((z - z.mean(dim=0)).double().numpy())
     from_origin = _angles(z.double().numpy())
     numbers = {"entropy": _evenness(angles, arcs), "entropy_origin": _evenness(from_origin, arcs)}
     return Result(numbers, {"angle": angles.tolist(), "angle_origin": from_origin.tolist()})
 
 
-def _projections(changes: Mapping[str, Any]) -> np.ndarray:
+def _projections(changes: Mapping[str, Any], kept: Path | None) -> np.ndarray:
     """Train a network and return the projections of the N test images. (N, D)"""
     from stopgrad.config.resolve import resolve
     from stopgrad.stored.run import RunFolder
     from stopgrad.training.pretrain import run
 
-    with run_folder(kept_folder.get()) as folder:
+    with run_folder(kept) as folder:
         run(as_begun(resolve(changes), folder), folder, resume=True, show_progress=False)
         with np.load(RunFolder(folder).evaluation) as arrays:
             return np.asarray(arrays["z"])

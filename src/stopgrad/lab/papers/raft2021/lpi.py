@@ -1,12 +1,13 @@
 """BYOL-LPI, in Fig. 4 of Shi et al. 2020: BYOL with a linear predictor that starts at the identity."""
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import NARROWED, UNFAIR, WAITS, All, DecisionRule, Within
 from stopgrad.lab.ledger.schema import MINUTES, QUICK, SEEDS, Arm, Experiment, Result
-from stopgrad.lab.ledger.trials import kept_folder, train
+from stopgrad.lab.ledger.trials import train
 from stopgrad.lab.page import traces
 from stopgrad.lab.papers.raft2021.common import (
     ADAM,
@@ -21,7 +22,9 @@ from stopgrad.lab.papers.raft2021.common import (
 from stopgrad.theory.figures import style
 
 
-def identity_start(changes: Mapping[str, Any], untrained: Mapping[str, Any], seed: int) -> Result:
+def identity_start(
+    changes: Mapping[str, Any], untrained: Mapping[str, Any], seed: int, folder: Path | None = None
+) -> Result:
     """Fig. 4: the uniformity of the encoder's vectors h on validation images after every epoch.
 
     Lower is more uniform.
@@ -43,7 +46,7 @@ def identity_start(changes: Mapping[str, Any], untrained: Mapping[str, Any], see
 
     changes = merge(changes, {"seed": seed})
     start = train(merge(changes, untrained)).series[UNIFORMITY][-1]
-    trained = train(merge(changes, {"evaluation": {"every": 1}}), kept_folder.get())
+    trained = train(merge(changes, {"evaluation": {"every": 1}}), folder)
     # without epoch 0, when batch normalisation has no statistics yet; `start` was measured with them
     trace = trained.series[UNIFORMITY][1:]
     if None in trace:

@@ -5,6 +5,7 @@ predictor, F (D, D) the correlation E[z z^T].
 """
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -27,7 +28,11 @@ if TYPE_CHECKING:
 
 
 def figure2(
-    weight_decay: float, seed: int, symmetric: bool = False, changes: Mapping[str, Any] | None = None
+    weight_decay: float,
+    seed: int,
+    symmetric: bool = False,
+    changes: Mapping[str, Any] | None = None,
+    folder: Path | None = None,
 ) -> Result:
     """Fig. 2: how training changes a linear predictor without bias, on validation images.
 
@@ -49,7 +54,7 @@ def figure2(
         "optimizer": {"weight_decay": weight_decay},
         "seed": seed,
     }
-    training = Training.start(resolve(merge(merge(DIGITS, changes or {}), own)))
+    training = Training.start(resolve(merge(merge(DIGITS, changes or {}), own)), folder)
     session = training.session
 
     def after(more_epochs: int) -> dict[str, Any]:
@@ -57,7 +62,7 @@ def figure2(
             pass
         return vars(_of_learner(session.learner, session.embedder, session.dataset.val))
 
-    stages = Stages(training.trainer)
+    stages = Stages(folder, training.trainer)
     found = [Result(**stages.run(after, 0))]
     found += [Result(**stages.run(after, 1)) for _ in range(session.settings.epochs)]
     start, end = found[0].numbers, found[-1].numbers

@@ -8,6 +8,7 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import torch
@@ -43,6 +44,7 @@ def encoder_row(
     seed: int = 0,
     steps: int = STEPS,
     changes: Mapping[str, Any] | None = None,
+    folder: Path | None = None,
 ) -> Result:
     """Train one row of the small encoder's panel: BYOL with a linear predictor on `digits`.
 
@@ -77,7 +79,7 @@ def encoder_row(
 
     row = EncoderRow.of(alpha_p, beta, seed, steps, changes or {})
     predicted = [bool(_collapsed(*spread)) for spread in row.spreads(etas)]
-    stages = Stages()
+    stages = Stages(folder)
     points = [stages.run(row.point, eta) for eta in etas]
     observed = [collapsed for collapsed, _ in points]
     series: dict[str, list[Any]] = {

@@ -1,6 +1,7 @@
 """The covariance of z during training, for Figs. 6 and 8 of Zhang et al. 2022."""
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from stopgrad.lab.ledger.schema import Result
@@ -13,6 +14,7 @@ def correlation(
     temperature: float | None = None,
     probe: bool = False,
     changes: Mapping[str, Any] | None = None,
+    folder: Path | None = None,
 ) -> Result:
     """Train a method with final batch normalisation, and measure the covariance of z after every epoch.
 
@@ -28,7 +30,7 @@ def correlation(
     from stopgrad.lab.ledger.training import Training
 
     own = {} if temperature is None else {"distance": {"kind": "infonce", "temperature": temperature}}
-    training = Training.of(method, "plain", seed, {**(changes or {}), **own})
+    training = Training.of(method, "plain", seed, {**(changes or {}), **own}, folder)
     epochs, measure = training.settings.epochs, Decorrelation(normalise="batch")
 
     def after(more_epochs: int) -> float:
@@ -37,7 +39,7 @@ def correlation(
         v = training.vectors()
         return float(measure(v.z1, v.z2))
 
-    stages = Stages(training.trainer)
+    stages = Stages(folder, training.trainer)
     trace = [stages.run(after, 0)]
     trace += [stages.run(after, 1) for _ in range(epochs)]
     numbers = {"covariance": trace[-1], "fall": 1 - trace[-1] / max(trace[1:])}

@@ -5,6 +5,7 @@ m_o^2.
 """
 
 from collections.abc import Mapping
+from pathlib import Path
 from statistics import fmean
 from typing import Any
 
@@ -24,7 +25,12 @@ EPOCHS = 4
 
 
 def figure4(
-    component: str, final_bn: str, seed: int, epochs: int = EPOCHS, changes: Mapping[str, Any] | None = None
+    component: str,
+    final_bn: str,
+    seed: int,
+    epochs: int = EPOCHS,
+    changes: Mapping[str, Any] | None = None,
+    folder: Path | None = None,
 ) -> Result:
     """Train with only one component of the gradient Z, and measure how m_o changes.
 
@@ -38,7 +44,7 @@ def figure4(
     from stopgrad.lab.ledger.stages import Stages
     from stopgrad.lab.ledger.training import CONSTANT, Training
 
-    training = Training.of("simsiam-naive", final_bn, seed, {**(changes or {}), **CONSTANT})
+    training = Training.of("simsiam-naive", final_bn, seed, {**(changes or {}), **CONSTANT}, folder)
     noise = torch.Generator().manual_seed(seed)
 
     def push(nodes: Nodes) -> Tensor:
@@ -53,7 +59,7 @@ def figure4(
             for nodes in training.train(1, push)
         ]
 
-    stages = Stages(training.trainer, noise)
+    stages = Stages(folder, training.trainer, noise)
     steps = [step for _ in range(epochs) for step in stages.run(epoch)]
     m_o, m_r = (list(column) for column in zip(*steps, strict=True))
     return Result({"m_o_change": fmean(m_o[-16:]) - m_o[0]}, {"m_o": m_o, "m_r": m_r})

@@ -4,6 +4,7 @@ Legend: o_z and o_p are the mean rows of z / ||z|| and p / ||p||; o_e is the cen
 """
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 import torch
@@ -19,7 +20,9 @@ from stopgrad.theory.decomposition import zhang2022_fig5a
 from stopgrad.theory.figures import style
 
 
-def figure5a(final_bn: str, seed: int, changes: Mapping[str, Any] | None = None) -> Result:
+def figure5a(
+    final_bn: str, seed: int, changes: Mapping[str, Any] | None = None, folder: Path | None = None
+) -> Result:
     """Train SimSiam, and compute the share of o_p in o_z - o_p and the share of o_z in o_p - o_z.
 
     ``changes`` are settings of the run.
@@ -34,7 +37,7 @@ def figure5a(final_bn: str, seed: int, changes: Mapping[str, Any] | None = None)
     """
     from stopgrad.lab.ledger.training import Training
 
-    training = Training.of("simsiam", final_bn, seed, changes)
+    training = Training.of("simsiam", final_bn, seed, changes, folder)
     training.finish()
     v = training.vectors()
     p, z = torch.cat([v.p1, v.p2]).double(), torch.cat([v.z1, v.z2]).double()

@@ -4,6 +4,7 @@ Legend: m_r is the root mean square distance of the vectors z / ||z|| from their
 """
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, Literal
 
 from torch import Tensor
@@ -26,6 +27,7 @@ def figure5b(
     collapse: int = 6,
     recover: int = 6,
     changes: Mapping[str, Any] | None = None,
+    folder: Path | None = None,
 ) -> Result:
     """Train with SimSiam, then with a collapsing loss, then with de-correlation only.
 
@@ -40,7 +42,7 @@ def figure5b(
     from stopgrad.lab.ledger.training import CONSTANT, Loss, Training
 
     own = {**CONSTANT, "epochs": learn + collapse + recover}
-    training = Training.of("simsiam", final_bn, seed, {**(changes or {}), **own})
+    training = Training.of("simsiam", final_bn, seed, {**(changes or {}), **own}, folder)
     decorrelation, cosine = Decorrelation(normalise=normalise), Cosine()
     phases: tuple[tuple[str, int, Loss | None], ...] = (
         ("learnt", learn, None),
@@ -55,7 +57,7 @@ def figure5b(
         v = training.vectors()
         return (_m_r(v.z1) + _m_r(v.z2)) / 2
 
-    stages, numbers, m_r = Stages(training.trainer), {}, []
+    stages, numbers, m_r = Stages(folder, training.trainer), {}, []
     for name, epochs, loss in phases:
         for _ in range(epochs):
             m_r += stages.run(of_steps, loss)

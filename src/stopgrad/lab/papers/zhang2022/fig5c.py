@@ -4,6 +4,7 @@ Legend: o_e and r_e are the centre and the residual of the extra gradient.
 """
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 import torch
@@ -27,7 +28,12 @@ ROWS = 256
 """Number of images in a softmax: the paper's batch size."""
 
 
-def figure5c(seed: int, changes: Mapping[str, Any] | None = None, temperature: float = USUAL) -> Result:
+def figure5c(
+    seed: int,
+    changes: Mapping[str, Any] | None = None,
+    temperature: float = USUAL,
+    folder: Path | None = None,
+) -> Result:
     """Compute the cosines of InfoNCE's r_e and o_e with the de-correlating gradient, for many temperatures.
 
     One network is trained at ``temperature``. For its vectors, the cosines are then computed at
@@ -47,7 +53,7 @@ def figure5c(seed: int, changes: Mapping[str, Any] | None = None, temperature: f
     from stopgrad.lab.ledger.training import Training
 
     own = {"distance": {"kind": "infonce", "temperature": temperature}}
-    training = Training.of("infonce", "plain", seed, {**(changes or {}), **own})
+    training = Training.of("infonce", "plain", seed, {**(changes or {}), **own}, folder)
     training.finish()
     v = training.vectors()
     groups = list(zip(v.z1.double().split(ROWS), v.z2.double().split(ROWS), strict=True))

@@ -5,6 +5,7 @@ Legend: o_z is the mean row of z / ||z||, m_o its length.
 
 from collections.abc import Mapping
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import torch
@@ -21,7 +22,13 @@ if TYPE_CHECKING:
     from stopgrad.lab.ledger.training import Training
 
 
-def bias_to_center(method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None) -> Result:
+def bias_to_center(
+    method: str,
+    final_bn: str,
+    seed: int,
+    changes: Mapping[str, Any] | None = None,
+    folder: Path | None = None,
+) -> Result:
     """Train a method, and compare the last bias of its predictor with the centre o_z.
 
     ``changes`` are settings of the run.
@@ -31,14 +38,18 @@ def bias_to_center(method: str, final_bn: str, seed: int, changes: Mapping[str, 
     """
     from stopgrad.lab.ledger.training import Training
 
-    start = _measure(Training.of(method, final_bn, seed, changes))
-    training = Training.of(method, final_bn, seed, changes)  # a new one, which the control has not touched
+    start = _measure(Training.of(method, final_bn, seed, changes, folder))
+    training = Training.of(method, final_bn, seed, changes, folder)  # the control has not touched this one
     training.finish()
     return Result(_measure(training) | {f"{name}_start": value for name, value in start.items()})
 
 
 def change_to_center(
-    method: str, final_bn: str, seed: int, changes: Mapping[str, Any] | None = None
+    method: str,
+    final_bn: str,
+    seed: int,
+    changes: Mapping[str, Any] | None = None,
+    folder: Path | None = None,
 ) -> Result:
     """Train like :func:`bias_to_center`, and measure the bias with and without its random start.
 
@@ -47,7 +58,7 @@ def change_to_center(
     """
     from stopgrad.lab.ledger.training import Training
 
-    training = Training.of(method, final_bn, seed, changes)
+    training = Training.of(method, final_bn, seed, changes, folder)
     start = _last_bias(training.learner.predictor).clone()
     training.finish()
     v, bias = training.vectors(), _last_bias(training.learner.predictor)
