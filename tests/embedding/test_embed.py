@@ -109,7 +109,7 @@ def test_a_full_disk_at_any_write_keeps_the_old_file_and_its_vectors(embed, chec
         old, calls = (tmp_path / "v.parquet").read_bytes(), iter(range(failing, -99, -1))
 
         def full(source, target, calls=calls):
-            if re.search(r"v\.parquet|piece", str(target)) and next(calls) == 0:
+            if re.search(r"v\.parquet|piece", str(target)) and next(calls) <= 0:
                 raise OSError(errno.ENOSPC, "No space left on device")
             replace(source, target)
 
@@ -121,6 +121,32 @@ def test_a_full_disk_at_any_write_keeps_the_old_file_and_its_vectors(embed, chec
         assert embed() == (failing == 0)
         check("v.parquet")
     assert not list(tmp_path.glob("*.bak*"))
+
+
+@pytest.mark.parametrize(
+    ("code", "where", "spare"),
+    [
+        (errno.EROFS, "known-vectors", False),
+        (errno.ENOSPC, "known-vectors", False),
+        (errno.EDQUOT, "known-vectors|[/\\\\]vectors", True),
+    ],
+)
+def test_a_run_without_room_still_embeds_and_continues(code, where, spare, embed, check, monkeypatch):
+    replace = os.replace
+
+    def refusing(source, target):
+        if re.search(rf"({where}).*piece$", str(target)):
+            raise OSError(code, os.strerror(code))
+        replace(source, target)
+
+    monkeypatch.setenv("XDG_CACHE_HOME", os.path.abspath("cache"))
+    monkeypatch.setattr(os, "replace", refusing)
+    with pytest.raises(KeyboardInterrupt):
+        embed("v.npz", stop_at_the_second_batch)
+    assert os.path.exists(".v.npz.vectors") == spare
+    assert (embed("v.npz"), embed("v.npz")) == (14, 0)
+    check("v.npz")
+    assert not os.path.exists(".v.npz.vectors")
 
 
 def test_a_file_that_the_user_wrote_or_changed_is_kept(embed, check, embedding, run, tmp_path, caplog):

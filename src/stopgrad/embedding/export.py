@@ -7,6 +7,7 @@ update the file without the cache that it came from.
 import glob
 import io
 import logging
+import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -37,6 +38,7 @@ class Export:
     def __init__(self, out: Place) -> None:
         self._out, self._copy = out, out.in_cache() if isinstance(out, Url) else out
         self._receipt, self._old = Receipt(out), OldCache(out, self._copy)
+        self._spare = self._copy.with_name(f".{self._copy.name}.vectors")
         self._downloaded: Object | None = None
 
     @contextmanager
@@ -57,7 +59,12 @@ class Export:
             yield
 
     def import_into(self, cache: VectorCache) -> None:
-        """Give a cache the vectors of the earlier output, if it lacks any."""
+        """Give a cache the vectors of the earlier output, if it lacks any.
+
+        Those for which it has no room wait beside the output, until that is written.
+        """
+        cache.store.fall_back_to(self._spare)
+        cache.refresh()
         with _writing(self._out, advice=""):
             self._old.import_pieces(cache.store)
             if not cache.known.all():
@@ -87,6 +94,7 @@ class Export:
         if backup is not None:
             log.warning("%s: %s; it is kept as %s", self._out, reason, backup)
         self._old.remove(records)
+        shutil.rmtree(self._spare, ignore_errors=True)
         return width, backup
 
     def _earlier(self) -> tuple[bytes | None, Records | None]:

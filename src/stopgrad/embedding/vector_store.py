@@ -100,8 +100,8 @@ class _Sorted:
 class VectorStore:
     """The vectors in some folders. Only their records are kept in memory.
 
-    New vectors go to the first of the ``own`` folders that can be written, and otherwise stay in memory.
-    Nothing is added to the ``others``.
+    New vectors go to the first of the ``own`` folders that can take them. If all are read-only, they stay in
+    memory. Nothing is added to the ``others``.
     """
 
     def __init__(self, own: Sequence[Path] = (), others: Sequence[Path] = ()) -> None:
@@ -125,8 +125,12 @@ class VectorStore:
         return bool(self._own)
 
     def fall_back(self, fingerprint: bytes) -> None:
-        """Add the folder in the user's cache that serves an encoder whose run is read-only."""
-        self._folders.append(folder := _fallbacks() / fingerprint.hex()[:32])
+        """Add the folder in the user's cache that serves an encoder whose run is read-only or full."""
+        self.fall_back_to(_fallbacks() / fingerprint.hex()[:32])
+
+    def fall_back_to(self, folder: Path) -> None:
+        """Add a folder for the vectors that the others cannot take."""
+        self._folders.append(folder)
         self._own += [folder] if self._own else []
 
     def refresh(self) -> None:
@@ -138,7 +142,7 @@ class VectorStore:
             vars(self).pop("_index", None)
 
     def add(self, records: Records, vectors: Floats | None = None, save: bool = True) -> None:
-        """Add vectors (N, D), all or none; `UsageError` if the disk is full.
+        """Add vectors (N, D), all or none; `UsageError` if the disks are full.
 
         Without ``vectors``, the records get those that have their content keys.
         """
@@ -202,14 +206,18 @@ class VectorStore:
         return _Index([*self._files.values(), *self._held])
 
     def _saved(self, array: NDArray[Any]) -> Path | None:
+        full = None
         while self._own:
             try:
                 return save_piece(self._own[0], array)
             except OSError as error:
-                if error.errno in (errno.ENOSPC, errno.EDQUOT):
-                    raise UsageError(f"{self._own[0]}: {error.strerror}; {AGAIN}") from error
+                if full is None and error.errno in (errno.ENOSPC, errno.EDQUOT):
+                    full = f"{self._own[0]}: {error.strerror}; {AGAIN}", list(self._own)
                 del self._own[0]
-        return None
+        if full is None:
+            return None
+        message, self._own = full  # a later call may find room
+        raise UsageError(message)
 
 
 def with_vectors(records: Records, vectors: Floats) -> NDArray[Any]:
