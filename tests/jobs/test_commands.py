@@ -12,6 +12,7 @@ import pytest
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.data.sources.receipts import Receipt
 from stopgrad.jobs.tables import as_text, write_table
 
 from .conftest import KINDS, adapt, kind, paint, rows_of
@@ -105,7 +106,11 @@ def test_measurements_get_a_regression(run, stopgrad):
 
 @pytest.mark.ci
 def test_one_onnx_file_gives_the_table(run, photos):
-    sg.classify(run, "c.parquet", labels=table(), onnx="model.onnx")
+    Path("model.onnx").write_bytes(b"my own")
+    result = sg.classify(run, "c.parquet", labels=table(), onnx="model.onnx")
+    assert Path("model.onnx.bak").read_bytes() == b"my own"
+    assert "it is kept as model.onnx.bak" in " ".join(result["notes"])
+    assert Receipt(Path("model.onnx")).origin() == b""
     session, rows = onnxruntime.InferenceSession("model.onnx"), pq.read_table("c.parquet")[-5:].to_pydict()
     images = np.stack([Image.open(photos / name) for name in rows["id"]]).transpose(0, 3, 1, 2)
     numbers, confidence = session.run(["class", "confidence"], {"images": images})

@@ -3,15 +3,16 @@
 - The *stamp* needs no reading. It changes with the image, and also when that is moved.
 - The *content* is a digest of the files. It survives a move or a copy.
 - The *pixel digest* also survives new tags and lossless compression.
+- The *full digest* does so too, but counts all slices, bands and bits, whichever the encoder sees.
 - The *checksum of values* is the same for a file and for that picture in Python.
 
-A digest is computed once, and remembered for as long as the stamp stays the same.
+The digests of files and pixels are computed once, and remembered for as long as the stamp stays the same.
 """
 
 import hashlib
 import os
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -20,15 +21,17 @@ import numpy as np
 
 from stopgrad.data.sources.decoding.decode import UnreadableImage, denied_as_unreadable, open_raster
 from stopgrad.data.sources.decoding.failures import raise_if_machine
+from stopgrad.data.sources.decoding.formats.pillow import pillow
 from stopgrad.data.sources.decoding.formats.raster import Raster, Values
 from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.data.sources.parts import Part
-from stopgrad.data.sources.storage import Stamp, absolute, exact_stamp, file_digest, stamp_of
+from stopgrad.data.sources.storage import Stamp, absolute, exact_stamp, file_digest, open_file, stamp_of
 from stopgrad.data.sources.stores import Store
 from stopgrad.errors import UsageError
 
 OF_PIXELS = 1 << 62
 """Every `pixel_checksum` is at least this, and that of a file is less."""
+_ANIMATED = (".gif", ".webp", ".png", ".avif", ".heic")
 
 
 class PixelDigest(NamedTuple):
@@ -89,6 +92,41 @@ def pixel_digest(part: Part, i: int) -> PixelDigest:
         if states and all(state.is_settled for state in states):
             known[key] = digest
     return digest
+
+
+def full_digest(part: Part, i: int) -> bytes | None:
+    """Return the full digest of an image. If some of its pictures are not decoded, its content stands in."""
+    with open_raster(part.store.open(part.row(i)), part.reading) as raster:
+        if raster.form.others or any(map(_is_animated, part.files(i))):
+            content = image_content(part, i)
+            return content and hashlib.sha256(content).digest()
+        frames, has_alpha = map(raster.frame, range(raster.form.frames)), bool(raster.form.alpha)
+        return values_digest(_without_redundant_bands(values, has_alpha) for values in frames)
+
+
+def values_digest(arrays: Iterable[Values]) -> bytes:
+    """Return the SHA-256 of some arrays with their shapes and types, whatever their byte order."""
+    digest = hashlib.sha256()
+    for values in arrays:
+        digest.update(f"{values.shape} {values.dtype.name}".encode())
+        digest.update(values.astype(values.dtype.name).tobytes())
+    return digest.digest()
+
+
+def _is_animated(path: str) -> bool:
+    if not path.lower().endswith(_ANIMATED):
+        return False
+    with open_file(path) as file, pillow().open(file) as image:
+        return getattr(image, "is_animated", False)
+
+
+def _without_redundant_bands(values: Values, has_alpha: bool) -> Values:
+    """Drop what a program may add when it saves a picture: opaque alpha, and grey as three colours."""
+    if values.dtype != np.uint8:
+        return values
+    if has_alpha and values[-1].min() == 255:
+        values = values[:-1]
+    return values[:1] if len(values) == 3 and (values == values[0]).all() else values
 
 
 def checksum_of_values(store: Store, reading: Reading, row: int) -> int:

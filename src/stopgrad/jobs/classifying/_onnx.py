@@ -11,17 +11,20 @@ import numpy as np
 import torch
 
 from stopgrad import jobs
-from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.model import Model
 from stopgrad.errors import UsageError, require
 from stopgrad.jobs.images import Collection
+from stopgrad.jobs.tables import replace_result
 
 CHECKED = 64
 """Number of vectors on which an export is checked."""
 
 
-def export_onnx(model: Model, collection: Collection, path: Path) -> None:
-    """Write one file from pixels to the outputs of `Model`. Its metadata has ``classes`` and ``input``."""
+def export_onnx(model: Model, collection: Collection, path: Path) -> list[str]:
+    """Write one file from pixels to the outputs of `Model`, and return the notes of `replace_result`.
+
+    Its metadata has ``classes`` and ``input``.
+    """
     onnx, runtime = require("onnx", "onnx"), require("onnxruntime", "onnx")
     with TemporaryDirectory() as folder:
         inputs = collection.source.inputs
@@ -37,9 +40,12 @@ def export_onnx(model: Model, collection: Collection, path: Path) -> None:
         output.name = name
     whole = onnx.compose.merge_models(encoder, head, [("features", head.graph.input[0].name)])
     onnx.helper.set_model_props(whole, {"classes": json.dumps(model.classes), "input": described["input"]})
-    with whole_file(path) as temporary:
+
+    def write(temporary: Path) -> None:
         temporary.write_bytes(whole.SerializeToString())
         runtime.InferenceSession(temporary, providers=["CPUExecutionProvider"])
+
+    return replace_result(path, write)
 
 
 def _traced(model: Model, vectors: torch.Tensor) -> Any:

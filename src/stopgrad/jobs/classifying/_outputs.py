@@ -80,7 +80,7 @@ class Outputs:
         if self.onnx is None:
             return None
         with phase("Exporting"):
-            export_onnx(outcome.answers.model, outcome.collection, Path(self.onnx))
+            outcome.notes += export_onnx(outcome.answers.model, outcome.collection, Path(self.onnx))
         if outcome.is_lowered:
             outcome.notes.append("the ONNX file sees no shift, so it is more confident than the table")
         if DECIDED_BY in outcome.table:

@@ -3,7 +3,6 @@
 Shapes: N images.
 """
 
-import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -22,15 +21,10 @@ from stopgrad.data.sources.decoding.decode import (
     open_raster,
     shrink_to,
 )
-from stopgrad.data.sources.decoding.formats.pillow import pillow
-from stopgrad.data.sources.decoding.formats.raster import Values
+from stopgrad.data.sources.identity import full_digest, values_digest
 from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.storage import open_file
-from stopgrad.embedding.keys import content_key
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.copies import SIDE, small_greys
-
-_ANIMATED = (".gif", ".webp", ".png", ".avif", ".heic")
 
 
 def summaries(part: Part, workers: int | None) -> tuple[Tensor, Ints, Ints]:
@@ -68,43 +62,17 @@ def _summary(part: Part, row: int) -> tuple[NDArray[np.float16], int, int]:
     except UnreadableImage:
         return np.zeros(1, np.float16), row, 0
     grey = small_greys([torch.from_numpy(pixels)])[0].half().numpy()
-    return grey, _number(_described(pixels)), pixels.size
+    return grey, _number(values_digest([pixels])), pixels.size
 
 
 def _of_all_values(part: Part, row: int) -> int:
-    """Return a digest of all slices and bands of an image, with all their bits."""
-    digest = hashlib.sha256()
-    with _still_readable(part, row), open_raster(part.store.open(part.row(row)), part.reading) as raster:
-        if raster.form.others or any(map(_is_animated, part.files(row))):  # only one picture is decoded
-            return content_key(part, row, b"") or row
-        for number in range(raster.form.frames):
-            values = raster.frame(number)
-            if values.dtype == np.uint8:
-                values = _without_redundant_bands(values, bool(raster.form.alpha))
-            digest.update(_described(values))
-    return _number(digest.digest())
+    with _still_readable(part, row):
+        digest = full_digest(part, row)
+    return row if digest is None else _number(digest)
 
 
-def _is_animated(path: str) -> bool:
-    if not path.lower().endswith(_ANIMATED):
-        return False
-    with open_file(path) as file, pillow().open(file) as image:
-        return getattr(image, "is_animated", False)
-
-
-def _without_redundant_bands(values: Values, has_alpha: bool) -> Values:
-    """Drop what a program may add when it saves a picture: opaque alpha, and grey as three colours."""
-    if has_alpha and values[-1].min() == 255:
-        values = values[:-1]
-    return values[:1] if len(values) == 3 and (values == values[0]).all() else values
-
-
-def _described(values: Values) -> bytes:
-    return f"{values.shape} {values.dtype.name}".encode() + values.astype(values.dtype.name).tobytes()
-
-
-def _number(content: bytes) -> int:
-    return int.from_bytes(hashlib.sha256(content).digest()[:8], signed=True)
+def _number(digest: bytes) -> int:
+    return int.from_bytes(digest[:8], signed=True)
 
 
 @contextmanager
