@@ -14,7 +14,7 @@ from rasterio.crs import CRS
 from stopgrad.jobs.classifying._geo_files import write_layers
 from stopgrad.stored.settings import migrate_settings
 
-from .test_ground import UTM, geotiff, layer, letters, noise, notes, on_map, strip, text, tiles
+from .test_ground import NORTH_UP, UTM, geotiff, layer, letters, noise, notes, on_map, strip, text, tiles
 
 
 @pytest.fixture(autouse=True)
@@ -93,6 +93,18 @@ def test_files_without_classes_are_named_after_them(columns, expected):
             f"drawn/{name}.shp", shapes, values, list(columns), crs=UTM, geometry_type="Polygon"
         )
     assert letters(tiles(labels="drawn")) == expected
+
+
+@pytest.mark.parametrize("name", ["{}", "{}_training", "Labels-{}"])
+def test_the_files_of_each_scene_are_not(name):
+    Path("scenes/a.png").unlink()
+    Path("drawn").mkdir()
+    for scene, ids, start in (("north_1", [1, 2], 0), ("south_1", [2, 1], 20)):
+        geotiff(f"scenes/{scene}.tif", noise(3, 10, 20) + start, NORTH_UP @ NORTH_UP.translation(start, 0))
+        shapes = shapely.to_wkb([on_map(strip(x, x + 10)) for x in (start, start + 10)])
+        file = f"drawn/{name.format(scene)}.shp"
+        pyogrio.raw.write(file, shapes, [np.array(ids)], ["id"], crs=UTM, geometry_type="Polygon")
+    assert letters(tiles(labels="drawn")) == "1221"
 
 
 @pytest.mark.parametrize("known_from", ["prj", "labels", None])

@@ -1,15 +1,21 @@
-"""One table of cases through every way in. All must give the same labels, groups and notes."""
+"""One table of cases through every way in. All must give the same labels, groups, splits and notes."""
 
+import hashlib
+import io
+import json
 import re
+import tarfile
 import warnings
 from pathlib import Path
 from typing import NamedTuple
+from xml.sax.saxutils import quoteattr
 
 import datasets
 import h5py
 import numpy as np
 import pandas as pd
 import pytest
+import shapely
 import torch
 from PIL import Image
 from torch.utils.data import Subset, TensorDataset
@@ -18,8 +24,10 @@ from torchvision.datasets import ImageFolder
 import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.objects import as_data, labels_in_order
+from stopgrad.data.sources.tiles.grid import tile_name
 from stopgrad.errors import UsageError
 from stopgrad.labels.record import Record
+from stopgrad.runs.images import resumed_data
 
 from .conftest import pixels
 
@@ -35,6 +43,7 @@ class Read(NamedTuple):
     labels: list
     groups: list | None
     notes: list
+    test: list
 
 
 def saved(names=NAMES):
@@ -46,30 +55,47 @@ def saved(names=NAMES):
 
 
 def said(notes):
-    """The notes on labels, without the name of their source."""
-    return sorted(re.sub(r"^(labels|\w+\.csv): ", "", note) for note in notes if "label" in note)
+    """All notes, without the name of their source. Those on tiles and scenes are left out."""
+    notes = (re.sub(r"^(labels|y|\w+\.\w+): ", "", note) for note in notes)
+    return sorted(
+        note for note in notes if not re.fullmatch(r"\d+ tiles (labelled|of .*)|too few scenes.*", note)
+    )
+
+
+def without_scenes(groups):
+    """Here each tile is a scene, which is its group if it has no other."""
+    named = [None if name is None or ".png" in name else name for name in groups or ()]
+    return named if any(named) else None
+
+
+def settings_of(images, **settings):
+    return {**(images if isinstance(images, dict) else {"name": images}), "workers": 0, **settings}
 
 
 def as_adapt(images, labels=None, **settings):
     """Read as `adapt`, `pretrain`, `probe` and `embed` do."""
-    found = load_all(DataSettings(**as_data({"name": images, "workers": 0, **settings}, labels=labels))).found
+    found = load_all(DataSettings(**as_data(settings_of(images, **settings), labels=labels))).found
     values = [[*found.names, None][number] for number in found.label]
     if found.measurements is not None:
         values = [None if np.isnan(value) else value for value in found.measurements]
     groups = None if found.group is None else [[*found.group_names, None][number] for number in found.group]
-    return Read(values, groups, said(found.notes))
+    return Read(values, without_scenes(groups), said(found.notes), found.rows["test"].tolist())
+
+
+def record_of(images, labels=None, writing=False, **settings):
+    data = as_data(settings_of(images, **settings))
+    labels = data.pop("labels", labels_in_order(labels, images, data))
+    return Record(DataSettings(**data), Path("no-run"), labels=labels, writing=writing)
 
 
 def as_classify(images, labels=None, **settings):
     """Read as `classify`, `label`, `suggest` and `refit` do."""
-    data = as_data({"name": images, "workers": 0, **settings})
-    labels = data.pop("labels", labels_in_order(labels, images, data))
-    record = Record(DataSettings(**data), Path("no-run"), labels=labels)
-    known = record.read()
+    known = (record := record_of(images, labels, **settings)).read()
     values = [[*known.labels.classes, None][number] for number in known.labels.index]
     if known.values is not None:
         values = [None if np.isnan(value) else value for value in known.values]
-    return Read(values, known.group_names, said([*record.images.notes, *known.notes]))
+    notes, test = said([*record.images.notes, *known.notes]), np.flatnonzero(record.test_part()).tolist()
+    return Read(values, without_scenes(known.group_names), notes, test)
 
 
 readers = pytest.mark.parametrize("read", [as_adapt, as_classify])
@@ -88,9 +114,12 @@ def sheet(cells, **more):
     return written(frame(cells, **more).drop(columns="path").assign(id=NAMES, asked=""))
 
 
+def texts(cells):
+    return [None if pd.isna(cell) else str(cell) for cell in cells]
+
+
 def hugging(cells, **more):
-    texts = [None if pd.isna(cell) else str(cell) for cell in cells]
-    columns = {"image": [str(Path(path).resolve()) for path in saved()], "label": texts, **more}
+    columns = {"image": [str(Path(path).resolve()) for path in saved()], "label": texts(cells), **more}
     return datasets.Dataset.from_dict(columns).cast_column("image", datasets.Image())
 
 
@@ -113,6 +142,86 @@ def with_metadata(cells, **more):
     return "data", None
 
 
+def records(cells, **more):
+    """The cells of each image by heading."""
+    columns = {"file": NAMES, "label": texts(cells), **more}
+    return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
+
+
+def exported(content, name="export.json"):
+    Path(name).write_text(content if isinstance(content, str) else json.dumps(content), "utf-8")
+    return folder(), name
+
+
+def label_studio(cells, **more):
+    def task(file, label, **data):
+        result = [{"from_name": "label", "type": "choices", "value": {"choices": [label]}}]
+        return {"data": {"image": file, **data}, "annotations": [{"result": result}] if label else []}
+
+    return exported([task(**record) for record in records(cells, **more)])
+
+
+def cvat(cells, **more):
+    def image(file, label, split="default", **attributes):
+        inner = "".join(f'<attribute name="{name}">{value}</attribute>' for name, value in attributes.items())
+        tag = f"<tag label={quoteattr(label)}>{inner}</tag>" if label else ""
+        return f'<image name="{file}" subset="{split}">{tag}</image>'
+
+    images = "\n".join(image(**record) for record in records(cells, **more))
+    return exported(f"<annotations>{images}</annotations>", "export.xml")
+
+
+def fiftyone(cells, **more):
+    def sample(file, label, split="", **fields):
+        classification = label and {"_cls": "Classification", "label": label}
+        return {"filepath": f"data/{file}", "tags": [split], "label": classification, **fields}
+
+    return exported({"samples": [sample(**record) for record in records(cells, **more)]})
+
+
+def ecotaxa(cells):
+    columns = {"img_file_name": NAMES, "object_annotation_status": "validated"}
+    return pd.DataFrame(columns | {"object_annotation_category": texts(cells)})
+
+
+def roboflow(cells):
+    table = pd.get_dummies(pd.Series(texts(cells)), dtype=int).set_axis(saved())
+    table.to_csv("data/_classes.csv", index_label="filename")
+    return "data", None
+
+
+def scenes():
+    return {"name": folder(), "tile": 16}
+
+
+def drawn(shape, cells, **more):
+    geometry = shape.__geo_interface__
+    features = [
+        {"type": "Feature", "geometry": geometry, "properties": one} for one in records(cells, **more)
+    ]
+    return scenes(), exported({"type": "FeatureCollection", "features": features}, "drawn.geojson")[1]
+
+
+def qupath(cells):
+    Path("drawn").mkdir()
+    for file, label in zip(NAMES, texts(cells), strict=True):
+        about = {"objectType": "annotation", "classification": label and {"name": label}}
+        feature = {"type": "Feature", "geometry": WHOLE.__geo_interface__, "properties": about}
+        Path("drawn", file).with_suffix(".geojson").write_text(json.dumps([feature]), "utf-8")
+    return scenes(), "drawn"
+
+
+def shards(cells):
+    with tarfile.open("all.tar", "w") as tar:
+        for path, label in zip(saved(), texts(cells), strict=True):
+            tar.add(path)
+            info = tarfile.TarInfo(path.replace(".png", ".cls"))
+            info.size = len(content := (label or "").encode())
+            tar.addfile(info, io.BytesIO(content))
+    return "webdataset:all.tar", None
+
+
+WHOLE, TILE = shapely.box(0, 0, 16, 16), tile_name("", 0, 0, 16)
 TABLES = {
     "CSV": lambda cells, **more: ("data", written(frame(cells, **more))),
     "CSV with answers": lambda cells, **more: ("data", sheet(cells, **more)),
@@ -123,8 +232,19 @@ TABLES = {
     "column": lambda cells, **more: (frame(cells, **more), "label"),
     "Series for a DataFrame": lambda cells, **more: (frame(cells, **more), frame(cells)["label"][::-1]),
     "Hugging Face": lambda cells, **more: (hugging(cells, **more), None),
+    "Hugging Face on disk": lambda cells, **more: (on_disk(hugging(cells, **more)), None),
+    "Label Studio": label_studio,
+    "CVAT": cvat,
+    "FiftyOne": fiftyone,
+    "polygons": lambda cells, **more: drawn(WHOLE, cells, **more),
+    "lines": lambda cells, **more: drawn(shapely.LineString([(2, 2), (9, 9)]), cells, **more),
+    "points": lambda cells, **more: drawn(shapely.Point(8, 8), cells, **more),
+    "DataFrame for scenes": lambda cells, **more: (
+        scenes(),
+        frame(cells, **more).assign(path=[f"{name}{TILE}" for name in NAMES]),
+    ),
 }
-"""The ways in that can have groups."""
+"""The ways in that can have groups and splits."""
 WAYS = {
     **TABLES,
     "list for a folder": lambda cells: (folder(), cells),
@@ -140,7 +260,12 @@ WAYS = {
     ),
     "sg.Images": lambda cells: (sg.Images(PIXELS, labels=cells), None),
     "items": lambda cells: (list(zip(PIXELS, cells, strict=True)), None),
-    "Hugging Face on disk": lambda cells: (on_disk(hugging(cells)), None),
+    "list for scenes": lambda cells: (scenes(), cells),
+    "WebDataset": shards,
+    "EcoTaxa": lambda cells: (folder(), written(ecotaxa(cells))),
+    "EcoTaxa in a DataFrame": lambda cells: (folder(), ecotaxa(cells)),
+    "Roboflow": roboflow,
+    "QuPath": qupath,
 }
 SIZES = [i * 1.5 + 0.25 for i in range(10)]
 CASES = {
@@ -180,20 +305,98 @@ CASES = {
 @pytest.mark.parametrize("case", CASES)
 def test_every_way_in_gives_the_same_labels_and_notes(case, way):
     cells, labels, notes = CASES[case]
+    if case == "measurements" and way.startswith("EcoTaxa"):  # its categories are always classes
+        labels, notes = texts(cells), []
     given = WAYS[way](cells)
     for read in (as_adapt, as_classify):
-        assert read(*given) == (labels, None, notes), read.__name__
+        found = read(*given)
+        # a note names the column as its source does
+        found.notes[:] = [
+            re.sub(r"'(class|object_annotation_category)'", "'label'", one) for one in found.notes
+        ]
+        assert found == (labels, None, notes, []), read.__name__
 
 
-@readers
+@pytest.mark.parametrize("case", CASES)
+def test_the_estimators_learn_from_the_same_rows(case):
+    """They return the very values of y, as scikit-learn asks, and so merge no spellings."""
+    cells, labels, _ = CASES[case]
+    if case in ("grades", "measurements"):
+        known = [label is not None for label in labels]
+        fitted = sg.Regressor().fit(VECTORS[:COUNT], cells)
+        errors = fitted.predict(VECTORS[:COUNT])[known] - (values := np.array(labels)[known].astype(float))
+        assert fitted.score(VECTORS[:COUNT], cells) == pytest.approx(1 - np.mean(errors**2) / values.var())
+        return
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", UserWarning)
+        fitted = sg.Classifier().fit(VECTORS[:COUNT], cells)
+    assert set(fitted.classes_) == {cell for cell, label in zip(cells, labels, strict=True) if label}
+    marks = {cell for cell, label in zip(cells, labels, strict=True) if not label and isinstance(cell, str)}
+    told = [str(one.message) for one in caught if "no label" in str(one.message)]
+    assert all(mark in "".join(told) for mark in marks if not mark.startswith("-1"))
+
+
 @pytest.mark.parametrize("way", [*TABLES, "groups="])
-def test_every_way_in_gives_the_same_groups(way, read):
+def test_every_way_in_gives_the_same_groups(way):
     patients = ["p0", "P0", "P0", "NA", *PATIENTS[4:]]
     if way == "groups=":
         given = sg.Images(PIXELS, groups=patients), KINDS
     else:
         given = TABLES[way](KINDS, patient=patients)
-    assert read(*given)[:2] == (KINDS, ["P0", "P0", "P0", None, *PATIENTS[4:]])
+    note = "groups that differ only in letter case or leading zeros are one: read 'p0' as 'P0'"
+    for read in (as_adapt, as_classify):
+        assert read(*given) == (KINDS, ["P0", "P0", "P0", None, *PATIENTS[4:]], [note], []), read.__name__
+
+
+SPLITS = ["train", "Train", "training"] * 3 + ["test", "Test", "valid"]
+
+
+@pytest.mark.parametrize("way", TABLES)
+def test_every_way_in_gives_the_same_splits(way):
+    given = TABLES[way](KINDS, split=SPLITS)
+    for read in (as_adapt, as_classify):
+        assert read(*given) == (KINDS, None, [], [9, 10]), read.__name__
+
+
+@readers
+@pytest.mark.parametrize("way", ["CSV", "DataFrame of images", "Hugging Face on disk"])
+def test_a_column_of_yes_and_no_gives_splits(way, read):
+    given = TABLES[way](KINDS, is_test=[False] * 9 + [True, True, False])
+    assert read(*given) == (KINDS, None, ["splits are from is_test"], [9, 10])
+
+
+@readers
+@pytest.mark.parametrize(
+    ("splits", "why"),
+    [
+        (["test"] * COUNT, "too few images are in train"),
+        ([0, 1, 2] * 4, "'0' is not train, val, test or empty"),
+    ],
+)
+def test_splits_beside_the_images_never_prevent_a_training(splits, why, read):
+    note = f"the column 'split' gives no splits: {why}"
+    assert read(frame(KINDS, split=splits)) == (KINDS, None, [note], [])
+
+
+@readers
+def test_splits_that_are_the_labels_divide_nothing(read):
+    splits = ["train"] * 9 + ["test"] * 3
+    assert read(frame(KINDS, split=splits), "split") == (splits, None, [], [])
+
+
+@readers
+def test_a_named_column_of_groups_may_be_beside_the_images_or_the_labels(read):
+    table = frame(KINDS, who=PATIENTS)
+    assert read(table, KINDS, group="who").groups == PATIENTS
+    assert read(saved(), table, group="who").groups == PATIENTS
+    with pytest.raises(UsageError, match="no column 'whom'"):
+        read(table, KINDS, group="whom")
+
+
+@readers
+def test_predictions_are_no_labels_in_a_dataframe(read):
+    export = ecotaxa(KINDS).assign(object_annotation_status=["validated", "predicted"] * 6)
+    assert read(folder(), export).labels == [None if i % 2 else kind for i, kind in enumerate(KINDS)]
 
 
 # ---- names and numbers
@@ -228,7 +431,43 @@ def named_numbers():
     ],
 )
 def test_a_source_that_names_its_classes_is_read_as_subfolders_are(images, read):
-    assert read(images()) == (["NA"] * 3 + ["cat"] * 4 + [None] * 5, None, [])
+    assert read(images()) == (["NA"] * 3 + ["cat"] * 4 + [None] * 5, None, [], [])
+
+
+@readers
+def test_so_is_a_column_of_classes_that_is_named(read):
+    assert read(named_numbers(), "label") == (["NA"] * 3 + ["cat"] * 4 + [None] * 5, None, [], [])
+
+
+def test_such_names_stay_classes_in_the_table_of_suggestions():
+    record = record_of(images := named_numbers(), "label", writing=True)
+    record.ask({11: "chosen"})
+    assert as_classify(images, str(record.path)).labels == ["NA"] * 3 + ["cat"] * 4 + [None] * 5
+
+
+def test_the_classes_of_a_data_set_on_disk_keep_their_numbers():
+    data = class_label(["z", "unlabeled", "unused", "a"], [3, 0, 1, -1] * 3)
+    found = load_all(DataSettings(name=on_disk(data), workers=0)).found
+    assert (found.names, found.label.tolist()) == (["z", "unused", "a"], [2, 0, -1, -1] * 3)
+
+
+def test_a_series_of_whole_numbers_holds_classes_for_a_new_run_unless_it_has_the_name_of_a_measurement():
+    codes = [10 * (i + 1) for i in range(COUNT)]
+    for images, index in ((folder(), NAMES), (folder(), None), (PIXELS, None)):
+        assert as_adapt(images, pd.Series(codes, index, name="taxon")).labels == list(map(str, codes))
+        assert as_adapt(images, pd.Series(codes, index, name="age")).labels == codes
+
+
+def test_a_resumed_run_reads_a_series_as_it_was_first_stored():
+    ages = pd.Series([10 * (i + 1) for i in range(COUNT)], NAMES, name="age")
+    text = "file,label\n" + "".join(f"{name},{age}\n" for name, age in ages.items())
+    stored = {
+        "name": folder(),
+        "rules": 4,
+        "labels": f"gone/{hashlib.sha256(text.encode()).hexdigest()[:32]}.csv",
+    }
+    for series, labels in ((ages, list(map(str, ages))), (ages + 1, list(ages + 1))):
+        assert as_adapt(resumed_data(stored, stored | as_data("data", labels=series))).labels == labels
 
 
 def test_joined_data_sets_keep_their_own_names():
@@ -259,7 +498,7 @@ def test_the_column_called_label_wins(given, read):
     data = data.add_column("site", [0, 1] * 6, feature=datasets.ClassLabel(names=["north", "south"]))
     data = data.add_column("label", [1, 0, 0] * 4, feature=datasets.ClassLabel(names=["x", "y"]))
     note = "labels are from 'label', not 'site' (see data.label)"
-    assert read(images := given(data)) == (list("yxx" * 4), None, [note])
+    assert read(images := given(data)) == (list("yxx" * 4), None, [note], [])
     assert read(images, label="site").labels == ["north", "south"] * 6
     assert read(images, rules=4).labels == ["north", "south"] * 6
 
@@ -295,6 +534,16 @@ def test_the_column_of_labels_is_not_their_group(read):
     assert read(table.assign(patient=PATIENTS), [*kinds[:-1], None]).groups == PATIENTS
 
 
+@readers
+@pytest.mark.parametrize(("third", "minus_one"), [(1, "-1"), (2, None)])
+def test_minus_one_means_the_same_in_all_tables_of_a_folder(third, minus_one, read):
+    paths = saved([f"{'abc'[i // 4]}/{name}" for i, name in enumerate(NAMES)])
+    table = pd.DataFrame({"path": paths, "label": [-1, 1, 1, 1] + [-1] * 4 + [third] * 4})
+    for i, part in enumerate("abc"):
+        written(table[4 * i : 4 * i + 4], f"data/{part}/metadata.csv")
+    assert read("data").labels == [minus_one, "1", "1", "1"] + [minus_one] * 4 + [str(third)] * 4
+
+
 def test_minus_one_is_a_class_if_a_subfolder_has_that_name():
     names = ["-1"] * 6 + ["1"] * 6
     assert as_adapt(ImageFolder(sorted_into(names))).labels == as_adapt("data").labels == names
@@ -310,7 +559,7 @@ def test_a_run_of_the_fourth_rules_keeps_the_answers_in_its_table():
 def test_a_run_of_the_fourth_rules_keeps_its_labels():
     cells = ["Cat", "cat", "unlabeled", -1] * 3
     assert as_adapt(PIXELS, cells, rules=4).labels == ["Cat", "cat", "unlabeled", None] * 3
-    assert as_adapt(frame(KINDS, patient=PATIENTS), rules=4) == ([None] * COUNT, None, [])
+    assert as_adapt(frame(KINDS, patient=PATIENTS), rules=4) == ([None] * COUNT, None, [], [])
     assert as_adapt("data", written(frame(["no label", "a"] * 6)), rules=4).labels == ["no label", "a"] * 6
     grades = TensorDataset(torch.from_numpy(PIXELS), torch.tensor([0, 0.5] * 6))
     assert as_adapt(grades, rules=4).labels == [0, 0.5] * 6

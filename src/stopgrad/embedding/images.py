@@ -36,6 +36,16 @@ log = logging.getLogger(__name__)
 PartName = Literal["train", "val", "test", "all"]
 
 
+def is_listed(settings: DataSettings) -> bool:
+    """Whether `load_all` can list the images, which are then neither a stream nor a standard data set."""
+    kind = settings.name.partition(":")[0]
+    return (
+        bool(folder_of(settings))
+        or kind in ("webdataset", PYTHON)
+        or (kind == "hf" and not settings.streaming)
+    )
+
+
 @dataclass(frozen=True, eq=False)
 class Images:
     """N images. ``split`` (N,) holds indices into `SPLIT_NAMES`. ``selection`` says which part they are."""
@@ -62,11 +72,7 @@ class Images:
         part = usual if asked is None else asked
         if part not in (*PARTS, "all"):
             raise unknown("part", part, [*PARTS, "all"])
-        kind = settings.name.partition(":")[0]
-        listed = (
-            folder_of(settings) or kind in ("webdataset", PYTHON) or (kind == "hf" and not settings.streaming)
-        )
-        if (named and not is_data_set(settings.name)) or (part == "all" and listed):
+        if (named and not is_data_set(settings.name)) or (part == "all" and is_listed(settings)):
             return cls.of(load_all(settings))
         dataset = load_dataset(settings, in_memory=False)
         if part == "all":

@@ -8,7 +8,7 @@ import numpy as np
 
 from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.data.sources import AllImages, DataSettings, load_all
-from stopgrad.data.sources.assemble import grouped
+from stopgrad.data.sources.assemble import Found, grouped
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
 from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.labels.folder_tables import without_label_rasters
@@ -17,38 +17,47 @@ from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.splits.scenes import with_scenes
 from stopgrad.data.sources.tiles.grid import file_of
 from stopgrad.data.sources.tracking.lines import Line
-from stopgrad.embedding.images import Images
+from stopgrad.embedding.images import Images, is_listed
 from stopgrad.errors import ReadFailure, UsageError
 
 
 @dataclass(frozen=True, eq=False)
 class Folder:
-    """All images. Those of a folder or of a Python object are also ``listed``."""
+    """All images, and what was ``found`` about them unless they are a standard data set.
+
+    Those of a folder or of a Python object are also ``listed``. ``has_columns`` says whether the columns that
+    the settings name were found with the images.
+    """
 
     settings: DataSettings
     images: Images
+    found: Found | None = None
     listed: AllImages | None = None
+    has_columns: bool = False
 
     @classmethod
     def find(cls, settings: DataSettings, has_table: bool) -> "Folder":
         """Find the images without the table of the settings. Columns that they name may be another's."""
-        if names_objects(settings):
-            return cls._of(settings, load_all(settings))
-        if (root := folder_of(settings)) is None:
+        if not is_listed(settings):
             return cls(settings, Images.find(settings, named=True, asked="all"))
-        settings = without_label_rasters(settings, settings.labels, root)
+        if (root := folder_of(settings)) is not None:
+            settings = without_label_rasters(settings, settings.labels, root)
         bare = without_columns(settings).but(labels=NONE)
+        if root is None and not names_objects(settings):
+            return replace(cls._of(settings, load_all(settings)), listed=None)
+        if root is not None and settings.labels is not None:
+            return cls._of(settings, load_all(bare))
         try:
-            listed = load_all(settings if settings.labels is None else bare)
+            return cls._of(settings, load_all(settings), has_columns=True)
         except UsageError as error:
-            if isinstance(error, ReadFailure) or settings.labels is not None or not has_table:
+            if isinstance(error, ReadFailure) or settings.labels not in (None, NONE) or not has_table:
                 raise
-            listed = load_all(bare)
-        return cls._of(settings, listed)
+            return cls._of(settings, load_all(bare))
 
     @classmethod
-    def _of(cls, settings: DataSettings, listed: AllImages) -> "Folder":
-        return cls(settings, replace(Images.of(listed), notes=listed.partition.reading_notes), listed)
+    def _of(cls, settings: DataSettings, listed: AllImages, has_columns: bool = False) -> "Folder":
+        images = replace(Images.of(listed), notes=listed.partition.reading_notes)
+        return cls(settings, images, listed.found, listed, has_columns)
 
     @cached_property
     def lines(self) -> dict[int, Line]:
@@ -67,11 +76,10 @@ class Folder:
     @cached_property
     def groups(self) -> dict[int, str]:
         """The group by row, without those of `scenes`."""
-        if self.listed is None:
+        if (found := self.found) is None:
             numbers = self.images.part.groups
             return {} if numbers is None else dict(enumerate(map(str, numbers.tolist())))
-        found = self.listed.found
-        if found is None or found.group is None:
+        if found.group is None:
             return {}
         numbered = enumerate(found.group[self._rows].tolist())
         return self.without_scenes(
@@ -92,12 +100,11 @@ class Folder:
 
     def test_part(self) -> Mask:
         """Return the images that the folder itself puts into the test part."""
-        found = None if self.listed is None else self.listed.found
-        return np.isin(self._rows, [] if found is None else found.rows["test"])
+        return np.isin(self._rows, [] if self.found is None else self.found.rows["test"])
 
     def scenes(self, labels: Ints, groups: Mapping[int, str], polygons: Mapping[int, str]) -> dict[int, str]:
         """Return the scene or block of each tile without a group. Which it is depends on the labels (N,)."""
-        if not self.settings.tile or self.listed is None or (found := self.listed.found) is None:
+        if not self.settings.tile or (found := self.found) is None:
             return {}
         label, group = np.full(len(found.store), -1), np.full(len(found.store), -1)
         label[self._rows] = labels

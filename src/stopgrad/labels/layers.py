@@ -8,7 +8,9 @@ from typing import Any
 
 from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.labels.interpreter import same
+from stopgrad.data.sources.labels.label_table import GIVEN
 from stopgrad.data.sources.labels.sheet import is_new
+from stopgrad.data.sources.labels.spreadsheet import GivenTable
 from stopgrad.data.sources.settings import NONE, RULES
 from stopgrad.data.sources.storage import Place, exists, place_of
 from stopgrad.data.sources.tracking.history import History, Origin, folder_beside
@@ -97,6 +99,11 @@ class Finder:
             layers.notes.append(f"the labels in {last} were not used")
         return self.writable(layers)
 
+    def given(self, labels: GivenTable) -> Layers:
+        """Return labels from Python."""
+        nowhere = self.places.run / "python" / GIVEN
+        return self.writable(Layers([self.table(nowhere, strict=True, tracked=False, given=labels)]))
+
     def below(self, table: Table, above: tuple[Table, ...] = ()) -> Layers:
         """Return a table with all that it adds to."""
         said = table.read()
@@ -159,12 +166,15 @@ class Finder:
                 return {row: line.batch for row, line in table.read().lines.items() if line.batch}
         return {}
 
-    def table(self, place: Place, strict: bool = False, tracked: bool = True, **columns: Any) -> Table:
+    def table(
+        self, place: Place, strict: bool = False, tracked: bool = True, given: GivenTable | None = None,
+        **columns: Any,
+    ) -> Table:  # fmt: skip
         """Open a table. It need not have the run's columns; if ``strict``, it needs the user's."""
         errors = []
         for settings in self._readings(strict, columns):
             try:
-                (table := Table(place, self.scope, settings, tracked)).read()
+                (table := Table(place, self.scope, settings, tracked, given)).read()
             except ReadFailure:
                 raise
             except UsageError as error:
@@ -178,6 +188,8 @@ class Finder:
         settings = self.folder.settings.but(rules=RULES, **columns)
         bare = without_columns(settings).but(label_kind="auto")
         free = [key for key in _COLUMNS if not strict or getattr(settings, key) == getattr(self.of_run, key)]
+        if self.folder.has_columns and self.folder.groups:
+            free.append("group")
         tried = []
         for dropped in ((), ("image", "label", "label_kind"), ("group",), _COLUMNS):
             fewer = settings.but(**{key: getattr(bare, key) for key in dropped if key in free})

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from threading import RLock
 
 import numpy as np
@@ -18,7 +17,7 @@ from stopgrad.data.sources.labels.folder_tables import without_label_rasters
 from stopgrad.data.sources.labels.interpreter import one_spelling, same
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.objects import names_objects, without_own_labels
-from stopgrad.data.sources.objects.labels import LabelsLike, is_in_memory, text_for
+from stopgrad.data.sources.objects.labels import LabelsLike, is_in_memory, table_for
 from stopgrad.data.sources.settings import NONE
 from stopgrad.data.sources.storage import Place
 from stopgrad.data.sources.tracking.content import Contents
@@ -248,15 +247,7 @@ class Record:
             return self._finder.by_default()
         if not is_in_memory(labels):
             return self._finder.named(str(labels))
-        with TemporaryDirectory() as folder:
-            file = Path(folder, "labels")
-            file.write_bytes(text_for(labels, self.ids, folder_of(self.settings)).encode())
-            try:
-                table = self._finder.table(file, strict=True, tracked=False)
-            except UsageError as error:
-                raise UsageError(str(error).replace(str(file), "labels")) from error
-            table.is_file = False
-        return self._finder.writable(Layers([table]))
+        return self._finder.given(table_for(labels, self.ids, folder_of(self.settings)))
 
     def _add_groups_of_run(self) -> None:
         """Keep the groups of the run's table, unless the user has named others."""
@@ -436,6 +427,8 @@ class Record:
             if not other.is_file:  # the table must do without the program that has given these
                 given = {row: entry for row, entry in _entries(other.read().lines).items() if entry.label}
                 changes = {**{row: entry for row, entry in given.items() if row not in said.lines}, **changes}
+                named = filter(None, other.read().table.classes.values())  # a class may be called NA
+                said.history.origin.classes = sorted({*said.history.origin.classes, *named})
         if not self._draw_is_saved and any(entry.asked == RANDOM for entry in changes.values()):
             self._draw.save(table.folder, self._contents)
             self._draw_is_saved = True

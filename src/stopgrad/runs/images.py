@@ -16,6 +16,7 @@ from stopgrad.data.sources.caches.space import tables_folder
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
 from stopgrad.data.sources.objects import has_given_labels
+from stopgrad.data.sources.objects.labels import as_first_stored
 from stopgrad.data.sources.settings import RULES
 from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
 from stopgrad.data.sources.storage import is_folder
@@ -93,6 +94,7 @@ def resumed_data(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[st
     there = moved(with_changes(DataSettings(), stored), now)
     if there.name == now.name:
         now = now.but(dir=there.dir, labels=there.labels or now.labels)
+    now = now.but(labels=as_first_stored(now.labels, stored.get("labels")))
     if (place := folder_of(now)) is not None and not is_folder(place):
         raise UsageError(f"--resume: no folder {place}; if the images have moved, add --data NEW_PLACE")
     return now.model_dump(mode="json") | {"opened": now.opened}

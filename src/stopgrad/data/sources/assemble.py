@@ -112,12 +112,11 @@ class Found:
             batches=table.columns.get("batch", {}),
         )
 
-    def only_classes(self, meant: Mapping[str, str]) -> "Found":
-        """Take their labels from the images whose class is ``meant`` as "". The others keep their order."""
-        is_class = np.array([bool(meant[name]) for name in self.names], bool)
-        numbers = np.append(np.where(is_class, is_class.cumsum() - 1, -1), -1)
-        names = [name for name in self.names if meant[name]]
-        return replace(self, label=numbers[np.maximum(self.label, -1)], names=names)
+    def with_classes(self, first: Iterable[str]) -> "Found":
+        """Give some classes the first numbers, in this order, even if no image has them."""
+        numbers = {name: number for number, name in enumerate(dict.fromkeys([*first, *self.names]))}
+        renumbered = np.array([*(numbers[name] for name in self.names), -1])
+        return replace(self, label=renumbered[self.label], names=list(numbers))
 
     @property
     def units(self) -> Ints:

@@ -34,10 +34,11 @@ from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image
 from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
-from stopgrad.data.sources.labels.interpreter import interpret, named_classes
-from stopgrad.data.sources.objects.labels import Cells, cell_of, other_labels, usual_columns
+from stopgrad.data.sources.labels.interpreter import interpret
+from stopgrad.data.sources.labels.table_columns import find_roles
+from stopgrad.data.sources.objects.columns import cells_in_columns, rows_of_cells
 from stopgrad.data.sources.parts import FilePart, held_out_count
-from stopgrad.data.sources.settings import DataSettings, fit_of
+from stopgrad.data.sources.settings import NONE, DataSettings, fit_of
 from stopgrad.data.sources.skipped import Skipped
 from stopgrad.data.sources.storage import exact_stamp
 from stopgrad.data.sources.stores import Held, Store
@@ -103,7 +104,7 @@ def _splits(found: Mapping[str, Any], place: str, settings: DataSettings) -> dic
 
 
 def _columns(place: str, data: Any, settings: DataSettings) -> tuple[str, str | None]:
-    """Return the columns of images and labels: those in the settings, else the usual ones."""
+    """Return the columns of images and labels: those in the settings, else the usual ones of their types."""
     library, features = require("datasets", "data"), data.features or {}
     found: list[str | None] = []
     for chosen, kind in ((settings.image, library.Image), (settings.label, library.ClassLabel)):
@@ -112,9 +113,9 @@ def _columns(place: str, data: Any, settings: DataSettings) -> tuple[str, str | 
         usual = (str(name) for name, feature in features.items() if isinstance(feature, kind))
         found.append(next(usual, None) if chosen is None else chosen)
     image, label = found
-    if settings.label is None and settings.options.one_meaning:
-        of_stream = "label" if isinstance(features.get("label"), library.ClassLabel) else label
-        label = next(iter(usual_columns(data, "label")), of_stream)
+    if label is not None and settings.label is None and settings.options.one_meaning:
+        typed = [name for name, feature in features.items() if isinstance(feature, library.ClassLabel)]
+        label = typed[find_roles(typed, [], settings, ["label"]).places.get("label", 0)]
     if image is None:
         raise UsageError(
             f"data hf: {place}: found no column with images; choose one with --set data.image=COLUMN. "
@@ -221,16 +222,29 @@ def _find_rows(place: str, splits: dict[str, tuple[str, Any]], settings: DataSet
     rows, part = checks.readable, np.repeat(list(splits), [len(data) for _, data in splits.values()])
     by_part = {name: rows[part[rows] == name] for name in ("train", "val", "test")}
     found = Found.unlabelled(store, checks, rows, tuple(skipped_rows(store, checks)))
-    if label is not None:
-        found = _labelled(found, [data for _, data in splits.values()], label, settings)
-    return replace(found, rows=by_part)
+    parts = [data for _, data in splits.values()]
+    if settings.options.one_meaning:
+        found = _with_columns(found, parts, settings)
+    elif label is not None:
+        found = _as_in_earlier_runs(found, parts, label)
+    return replace(found, rows=by_part) if len(parts) > 1 else found
 
 
-def _labelled(found: Found, splits: list[Any], column: str, settings: DataSettings) -> Found:
-    """Attach the labels in a column of all splits."""
-    is_new = settings.options.one_meaning
-    if is_new and settings.label is None:
-        found = replace(found, notes=tuple(other_labels(usual_columns(splits[0], "label"))))
+def _with_columns(found: Found, splits: list[Any], settings: DataSettings) -> Found:
+    """Attach what the columns say. The classes of a ``ClassLabel`` keep their order."""
+    is_wanted = {"label": True, "group": settings.group != NONE, "split": len(splits) == 1}
+    cells, notes = cells_in_columns(splits, settings, [role for role in is_wanted if is_wanted[role]])
+    if settings.label is not None:
+        cells["label"] = cells["label"].as_chosen()
+    table = interpret(rows_of_cells(cells), settings.label_kind)
+    table.notes[:0] = notes
+    return found.labelled(table).with_classes(
+        () if table.measurements else filter(None, table.classes.values())
+    )
+
+
+def _as_in_earlier_runs(found: Found, splits: list[Any], column: str) -> Found:
+    """Attach the labels in a column of all splits as ``data.rules`` up to 4 do."""
     cells: list[Any] = []
     for data in splits:
         cells += (
@@ -239,17 +253,7 @@ def _labelled(found: Found, splits: list[Any], column: str, settings: DataSettin
     names = getattr(splits[0].features[column], "names", None)
     if names is not None:  # the classes keep their numbers
         numbers = np.array([-1 if cell is None else cell for cell in cells], dtype=np.int64)
-        found = replace(found, label=numbers, names=list(names))
-        return found.only_classes(named_classes(names)) if is_new else found
-    odd = next((cell for cell in cells if not isinstance(cell, int | float | str | None)), None)
-    if odd is not None:
-        raise UsageError(
-            f"data hf: {found.store.place}: column {column} has a {type(odd).__name__}; labels are "
-            "numbers or text"
-        )
-    if is_new:
-        rows = Cells(list(map(cell_of, cells)), column if settings.label is None else "label").rows("label")
-        return found.labelled(interpret(rows, settings.label_kind))
+        return replace(found, label=numbers, names=list(names))
     numbers, names = grouped((None if cell is None else str(cell) for cell in cells), numbers=True)
     return replace(found, label=numbers, names=names)
 

@@ -17,6 +17,7 @@ import json
 import logging
 import os
 import re
+import sys
 import tarfile
 from array import array
 from bisect import bisect_right
@@ -39,7 +40,7 @@ from stopgrad.data.sources.decoding.failures import (
     raise_if_machine,
 )
 from stopgrad.data.sources.finding.bucket_shards import find_bucket_shards
-from stopgrad.data.sources.labels.interpreter import meanings
+from stopgrad.data.sources.labels.interpreter import Rows, interpret
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.sharing import shared_map
 from stopgrad.data.sources.skipped import Skipped
@@ -81,14 +82,16 @@ def find_webdataset(settings: DataSettings) -> Found:
         checks.carry(shard.checks, own, start + own)
         if shard.broken:
             skipped.append(Skipped(printable(shard.path), shard.broken))
-    group, names = grouped((label or None for shard in shards for label in shard.labels), numbers=True)
-    rows = checks.readable
-    _tell_of_unlabelled(store, rows[group[rows] < 0], len(rows), settings.label)
+    labels, rows = [sys.intern(label) for shard in shards for label in shard.labels], checks.readable
+    _tell_of_unlabelled(store, rows[~np.fromiter(map(bool, labels), bool)[rows]], len(rows), settings.label)
+    found = Found.unlabelled(store, checks, rows, (*skipped, *skipped_rows(store, checks)))
+    if not settings.options.one_meaning:
+        numbers, names = grouped((label or None for label in labels), numbers=True)
+        found = replace(found, label=numbers, names=names)
+    elif any(labels):
+        found = found.labelled(interpret(Rows(range(len(labels)), {"label": labels}), settings.label_kind))
     part = np.repeat(_parts(paths), [len(shard.names) for shard in shards])[rows]
-    by_part = {name: rows[part == name] for name in ("train", "val", "test")}
-    skipped += skipped_rows(store, checks)
-    found = Found(store, checks, by_part, group, names, tuple(skipped))
-    return found.only_classes(meanings("label", set(names))) if settings.options.one_meaning else found
+    return replace(found, rows={name: rows[part == name] for name in ("train", "val", "test")})
 
 
 def find_shards(pattern: str) -> list[str]:

@@ -1,11 +1,14 @@
 """Files of labels that are in the pixels of one scene, and are named after it."""
 
 import re
+from collections.abc import Sequence
+from itertools import combinations
 from pathlib import Path
 
 from stopgrad.data.sources.labels import _class_rasters, _vector_files
 from stopgrad.data.sources.labels.match_files import FileNames
 from stopgrad.data.sources.storage import Place
+from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import UsageError
 
 SUFFIXES = (*_vector_files.SUFFIXES, *_class_rasters.SUFFIXES)
@@ -27,6 +30,19 @@ def label_files(place: Place) -> list[Place]:
     if not (found := list(filter(_vector_files.is_vector_file, files)) or rasters):
         raise UsageError(f"{place}: this folder has no file that ends in {', '.join(SUFFIXES)}")
     return [*found]
+
+
+def are_one_per_scene(files: Sequence[Place], tiles: Tiles) -> bool:
+    """Whether most files have the name of a scene of their own in theirs, as a.shp and b_training.shp do."""
+    in_names = set()
+    for words in (_words(file.stem) for file in files):
+        in_names |= {words[start:end] for start, end in combinations(range(len(words) + 1), 2)}
+    scenes = {_words(Path(tiles.files.name(scene)).stem) for scene in tiles.grounds}
+    return 2 * len(scenes & in_names) > len(files)
+
+
+def _words(name: str) -> tuple[str, ...]:
+    return tuple(re.split(r"[-_. ]+", name.casefold()))
 
 
 def scene_of(file: Place, names: FileNames) -> int:

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from stopgrad.data.sources.labels.interpreter import named_classes
+from stopgrad.data.sources.labels.interpreter import labels_of, named_classes
 from stopgrad.data.sources.labels.usual_names import (
     GROUPS,
     IMAGES,
@@ -60,8 +60,7 @@ def stated_layout(tree: Tree, pattern: str) -> Layout:
         if not names and level not in ("flat", "any"):
             raise UsageError(f"data.layout={pattern}: no image lies {counted(depth + 1, 'folder')} deep")
         if level == "class":
-            classes = named_classes(names.values())
-            layout.label = {folder: name for folder, name in names.items() if classes[name]}
+            layout.label = names
         elif level == "group":
             layout.group = names
         elif level == "split":
@@ -74,7 +73,7 @@ def stated_layout(tree: Tree, pattern: str) -> Layout:
                         f"data.layout={pattern}: {_shown([folder[: depth + 1]])} is not called train, val or "
                         "test; rename it, or leave it out with data.exclude"
                     )
-    layout.label = _one_spelling(layout.label, layout.split)
+    layout.label = _classes(layout.label, layout.split)
     return layout
 
 
@@ -107,7 +106,7 @@ def guessed_layout(tree: Tree) -> Layout:
             f"classes, {_setting({depths.get(first): 'split', places[first]: 'class'})}"
         )
     elif places:
-        layout.label = _one_spelling(names, layout.split)
+        layout.label = _classes(names, layout.split)
         _read_subfolders(tree, layout, places, depths)
         _note_doubts(tree, layout, inside if outside else named)
         _note_numbered(layout, places, depths)
@@ -306,8 +305,10 @@ def _differ_by_split(places: Mapping[Folder, int], split: Mapping[Folder, str]) 
     return bool(names[True]) and len(names[False]) > 1 and names[True].isdisjoint(names[False])
 
 
-def _one_spelling(names: Mapping[Folder, str], split: Mapping[Folder, str]) -> dict[Folder, str]:
-    """Give test/Cat the class of train/cat, unless train has both spellings."""
+def _classes(names: Mapping[Folder, str], split: Mapping[Folder, str]) -> dict[Folder, str]:
+    """Return the class that each name means. test/Cat has that of train/cat, unless train has both."""
+    meant, _ = labels_of(names.values(), classes=names.values())
+    names = {folder: meant[name] for folder, name in names.items() if name in meant}
     known: dict[str, set[str]] = defaultdict(set)
     for folder, name in names.items():
         if split.get(folder, "train") == "train":

@@ -14,6 +14,7 @@ from stopgrad.data.sources.labels._class_rasters import SUFFIXES as RASTERS
 from stopgrad.data.sources.labels._scene_files import label_files
 from stopgrad.data.sources.labels.interpreter import LabelTable
 from stopgrad.data.sources.labels.label_table import read_tables
+from stopgrad.data.sources.labels.spreadsheet import GivenTable
 from stopgrad.data.sources.labels.tile_labels import table_for_tiles
 from stopgrad.data.sources.labels.tools.exports import is_found_by_itself
 from stopgrad.data.sources.settings import NONE, DataSettings
@@ -24,11 +25,15 @@ from stopgrad.errors import UsageError
 
 
 def table_of(
-    store: Files, tables: Sequence[str], rows: list[int], settings: DataSettings, tiles: Tiles | None = None
-) -> LabelTable:
-    """Read the table that the settings name, or those of the folder's ``tables`` that have a usual name."""
+    store: Files, tables: Sequence[str] | GivenTable, rows: list[int], settings: DataSettings,
+    tiles: Tiles | None = None,
+) -> LabelTable:  # fmt: skip
+    """Read a given table, the one that the settings name, or the folder's ``tables`` with a usual name."""
     root = store.root
-    if settings.labels is None:
+    files: Sequence[Place] | GivenTable
+    if isinstance(tables, GivenTable):
+        files = tables
+    elif settings.labels is None:
         files = [root / path for path in tables if is_found_by_itself(path, settings)]
     elif settings.labels == NONE:
         files = []

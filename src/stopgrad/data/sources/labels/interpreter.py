@@ -68,6 +68,7 @@ class LabelTable:
         blank: by image, the cells such as NA or -1 that are no class. -1 may yet be a measurement.
         keys: the text by which a row names each image. None are given for rows that name folders.
         shapes: the rows that are places in a scene, by their numbers.
+        classes: those of `Rows`. If all labels are such classes, they stay as they are.
     """
 
     columns: dict[str, dict[int, str]] = field(default_factory=dict)
@@ -78,6 +79,7 @@ class LabelTable:
     blank: dict[int, str] = field(default_factory=dict)
     keys: dict[int, str] = field(default_factory=dict)
     shapes: dict[int, Shape] = field(default_factory=dict)
+    classes: dict[str, str] = field(default_factory=dict)
 
     @property
     def minus_one(self) -> list[int]:
@@ -86,10 +88,11 @@ class LabelTable:
 
     def add(self, rows: Rows, one_meaning: bool = True) -> None:
         """Add the `meanings` of the cells; `UsageError` for a wrong split, or contradicting rows."""
+        self.classes |= rows.classes
         for role, cells in rows.cells.items():
             column, meant = self.columns.setdefault(role, {}), meanings(role, set(cells), one_meaning)
             if role == "label":
-                meant, self.title = {**meant, **rows.classes}, rows.title
+                meant, self.title = meant | self.classes, rows.title
             for at, (image, cell) in enumerate(zip(rows.images, cells, strict=True)):
                 if image == MISSING or not cell:
                     continue
@@ -97,7 +100,7 @@ class LabelTable:
                     wrong = f"the split '{some([cell])}' is not train, val, test or empty"
                     raise UsageError(f"line {rows.lines[at]}: {wrong}")
                 if not value:
-                    if role == "label" and cell not in rows.classes:
+                    if role == "label" and cell not in self.classes:
                         self.blank[image] = cell
                 elif same(column.setdefault(image, value)) != same(value) and role != "asked":
                     raise UsageError(
@@ -105,20 +108,23 @@ class LabelTable:
                         f"but '{some([column[image]])}' in an earlier row; keep one row for each image"
                     )
 
-    def finish(
-        self, kind: str | None, lists: bool = True, classes: Collection[str] = (),
-        answers: Collection[int] = (),
-    ) -> None:  # fmt: skip
+    def join_sources(self) -> None:
+        """Give a label the same meaning in all sources that were added. "-" is a class if any has "+"."""
+        cells = self.blank | self.columns["label"]
+        meant = meanings("label", set(cells.values()))
+        self.columns["label"] = {image: meant[cell] for image, cell in cells.items() if meant[cell]}
+        self.blank = {image: cell for image, cell in cells.items() if not meant[cell]}
+
+    def finish(self, kind: str | None, lists: bool = True, answers: Collection[int] = ()) -> None:
         """Decide what only all rows together can tell; `UsageError` for measurements that are unclear.
 
         Args:
             kind: as ``data.label_kind``; None takes every cell for a class.
             lists: whether a cell may hold several labels.
-            classes: the names that the source defines. If all labels are such names, they stay as they are.
             answers: as in `Rows`.
         """
         labels, first_note = self.columns.get("label", {}), len(self.notes)
-        are_open = kind == "measurements" or not set(labels.values()) <= set(classes)
+        are_open = kind == "measurements" or not set(labels.values()) <= set(self.classes.values())
         for role in ("label", "group", "batch"):
             if role in self.columns and (are_open or role != "label"):
                 self.columns[role] = one_spelling(role, self.columns[role], self.notes)
@@ -156,8 +162,21 @@ def interpret(rows: Rows, kind: str | None, lists: bool = True, one_meaning: boo
     """
     table = LabelTable()
     table.add(rows, one_meaning)
-    table.finish(kind, lists, rows.classes.values(), rows.answers)
+    table.finish(kind, lists, rows.answers)
     return table
+
+
+def labels_of(cells: Iterable[str], classes: Iterable[str] = ()) -> tuple[dict[str, str], list[str]]:
+    """Return the class of each cell that has one, and notes, for a source that can only hold classes.
+
+    ``classes`` are the names that it defines.
+
+    >>> labels_of(["NA", "unlabeled", "?"], classes=["NA", "unlabeled"])
+    ({'NA': 'NA'}, ['read as no label: ?'])
+    """
+    distinct = sorted(set(cells))
+    table = interpret(Rows(range(len(distinct)), {"label": distinct}, classes=named_classes(classes)), None)
+    return {distinct[at]: name for at, name in table.columns["label"].items()}, table.notes
 
 
 def named_classes(names: Iterable[str]) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Turn files of labels into `Rows`: find their columns, and the image that each row is about."""
+"""Turn tables of labels into `Rows`: find their columns, and the image that each row is about."""
 
 import sys
 from array import array
@@ -22,21 +22,22 @@ from stopgrad.data.sources.labels._positions import (
     read_shapes,
 )
 from stopgrad.data.sources.labels._scene_files import SUFFIXES as OF_SCENES
-from stopgrad.data.sources.labels._scene_files import NoSuchScene, scene_of
+from stopgrad.data.sources.labels._scene_files import NoSuchScene, are_one_per_scene, scene_of
 from stopgrad.data.sources.labels._vector_files import are_one_per_class, is_vector_file, read_layer
 from stopgrad.data.sources.labels.interpreter import LabelTable, Rows, plural
-from stopgrad.data.sources.labels.label_kinds import (
-    are_measurements,
-)
+from stopgrad.data.sources.labels.label_kinds import are_measurements
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
-from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, Row, read_text, rows_of, rows_of_records
-from stopgrad.data.sources.labels.table_columns import (
-    Columns,
-    Unusable,
-    find_columns,
-    find_header,
+from stopgrad.data.sources.labels.spreadsheet import (
+    LOOKED_AT,
+    GivenTable,
+    Row,
+    read_text,
+    rows_of,
+    rows_of_records,
 )
-from stopgrad.data.sources.labels.tools.exports import read_export
+from stopgrad.data.sources.labels.table_columns import Columns, Unusable, find_columns, find_header
+from stopgrad.data.sources.labels.tools.export import Export
+from stopgrad.data.sources.labels.tools.exports import export_in_rows, read_export
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.labels.workbook import read_sheets
 from stopgrad.data.sources.settings import DataSettings
@@ -45,12 +46,13 @@ from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.errors import ReadFailure, UsageError
 
+GIVEN = "labels"
 FIRST_SHAPE = 1 << 40
 """Points and polygons are numbered from here, so that their cells are treated like those of images."""
 
 
 def read_tables(
-    files: Sequence[Place],
+    files: Sequence[Place] | GivenTable,
     root: Place,
     paths: Texts,
     settings: DataSettings,
@@ -62,25 +64,9 @@ def read_tables(
     Raises:
         UsageError: if a table cannot be read, is ambiguous or contradicts itself; the line is named.
     """
-    table, names = LabelTable(), FileNames(root, paths, owners, tiles)
-    by_name = tiles is not None and are_one_per_class(files, settings)
-    for file in files:
-        below, is_given = relative(file.parent, root) or "", file.parent == tables_folder()
-        reader = _Reader(root, paths, owners or range(len(paths)), names.seen_from(below), settings)
-        try:
-            notes = reader.add_file(table, file, file.stem if by_name else None)
-        except ReadFailure:
-            raise
-        except UsageError as error:
-            is_one_of_many = len(files) > 1 and isinstance(error, NoSuchScene | _NoFeatures)
-            if not is_one_of_many and (settings.labels is not None or not isinstance(error, Unusable)):
-                way_out = "" if settings.labels and exists(file) else " (--labels none reads no table)"
-                raise UsageError(f"{'labels' if is_given else file}: {error}{way_out}") from error
-            notes = [f"not used: {error}"]
-        shown = "labels" if is_given else some([f"{below}/{file.name}".lstrip("/")])
-        table.notes += [f"{shown}: {note}" for note in notes]
-    if settings.labels is not None and len(files) > 1 and not table.columns:
-        raise UsageError(f"{settings.labels}: no file has labels for these scenes; {table.notes[0]}")
+    names = FileNames(root, paths, owners, tiles)
+    reader = _Reader(root, paths, owners or range(len(paths)), names, settings)
+    table = reader.of_given(files) if isinstance(files, GivenTable) else reader.of_files(files)
     for role in ("label", "group", "batch"):
         if table.columns.get(role) == {}:
             del table.columns[role]
@@ -89,8 +75,15 @@ def read_tables(
     try:
         table.finish(settings.label_kind if knows_kinds else None)
     except UsageError as error:
-        raise UsageError(f"{some(map(str, files))}: {error}") from error
+        raise UsageError(f"{name_of(files)}: {error}") from error
     return table
+
+
+def name_of(files: Sequence[Place] | GivenTable) -> str:
+    """Return how messages call some tables. One from Python is "labels", also if a run has stored it."""
+    if isinstance(files, GivenTable) or files[0].parent == tables_folder():
+        return GIVEN
+    return some(map(str, files))
 
 
 class _NoMatch(Unusable):
@@ -107,7 +100,7 @@ class _Ambiguous(UsageError):
 
 @dataclass(frozen=True)
 class _Reader:
-    """Adds a file to a `LabelTable`. Its methods return notes."""
+    """Adds tables to a `LabelTable`. The methods that do so return notes."""
 
     root: Place
     paths: Texts
@@ -115,7 +108,44 @@ class _Reader:
     names: FileNames
     settings: DataSettings
 
-    def add_file(self, table: LabelTable, file: Place, label: str | None) -> list[str]:
+    def of_given(self, given: GivenTable) -> LabelTable:
+        """Read a table from Python."""
+        table = LabelTable(classes=dict(given.classes))
+        try:
+            notes = self._add_table(table, given.rows)
+        except UsageError as error:
+            raise UsageError(f"{GIVEN}: {error}") from error
+        table.notes += [f"{GIVEN}: {note}" for note in notes]
+        return table
+
+    def of_files(self, files: Sequence[Place]) -> LabelTable:
+        """Read files. One that says nothing about the images gets a note, unless it alone was asked for."""
+        table, settings, tiles = LabelTable(), self.settings, self.names.tiles
+        by_name = (
+            tiles is not None and not are_one_per_scene(files, tiles) and are_one_per_class(files, settings)
+        )
+        for file in files:
+            below, is_given = relative(file.parent, self.root) or "", file.parent == tables_folder()
+            reader = replace(self, names=self.names.seen_from(below))
+            try:
+                notes = reader._add_file(table, file, file.stem if by_name else None)
+            except ReadFailure:
+                raise
+            except UsageError as error:
+                is_one_of_many = len(files) > 1 and isinstance(error, NoSuchScene | _NoFeatures)
+                if not is_one_of_many and (settings.labels is not None or not isinstance(error, Unusable)):
+                    way_out = "" if settings.labels and exists(file) else " (--labels none reads no table)"
+                    raise UsageError(f"{GIVEN if is_given else file}: {error}{way_out}") from error
+                notes = [f"not used: {error}"]
+            shown = GIVEN if is_given else some([f"{below}/{file.name}".lstrip("/")])
+            table.notes += [f"{shown}: {note}" for note in notes]
+        if settings.labels is not None and len(files) > 1 and not table.columns:
+            raise UsageError(f"{settings.labels}: no file has labels for these scenes; {table.notes[0]}")
+        if len(files) > 1 and "label" in table.columns and settings.options.one_meaning:
+            table.join_sources()
+        return table
+
+    def _add_file(self, table: LabelTable, file: Place, label: str | None) -> list[str]:
         """Add any file. ``label`` is that of all its features, if they have none of their own."""
         if self.names.tiles is None and file.suffix.lower() in OF_SCENES:
             raise UsageError("is not a table; points, polygons and rasters label tiles, so add --tile SIZE")
@@ -124,14 +154,17 @@ class _Reader:
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
         text, guessed = read_text(file, (Path(path).stem for path in self.paths))
-        notes = self._add_text(table, file.name, text)
+        export = read_export(file.name, text, self.settings, self.names.knows)
+        notes = self._add_export(table, export) if export else self._add_rows(table, partial(rows_of, text))
         return [*notes, f"read as {guessed}; if names look wrong, save it as UTF-8"] if guessed else notes
 
-    def _add_text(self, table: LabelTable, name: str, text: str) -> list[str]:
-        """Add a table, or the export of a labelling tool."""
+    def _add_table(self, table: LabelTable, rows: Callable[[], Iterator[Row]]) -> list[str]:
+        """Add rows that may be the export of a labelling tool."""
+        export = export_in_rows("", rows(), self.settings)
+        return self._add_export(table, export) if export else self._add_rows(table, rows)
+
+    def _add_export(self, table: LabelTable, export: Export) -> list[str]:
         settings = self.settings
-        if (export := read_export(name, text, settings, self.names.knows)) is None:
-            return self._add_rows(table, partial(rows_of, text))
         named = settings.but(image=settings.image or export.image, label=settings.label or export.label)
         notes = replace(self, settings=named)._add_rows(table, partial(rows_of_records, export.records))
         return [*export.notes, *notes]
@@ -162,7 +195,7 @@ class _Reader:
         refusal: UsageError = Unusable("has no rows")
         for name, rows in sheets.items():
             try:
-                notes = self._add_rows(table, rows.__iter__)
+                notes = self._add_table(table, rows.__iter__)
             except UsageError as error:
                 refusal = type(error)(f"sheet {some([name])}: {error}")
                 cells = (cell for _, own in rows[:LOOKED_AT] for cell in own if not cell.isdecimal())
@@ -190,7 +223,7 @@ class _Reader:
         for path, image in zip(self.paths, self.owners, strict=True):
             while path := path.rpartition("/")[0]:
                 members[path].append(image)
-        folders, own = sorted(members), LabelTable()
+        folders, own = sorted(members), LabelTable(classes=table.classes)
         # with a suffix, as files have, so that a dot in a folder's name is not taken for one
         notes = _read(own, rows, FileNames(self.root, Texts(f"{one}.d" for one in folders)), self.settings)
         notes.append("its rows name folders, and apply to all images in them")
@@ -227,7 +260,7 @@ def _add(
     for line, cells in rows:
         if cells == header:  # of tables that were joined
             continue
-        own = columns.read(line, cells, files)
+        own = columns.read(line, cells, files.knows)
         if header and any(cells[len(header) :]) and any(map(files.knows, cells)):
             raise UsageError(f"line {line}: more cells than headings; put text with a separator in quotes")
         lines.append(line)

@@ -37,15 +37,24 @@ class Sheet:
             return cls([list(COLUMNS)])
         try:
             if (sheets := read_sheets(place)) is not None:
-                return next(filter(None, map(_of_rows, sheets.values())), None)
+                return next(filter(None, map(cls.of_rows, sheets.values())), None)
             text = read_text(place, ids)[0]
             if re.match(r'\s*\{\s*"', text):
-                return _of_rows(rows_of(text))
+                return cls.of_rows(rows_of(text))
         except ReadFailure:
             raise
         except UsageError:
             return None  # the reader of other forms says what is wrong
         return _of_text(text if text.strip() else ",".join(COLUMNS))
+
+    @classmethod
+    def of_rows(cls, rows: Iterable[Row]) -> "Sheet | None":
+        """Do `read` for rows that are no text."""
+        lines: list[list[str]] = []
+        for number, cells in rows:
+            lines += [[] for _ in range(number - 1 - len(lines))]  # so that messages name the right line
+            lines.append(cells)
+        return None if (top := _top(lines)) is None else cls(lines, top, None)
 
     @cached_property
     def headings(self) -> list[str]:
@@ -128,14 +137,6 @@ def _top(lines: Iterable[list[str]]) -> int | None:
             if headings.count("id") == headings.count("label") == 1:
                 return None if "annotationid" in headings else at  # Label Studio's ids number its tasks
     return None
-
-
-def _of_rows(rows: Iterable[Row]) -> Sheet | None:
-    lines: list[list[str]] = []
-    for number, cells in rows:
-        lines += [[] for _ in range(number - 1 - len(lines))]  # so that messages name the right line
-        lines.append(cells)
-    return None if (top := _top(lines)) is None else Sheet(lines, top, None)
 
 
 def _of_text(text: str) -> Sheet | None:

@@ -7,8 +7,9 @@ import json
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
@@ -27,6 +28,20 @@ _CODE_PAGES = ("cp1252", "mac_roman", "cp850", "cp1250", "cp1251", "cp932", "gbk
 _BINARY = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"PAR1", b"\x1f\x8b")
 LOOKED_AT = 200
 """Number of rows from which the separator and the header are found."""
+
+
+@dataclass(frozen=True)
+class GivenTable:
+    """A table that a program holds: the ``cells`` by line, and the ``classes`` that its data set names."""
+
+    cells: Sequence[Sequence[str]]
+    classes: Mapping[str, str] = field(default_factory=dict)
+
+    def rows(self) -> Iterator[Row]:
+        """Yield the rows that are not empty, as `rows_of` does."""
+        for line, cells in enumerate(self.cells, 1):
+            if any(cleaned := [clean(cell) for cell in cells]):
+                yield line, cleaned
 
 
 def read_bytes(path: Place) -> bytes:

@@ -1,6 +1,7 @@
 """Find the headings of a table, and what each column is for."""
 
 import re
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import chain
@@ -56,13 +57,13 @@ class Columns:
     notes: list[str] = field(default_factory=list)
     positions: Positions | None = None
 
-    def read(self, line: int, cells: list[str], files: FileNames) -> dict[str, str]:
+    def read(self, line: int, cells: list[str], is_image: Callable[[str], bool]) -> dict[str, str]:
         """Return the cell of each role in a row; `UsageError` if its marks are unclear."""
         cells = cells + [""] * (len(self.titles) - len(cells))
         own = {role: cells[at] for role, at in self.places.items()}
         for role, values in self.marks.items():
             odd = [cells[at] for at in values if not _is_mark(cells[at])]
-            if odd and files.knows(own["image"]):
+            if odd and is_image(own.get("image", "")):
                 raise UsageError(f"line {line}: '{some(odd[:1])}' is neither 0 nor 1, nor true or false")
             marked = [value for at, value in values.items() if _mark(cells[at]) in _YES]
             if role == "split" and not marked and any(_mark(cells[at]) in _NO for at in values):
@@ -139,7 +140,7 @@ def find_columns(
     header: list[str], rows: list[list[str]], files: FileNames, settings: DataSettings
 ) -> Columns:
     """Give the columns their roles, by the headings and the first ``rows``; `UsageError` if that fails."""
-    search = _Search(header, rows, files, settings)
+    search = _SearchWithNames(header, rows, files, settings)
     search.take_named()
     search.find_positions()
     search.find_images()
@@ -153,14 +154,32 @@ def find_columns(
     return Columns(search.titles, search.places, search.marks, search.notes, search.positions)
 
 
-class _Search(Columns):
-    """The steps of `find_columns`. Each chooses among the columns that the earlier ones have left."""
+def find_roles(
+    header: list[str], rows: list[list[str]], settings: DataSettings, roles: Collection[str],
+    of_classes: Collection[str] = (),
+) -> Columns:  # fmt: skip
+    """Do `find_columns` for some ``roles`` of a table that holds its images. No labels are guessed there.
 
-    def __init__(
-        self, header: list[str], rows: list[list[str]], files: FileNames, settings: DataSettings
-    ) -> None:
+    ``of_classes`` are the headings of columns whose type is made for classes.
+    """
+    unwanted = {role: None for role in ("image", "label", "group", "batch") if role not in roles}
+    search = _Search(header, rows, settings.but(**unwanted))
+    search.take_named()
+    if "label" in roles:
+        search.find_by_heading("label", [header.index(title) for title in of_classes])
+    if "split" in roles:
+        search.find_splits()
+    if "group" in roles and settings.group is None:
+        search.find_by_heading("group")
+    return search
+
+
+class _Search(Columns):
+    """The steps that give columns their roles. Each chooses among those that the earlier ones have left."""
+
+    def __init__(self, header: list[str], rows: list[list[str]], settings: DataSettings) -> None:
         super().__init__(header or [str(at + 1) for at in range(max(map(len, rows), default=0))])
-        self.has_header, self.files, self.settings = bool(header), files, settings
+        self.has_header, self.settings = bool(header), settings
         self.keys = [heading(title) for title in self.titles]
         self.listed = f"columns: {some(filter(None, self.titles), 12)}"
         self.rows = [row + [""] * (len(self.titles) - len(row)) for row in rows]
@@ -199,6 +218,64 @@ class _Search(Columns):
                 continue
             elif role != "group" or name not in GROUP_TAGS:
                 raise UsageError(f"has no column '{name}' (data.{role}); {self.listed}")
+
+    def find_by_heading(self, role: str, typed: Collection[int] = ()) -> None:
+        """Take a usual heading. A column that is ``typed`` for the role comes before all but the plainest."""
+        usual = self.free(role) + [at for at in typed if at not in (*self.free(role), *self.places.values())]
+        if typed:
+            usual.sort(key=lambda at: (self.keys[at] not in (role, f"{role}s"), at not in typed))
+        if role not in self.places and usual:
+            self.places[role] = usual[0]
+            if len(usual) > 1:
+                first, second = (self.titles[at] for at in usual[:2])
+                self.notes.append(f"{role}s are from '{first}', not '{second}' (see data.{role})")
+
+    def find_splits(self) -> None:
+        # under another heading, "valid" or "test" may be a label
+        others = [at for at in self.free() if {"train"} < set(splits_among(set(self.cells[at])).values())]
+        if splits := [at for at in (*self.free("split"), *others) if self._names_splits(at)]:
+            self.places["split"] = splits[0]
+            return
+        flags = {
+            at: SPLITS[match[1]].replace("eval", "val")
+            for at in self._of_marks()
+            if (match := re.fullmatch("i[sn](.+?)(image|img)?", self.keys[at])) and match[1] in SPLITS
+        }
+        # is_valid as the only other column is a label
+        has_labels = "label" in self.places or len(self.free()) > len(flags)
+        if flags and self.settings.options.more_columns and (has_labels or set(flags.values()) != {"val"}):
+            self.marks["split"] = flags
+            self.notes.append(f"splits are from {some(self.titles[at] for at in flags)}")
+
+    def _names_splits(self, at: int) -> bool:
+        cells = self.cells[at]
+        meant = meanings("split", set(cells))
+        return self.keys[at] == "split" or 2 * sum(bool(meant.get(cell)) for cell in cells) > len(cells)
+
+    def _of_marks(self) -> list[int]:
+        """Return the free columns of yes or no. A column may be empty in the first rows."""
+        empty = [at for at, title in enumerate(self.titles) if title and not self.cells[at]]
+        unused = [at for at in sorted([*self.left(), *empty]) if at not in self.places.values()]
+        rows = self._of_images()
+        return [at for at in unused if sum(_is_mark(row[at]) for row in rows) >= 0.95 * len(rows)]
+
+    def _of_images(self) -> list[list[str]]:
+        """Return the rows that are about an image."""
+        return self.rows
+
+
+class _SearchWithNames(_Search):
+    """The further steps for a table whose rows name their images."""
+
+    def __init__(
+        self, header: list[str], rows: list[list[str]], files: FileNames, settings: DataSettings
+    ) -> None:
+        super().__init__(header, rows, settings)
+        self.files = files
+
+    def _of_images(self) -> list[list[str]]:
+        # a row of totals names no image
+        return [row for row in self.rows if self.files.knows(row[self.places["image"]])] or self.rows
 
     def find_positions(self) -> None:
         """With tiles, find a column of their ids, which wins over one of their scenes, and positions."""
@@ -282,43 +359,6 @@ class _Search(Columns):
         suffixed = any(map(_SUFFIX.search, cells if usual else found))
         worded = sum(any(map(str.isalpha, cell)) for cell in map(plain, found))
         return suffixed or 2 * worded > len(cells), usual, len(found)
-
-    def find_by_heading(self, role: str) -> None:
-        if role not in self.places and (usual := self.free(role)):
-            self.places[role] = usual[0]
-            if len(usual) > 1:
-                first, second = (self.titles[at] for at in usual[:2])
-                self.notes.append(f"{role}s are from '{first}', not '{second}' (see data.{role})")
-
-    def find_splits(self) -> None:
-        # under another heading, "valid" or "test" may be a label
-        others = [at for at in self.free() if {"train"} < set(splits_among(set(self.cells[at])).values())]
-        if splits := [at for at in (*self.free("split"), *others) if self._names_splits(at)]:
-            self.places["split"] = splits[0]
-            return
-        flags = {
-            at: SPLITS[match[1]].replace("eval", "val")
-            for at in self._of_marks()
-            if (match := re.fullmatch("i[sn](.+?)(image|img)?", self.keys[at])) and match[1] in SPLITS
-        }
-        # is_valid as the only other column is a label
-        has_labels = "label" in self.places or len(self.free()) > len(flags)
-        if flags and self.settings.options.more_columns and (has_labels or set(flags.values()) != {"val"}):
-            self.marks["split"] = flags
-            self.notes.append(f"splits are from {some(self.titles[at] for at in flags)}")
-
-    def _names_splits(self, at: int) -> bool:
-        cells = self.cells[at]
-        meant = meanings("split", set(cells))
-        return self.keys[at] == "split" or 2 * sum(bool(meant.get(cell)) for cell in cells) > len(cells)
-
-    def _of_marks(self) -> list[int]:
-        """Return the free columns of yes or no. A column may be empty in the first rows."""
-        empty = [at for at, title in enumerate(self.titles) if title and not self.cells[at]]
-        unused = [at for at in sorted([*self.left(), *empty]) if at not in self.places.values()]
-        # a row of totals names no image
-        rows = [row for row in self.rows if self.files.knows(row[self.places["image"]])] or self.rows
-        return [at for at in unused if sum(_is_mark(row[at]) for row in rows) >= 0.95 * len(rows)]
 
     def find_folders(self) -> None:
         """Find a column with the folder of each file. It may have another role too."""

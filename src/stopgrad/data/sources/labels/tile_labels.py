@@ -11,10 +11,10 @@ from stopgrad.data.sources.labels._overlay import leading_class
 from stopgrad.data.sources.labels._positions import MICRONS, PIXELS
 from stopgrad.data.sources.labels._scene_files import NoSuchScene, label_files, scene_of
 from stopgrad.data.sources.labels._shape_labels import POLYGON, cover_notes, label_by_shapes
-from stopgrad.data.sources.labels.interpreter import LabelTable, meanings
-from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, read_tables
+from stopgrad.data.sources.labels.interpreter import LabelTable, labels_of
+from stopgrad.data.sources.labels.label_table import FIRST_SHAPE, name_of, read_tables
 from stopgrad.data.sources.labels.match_files import FileNames
-from stopgrad.data.sources.labels.usual_names import some
+from stopgrad.data.sources.labels.spreadsheet import GivenTable
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.storage import Place
 from stopgrad.data.sources.tiles.grid import own_start, tile_name
@@ -25,8 +25,9 @@ Value = TypeVar("Value")
 
 
 def table_for_tiles(
-    places: Sequence[Place], tiles: Tiles, paths: Texts, scenes: Sequence[int], settings: DataSettings
-) -> LabelTable:
+    places: Sequence[Place] | GivenTable, tiles: Tiles, paths: Texts, scenes: Sequence[int],
+    settings: DataSettings,
+) -> LabelTable:  # fmt: skip
     """Return what files say about each tile. The row of a tile overrules shapes, and these its scene.
 
     Args:
@@ -36,10 +37,10 @@ def table_for_tiles(
         scenes: for each of these names, its row among the files.
         settings: how the labels are read.
     """
-    files, root = [file for place in places for file in label_files(place)], tiles.files.root
-    count = len(tiles)  # scenes get the numbers after those of the tiles
+    files = places if isinstance(places, GivenTable) else [*chain(*map(label_files, places))]
+    root, count = tiles.files.root, len(tiles)  # scenes get the numbers after those of the tiles
     owners = [count + scene for scene in scenes]
-    if files[0].suffix.lower() in _class_rasters.SUFFIXES:
+    if isinstance(files, list) and files[0].suffix.lower() in _class_rasters.SUFFIXES:
         return _of_rasters(files, tiles, FileNames(root, paths, owners, tiles), settings)
     edges = dict(_edges(tiles))
     names = Texts(chain(map(tiles.name, range(count)), edges.values(), paths))
@@ -51,7 +52,7 @@ def table_for_tiles(
             else set()
         )
     except UsageError as error:
-        raise type(error)(f"{some(map(str, places))}: {error}") from error
+        raise type(error)(f"{name_of(places)}: {error}") from error
 
     def by_tile(values: Mapping[int, Value], but: Collection[int]) -> dict[int, Value]:
         of_scenes = {
@@ -93,11 +94,10 @@ def _of_rasters(files: Sequence[Place], tiles: Tiles, names: FileNames, settings
             if len(files) == 1 or not isinstance(error, NoSuchScene):
                 raise type(error)(f"{file}: {error}") from error
             notes.append(f"{file.name}: not used: {error}")
-    meant = meanings("label", set(chain(*shares.values())))
-    if settings.options.one_meaning and (marks := sorted(name for name in meant if not meant[name])):
-        notes.append(f"read as no label: {some(marks)}")
-        kept = ({name: share for name, share in found.items() if meant[name]} for found in shares.values())
-        shares = {row: found for row, found in zip(shares, kept, strict=True) if found}
+    if settings.options.one_meaning:
+        meant, said = labels_of(chain(*shares.values()))
+        kept = ({meant[one]: share for one, share in own.items() if one in meant} for own in shares.values())
+        shares, notes = {row: own for row, own in zip(shares, kept, strict=True) if own}, [*notes, *said]
     if not shares:
         raise UsageError(f"{settings.labels}: has no class on any tile; does it lie outside the scenes?")
     labels = {

@@ -24,11 +24,10 @@ from stopgrad.data.sources.objects.items import columns_of, items_of
 from stopgrad.data.sources.objects.labels import (
     Cells,
     by_position,
-    cached_table,
     is_in_memory,
     names_images,
-    table_text,
-    text_for,
+    stored_table,
+    table_for,
 )
 from stopgrad.data.sources.objects.store import Listed, Objects
 from stopgrad.data.sources.settings import NONE, DataSettings, Opened
@@ -152,7 +151,7 @@ def _is_table(labels: Any, images: Any) -> bool:
 def _table_of(given: Images, settings: Mapping[str, Any]) -> str | None:
     """Return ``data.labels``, unless the labels are in the order of some objects."""
     if _is_table(labels := given.labels, given.images):
-        return str(cached_table(table_text(labels)) if is_in_memory(labels) else labels)
+        return str(stored_table(table_for(labels, (), None, chosen=True)) if is_in_memory(labels) else labels)
     if labels is None or given.images is None or is_object(given.images):
         return None
     if not is_folder(root := place_of(settings.get("dir") or given.images)):
@@ -161,7 +160,8 @@ def _table_of(given: Images, settings: Mapping[str, Any]) -> str | None:
     with suppress(ValidationError):  # the caller says which setting is wrong
         found = find_folder(DataSettings(name="folder", dir=Path(str(root)), labels=NONE, **chosen))
         rows = np.sort(np.concatenate(list(found.rows.values())))
-        return str(cached_table(text_for(labels, list(map(found.store.name, rows.tolist())), root)))
+        ids = list(map(found.store.name, rows.tolist()))
+        return str(stored_table(table_for(labels, ids, root, chosen=True)))
     return None
 
 

@@ -6,6 +6,7 @@ import io
 import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from numbers import Integral
 from pathlib import Path
@@ -19,10 +20,10 @@ from stopgrad._utils.order import counts_rows, has_index, matched, shares_index,
 from stopgrad.data.sources.blobs import Texts
 from stopgrad.data.sources.caches.space import tables_folder
 from stopgrad.data.sources.decoding.decode import SUFFIXES, suffix_of
-from stopgrad.data.sources.labels.interpreter import Rows, named_classes
+from stopgrad.data.sources.labels.interpreter import named_classes
 from stopgrad.data.sources.labels.label_kinds import names_measurement
 from stopgrad.data.sources.labels.match_files import MISSING, FileNames
-from stopgrad.data.sources.labels.spreadsheet import clean
+from stopgrad.data.sources.labels.spreadsheet import GivenTable, clean
 from stopgrad.data.sources.labels.table_columns import HEADINGS, heading
 from stopgrad.data.sources.objects.items import columns_of, is_a
 from stopgrad.data.sources.storage import Place, Url
@@ -44,8 +45,8 @@ class Cells:
 
     @property
     def texts(self) -> list[str]:
-        """The values as the cells of a table."""
-        return ["" if value is None else clean(str(value)) for value in self.values]
+        """The values as a table would give them."""
+        return [clean(_text(value)) for value in self.values]
 
     def as_chosen(self) -> "Cells":
         """Return them as labels that a user has chosen. Their heading counts only if it names a measurement.
@@ -53,12 +54,6 @@ class Cells:
         Under any other, whole numbers are classes, however many, and a "lesion" is no group.
         """
         return self if names_measurement(self.title) else replace(self, title="label")
-
-    def rows(self, role: str) -> Rows:
-        """Return them as the labels, groups or batches of their images."""
-        return Rows(
-            range(len(self.values)), {role: self.texts}, self.title, named_classes(map(clean, self.classes))
-        )
 
 
 def is_in_memory(labels: LabelsLike) -> bool:
@@ -81,8 +76,8 @@ def cell_of(value: Any) -> Cell:
 
 def label_of_item(value: Any, names: Mapping[int, str]) -> Cell:
     """Return the label that a data set gives with an image. Masks, boxes and second views are none."""
-    is_single = math.prod(getattr(value, "shape", [0])) == 1
-    label = cell_of(value) if is_single or isinstance(value, str | int | float) else None
+    is_scalar = math.prod(getattr(value, "shape", [0])) == 1
+    label = cell_of(value) if is_scalar or isinstance(value, str | int | float) else None
     return names.get(label, label) if isinstance(label, int) else label
 
 
@@ -92,39 +87,11 @@ def column_of(table: Any, name: Any, what: str = "labels") -> Cells:
         raise unknown(f"{what}: column", name, list(map(str, columns_of(table))))
     if not is_a(table, "datasets", "Dataset"):
         return Cells(_cells(what, table[name]), str(name))
-    classes = getattr(table.features[name], "names", ())
-    names, cells = dict(enumerate(classes)), _cells(what, table.with_format(None)[name][:])
-    return Cells([label_of_item(cell, names) for cell in cells], name, classes)
-
-
-def labels_in_columns(table: Any, named: str | None) -> tuple[Cells | None, list[str]]:
-    """Return the column that is ``named``, or else the usual one, with a note if another could be meant."""
-    if not (columns := [named] if named else usual_columns(table, "label")):
-        return None, []
-    return column_of(table, columns[0]), other_labels(columns)
-
-
-def other_labels(columns: Sequence[Any]) -> list[str]:
-    """Return a note if the first of some columns was taken for the labels, and there is a second."""
-    return [f"labels are from '{columns[0]}', not '{other}' (see data.label)" for other in columns[1:2]]
-
-
-def usual_columns(table: Any, role: str) -> list[Any]:
-    """Return the columns of single values that may have a role, the most certain first, as in a table."""
-    found = [name for usual in HEADINGS[role] for name in columns_of(table) if heading(str(name)) == usual]
-    if not is_a(table, "datasets", "Dataset"):
-        return [name for name in found if all(map(_is_single, table[name]))]
-    found = [
-        name
-        for name in found
-        if is_a(table.features[name], "datasets", "Value") or name in class_columns(table)
-    ]
-    if role != "label":
-        return found
-    # a column that is made for classes is more certain than a heading such as "category"
-    plainest = [name for name in found if heading(name) in ("label", "labels")]
-    with_names = [name for name in found if name in class_columns(table)]
-    return list(dict.fromkeys([*plainest, *with_names, *class_columns(table), *found]))
+    values = table.with_format(None)[name][:]
+    if name not in class_columns(table):
+        return Cells(_cells(what, values), name)
+    classes = table.features[name].names
+    return Cells(list(map(dict(enumerate(classes)).get, values)), name, classes)
 
 
 def class_columns(table: Any) -> list[str]:
@@ -180,14 +147,15 @@ def _cells(what: str, column: Any) -> list[Cell]:
     values = [value[0] if isinstance(value, list) and len(value) == 1 else value for value in column]
     for value in values:
         are_names = isinstance(value, list) and all(isinstance(name, str) for name in value)
-        if not (are_names or _is_single(value)):
+        if not (are_names or is_single(value)):
             raise UsageError(
                 f"{what}: expected one number or text for each image, got {type(value).__name__}"
             )
     return list(map(cell_of, values))
 
 
-def _is_single(value: Any) -> bool:
+def is_single(value: Any) -> bool:
+    """Whether a value is one number or text, and no collection."""
     if hasattr(value, "shape"):
         return bool(math.prod(value.shape) == 1)
     return isinstance(value, str | bytes) or not isinstance(value, Iterable)
@@ -261,15 +229,33 @@ def _has_text_keys(labels: Any) -> bool:
     return hasattr(labels, "keys") and any(isinstance(key, str | Path) for key in labels.keys())  # noqa: SIM118
 
 
-def table_text(labels: Any) -> str:
-    """Return labels for which `names_images` holds as CSV."""
-    if not (columns := columns_of(labels := _as_series(labels))):
-        return _csv([("file" if len(labels) else "id", _title(labels)), *labels.items()])
+def table_for(labels: Any, ids: Sequence[str], root: Place | None, chosen: bool = False) -> GivenTable:
+    """Return any labels in memory as a table, for the images ``ids``, which may lie in a folder ``root``.
+
+    With ``chosen``, a Series is read `Cells.as_chosen`.
+
+    >>> table_for([1, -1], "ab", None).cells
+    [['id', 'label'], ['a', '1'], ['b', '']]
+    """
+    if columns_of(labels := _as_series(labels)):
+        return _of_columns(labels)
+    if names_images(labels):
+        first, ids = "file" if len(labels) else "id", list(labels.keys())
+        cells = Cells([value for _, value in labels.items()], _title(labels))
+    else:
+        cells = labels if isinstance(labels, Cells) else by_position("labels", labels, None, ids, root)
+        first, cells = "id", without_lone_mark(cells)
+    title = cells.as_chosen().title if chosen else cells.title
+    return _table([(first, title), *zip(ids, cells.values, strict=True)], cells.classes)
+
+
+def _of_columns(labels: Any) -> GivenTable:
     if has_index(labels) and _has_telling_index(labels):
-        labels = labels.reset_index(drop=any(name in columns for name in labels.index.names if name))
-    with_names = {name: column_of(labels, name).values for name in class_columns(labels)}
-    cells = (with_names.get(name) or labels[name] for name in columns_of(labels))
-    return _csv([columns_of(labels), *zip(*cells, strict=True)])
+        labels = labels.reset_index(drop=any(name in labels.columns for name in labels.index.names if name))
+    named = {name: column_of(labels, name) for name in class_columns(labels)}
+    cells = (named[name].values if name in named else labels[name] for name in columns_of(labels))
+    classes = [name for column in named.values() for name in column.classes]
+    return _table([columns_of(labels), *zip(*cells, strict=True)], classes)
 
 
 def _has_telling_index(table: Any) -> bool:
@@ -281,18 +267,6 @@ def _has_telling_index(table: Any) -> bool:
     return bool(index.name) and not has_files
 
 
-def text_for(labels: Any, ids: Sequence[str], root: Place | None) -> str:
-    """Return any labels in memory as CSV, for the images ``ids``, which may lie in a folder ``root``.
-
-    >>> text_for([1, -1], "ab", None).split()
-    ['id,label', 'a,1', 'b,']
-    """
-    if names_images(labels):
-        return table_text(labels)
-    cells = labels if isinstance(labels, Cells) else by_position("labels", labels, None, ids, root)
-    return _csv([("id", cells.title), *zip(ids, without_lone_mark(cells).values, strict=True)])
-
-
 def without_lone_mark(labels: Cells) -> Cells:
     """Read -1 as no label even beside the only class 1. In a table, these are two classes."""
     if "-1" in labels.classes or not set(labels.texts) <= {"", "1", "-1"}:
@@ -300,20 +274,40 @@ def without_lone_mark(labels: Cells) -> Cells:
     return Cells([1 if text == "1" else None for text in labels.texts], labels.title)
 
 
-def _csv(rows: Iterable[Iterable[Any]]) -> str:
-    def kept(cell: Cell) -> Cell:
-        """Double an apostrophe that the reader of tables would remove."""
-        is_marked = isinstance(cell, str) and cell[0] == "'" and cell.lstrip("'").startswith(tuple("=+-@"))
-        return f"'{cell}" if is_marked else cell
-
-    text = io.StringIO()
-    csv.writer(text, lineterminator="\n").writerows([kept(cell_of(value)) for value in row] for row in rows)
-    return text.getvalue().encode("utf-8", "backslashreplace").decode()
+def _table(rows: Iterable[Iterable[Any]], classes: Iterable[str]) -> GivenTable:
+    cells = [[_text(cell_of(value)) for value in row] for row in rows]
+    return GivenTable(cells, named_classes(map(clean, classes)))
 
 
-def cached_table(text: str) -> Path:
-    """Write a table into the cache. Equal labels get the same file, so runs resume."""
-    path = tables_folder() / f"{hashlib.sha256(text.encode()).hexdigest()[:32]}.csv"
+def _text(cell: Cell) -> str:
+    """Return a value as text. An apostrophe that `clean` would remove is doubled."""
+    text = "" if cell is None else str(cell).encode("utf-8", "backslashreplace").decode()
+    return f"'{text}" if text.startswith("'") and text.lstrip("'").startswith(tuple("=+-@")) else text
+
+
+def stored_table(table: GivenTable) -> Path:
+    """Write a table for a new run into the cache. Equal labels get the same file, so runs resume."""
+    csv.writer(text := io.StringIO(), lineterminator="\n").writerows(table.cells)
+    path = tables_folder() / _file_name(text.getvalue())
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_text(path, text)
+    write_text(path, text.getvalue())
     return path
+
+
+def as_first_stored(table: str | None, first: str | None) -> str | None:
+    """Return ``table``, but as the file ``first`` if that is the same Series, stored without its name.
+
+    Release 0.4 stored every Series so, and the name may decide between classes and measurements.
+    """
+    if not table or not first or table == first or Path(table).parent != tables_folder():
+        return table
+    with suppress(OSError):
+        text = "file,label\n" + Path(table).read_text(encoding="utf-8").partition("\n")[2]
+        if _file_name(text) == Path(first).name:
+            write_text(path := tables_folder() / _file_name(text), text)
+            return str(path)
+    return table
+
+
+def _file_name(text: str) -> str:
+    return f"{hashlib.sha256(text.encode()).hexdigest()[:32]}.csv"

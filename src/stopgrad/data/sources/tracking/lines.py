@@ -12,7 +12,7 @@ from stopgrad.data.sources.labels._shape_labels import POLYGON
 from stopgrad.data.sources.labels.folder_tables import table_of
 from stopgrad.data.sources.labels.interpreter import LabelTable, Rows, grade_of, interpret, meanings, same
 from stopgrad.data.sources.labels.sheet import Sheet, as_text
-from stopgrad.data.sources.labels.spreadsheet import clean
+from stopgrad.data.sources.labels.spreadsheet import GivenTable, clean
 from stopgrad.data.sources.labels.table_columns import HEADINGS, heading
 from stopgrad.data.sources.labels.usual_names import some
 from stopgrad.data.sources.settings import DataSettings
@@ -98,17 +98,19 @@ def of_sheet(
     return Lines(table, lines)
 
 
-def of_any_table(contents: Contents, history: History, settings: DataSettings, own: bool) -> Lines:
-    """Read ``settings.labels`` as `adapt` does. It may also name images that have another name by now."""
+def of_any_table(
+    contents: Contents, history: History, settings: DataSettings, own: bool, given: GivenTable | None
+) -> Lines:
+    """Read a table as `adapt` does, by default ``settings.labels``. It may use former names of the images."""
     part, ids = contents.part, contents.ids
     if isinstance(tiles := part.store, Tiles):
-        table, tiles = _of_tiles(tiles, _under_former_names(tiles, contents, history), settings)
+        table, tiles = _of_tiles(tiles, _under_former_names(tiles, contents, history), settings, given)
         names = {row: tiles.name(row) for row in map(part.row, range(len(ids)))}
         # labels in map coordinates have no keys: they hold for a place, whichever scene shows it
         keys = {row: names[row] for row in table.keys if row in names}
     else:
         names = dict(enumerate([*ids, *_former_names(contents, history, own)]))
-        table = table_of(Files(contents.root, names.values()), (), list(names), settings)
+        table = table_of(Files(contents.root, names.values()), given or (), list(names), settings)
         keys = table.keys
     rows = sorted(names.keys() & set(chain(*table.columns.values(), table.measurements)))
     return Lines(table, [_line(table, row, keys.get(row, ""), names[row]) for row in rows])
@@ -178,12 +180,14 @@ class _Renamed(Files):
     path = open
 
 
-def _of_tiles(tiles: Tiles, renamed: Tiles, settings: DataSettings) -> tuple[LabelTable, Tiles]:
+def _of_tiles(
+    tiles: Tiles, renamed: Tiles, settings: DataSettings, given: GivenTable | None
+) -> tuple[LabelTable, Tiles]:
     """Read a table under the present or the former names of the scenes, whichever more rows use."""
     scenes, readings, errors = sorted(set(tiles.scene.tolist())), [], []
     for named in dict.fromkeys([tiles, renamed]):
         try:
-            readings.append((table_of(named.files, (), scenes, settings, named), named))
+            readings.append((table_of(named.files, given or (), scenes, settings, named), named))
         except UsageError as error:
             errors.append(error)
     if not readings:

@@ -15,7 +15,7 @@ from pathlib import Path
 from stopgrad._utils.files import write_text
 from stopgrad.data.sources.labels.interpreter import LabelTable, same
 from stopgrad.data.sources.labels.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
-from stopgrad.data.sources.labels.spreadsheet import clean
+from stopgrad.data.sources.labels.spreadsheet import GivenTable, clean
 from stopgrad.data.sources.labels.table_columns import heading
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.data.sources.settings import DataSettings
@@ -81,14 +81,24 @@ class Said:
 class Table:
     """The table at ``place``, which need not exist yet. Only one that is ``tracked`` gets a history.
 
+    A table that is ``given`` in Python has a place only in name.
+
     Attributes:
         is_of_run: whether the run's settings name it, and not the user. It is then only read.
-        is_file: False for labels from memory, whose file is gone after the first reading.
+        is_file: whether it was not given in Python.
     """
 
-    is_of_run, is_file = False, True
+    is_of_run = False
 
-    def __init__(self, place: Place, scope: Scope, settings: DataSettings, tracked: bool = True) -> None:
+    def __init__(
+        self,
+        place: Place,
+        scope: Scope,
+        settings: DataSettings,
+        tracked: bool = True,
+        given: GivenTable | None = None,
+    ) -> None:
+        self._given, self.is_file = given, given is None
         self.place, self.settings, self._scope = place, settings.but(labels=str(place)), scope
         self._of_refit = place.name == scope.run.label_table.name
         self.tracked = tracked and not self._of_refit  # splits.json describes its images
@@ -113,7 +123,7 @@ class Table:
     def read(self) -> Said:
         """Read the table as it is now; `UsageError` names a line that is wrong."""
         stamp = stamp_of(self.place) if exists(self.place) and not is_folder(self.place) else None
-        if self._last is None or (self.is_file and self._last[0] != stamp):
+        if self._last is None or self._last[0] != stamp:
             keeps = self.tracked and not is_new(self.place)
             with locked(self.folder) if keeps else nullcontext():
                 table = self._bytes_of(self.place)
@@ -258,7 +268,7 @@ class Table:
         settings, contents = self.settings, self._scope.contents
         if heading(settings.label or "label") != "label" or heading(settings.image or "id") != "id":
             return None
-        sheet = Sheet.read(self.place, contents.ids)
+        sheet = Sheet.of_rows(self._given.rows()) if self._given else Sheet.read(self.place, contents.ids)
         if sheet is None or "asked" in sheet.headings or self._of_refit:
             return sheet
         if not self._scope.writing:
@@ -294,8 +304,8 @@ class Table:
     def _lines(self, sheet: Sheet | None, history: History) -> Lines:
         scope, settings = self._scope, self.settings
         if sheet is None:
-            return of_any_table(scope.contents, history, settings, scope.own)
-        classes = scope.classes
+            return of_any_table(scope.contents, history, settings, scope.own, self._given)
+        classes = {*scope.classes, *filter(None, self._given.classes.values() if self._given else ())}
         with self._named_in_errors():
             if self._of_refit:
                 classes = {cells["label"] for cells in sheet.body().values()}
@@ -343,7 +353,7 @@ class Table:
         except ReadFailure:
             raise
         except UsageError as error:
-            raise UsageError(f"{self.place}: {error}") from error
+            raise UsageError(f"{self.place if self.is_file else self.place.name}: {error}") from error
 
 
 def about_replaced(placed: Placed) -> str:

@@ -36,7 +36,7 @@ def read_export(
     if re.match(r"\s*<(\?xml|annotations)", text):
         return cvat.read_cvat(text, settings.label)
     if not re.match(r'\s*\[?\s*\{\s*"', text):
-        return _of_table(name, rows_of(text), settings)
+        return export_in_rows(name, rows_of(text), settings)
     try:
         content = json.loads(text)
     except (ValueError, RecursionError):  # JSON lines, or a fault that their reader names
@@ -71,7 +71,10 @@ def _of_json(content: Any, settings: DataSettings, is_image: Callable[[str], boo
     return fiftyone.read_labels(content, None) if any(map(is_image, content)) else None
 
 
-def _of_table(name: str, rows: Iterator[Row], settings: DataSettings) -> Export | None:
+def export_in_rows(name: str, rows: Iterator[Row], settings: DataSettings) -> Export | None:
+    """Do `read_export` for the rows of a table."""
+    if not settings.options.tools:
+        return None
     _, header = next(rows, (0, list[str]()))
     if ecotaxa.CATEGORY in header:
         named = (settings.image, settings.label, settings.group_column, settings.batch_column)
