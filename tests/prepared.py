@@ -18,6 +18,7 @@ from stopgrad.runs import loading
 from stopgrad.runs.build import DataFacts, build_embedder
 from stopgrad.runs.images import store_splits
 from stopgrad.runs.processes import make_fabric
+from stopgrad.runs.whereabouts import Whereabouts, write_settings
 from stopgrad.stored.run import RunFolder
 
 SIDE = 4
@@ -43,7 +44,7 @@ def write_run(images, out, **settings):
     adapted = AdaptSettings(data=data.but(**dataset.decided), sources=[{"weights": "patches"}])
     (folder := RunFolder(Path(out))).path.mkdir()
     store_splits(folder, dataset, adapted.data)
-    folder.config.write_text(adapted.to_yaml(), encoding="utf-8")
+    write_settings(folder, adapted)
     (folder.path / MARK).touch()
     return folder.path
 
@@ -53,8 +54,10 @@ def load_run(path, *arguments, **named):
     if not (path / MARK).exists():
         return loading.load_run(path, *arguments, **named)
     folder = RunFolder(path)
-    settings = stored_settings(read_yaml(folder.config)).model_copy(update={"side": SIDE})
+    settings = stored_settings(read_yaml(folder.config))
+    found = Whereabouts.of(folder, settings.data)
+    settings = settings.model_copy(update={"side": SIDE, "data": found.applied(settings.data)})
     facts = DataFacts(3, (0.0,) * 3, (1 / 255,) * 3, None, 0)
     encoder = Encoder(nn.Flatten(), EncoderSettings(resize=settings.resize), 3, SIDE, WIDTH).eval()
     embedder = build_embedder(settings, facts, make_fabric("cpu", "fp32"), encoder)
-    return loading.LoadedRun(folder, settings, facts, encoder, None, embedder, 0)
+    return loading.LoadedRun(folder, settings, facts, encoder, None, embedder, 0, found)

@@ -19,7 +19,7 @@ from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 
-from .conftest import COUNT, EACH, coin, number_of, opened, paint, read, table_of, write
+from .conftest import COUNT, EACH, coin, number_of, paint, read, table_of, write
 
 seeds = st.integers(0, 999).map(np.random.default_rng)
 
@@ -29,10 +29,12 @@ class Labelling(RuleBasedStateMachine):
 
     count, begun = 24, 3
 
-    def __init__(self, scratch):
+    def __init__(self, scratch, make_run):
         super().__init__()
-        os.chdir(mkdtemp(dir=scratch))
-        paint("data", range(self.count))
+        self.scratch, self.project, self.originals = scratch, Path(mkdtemp(dir=scratch), "project"), {}
+        paint(self.project / "data", range(self.count))
+        os.chdir(self.project)
+        self.run, self.is_remembered = make_run(), False
         self.given = {i: Entry(self.truth(i)) for i in range(self.begun)}
         self.table = table_of(
             range(self.count), lambda i: self.given.get(i, Entry()).label, patient=lambda i: f"P{i // EACH}"
@@ -43,11 +45,21 @@ class Labelling(RuleBasedStateMachine):
     def truth(self, number):
         return ("-", "1+", "=Möwe")[max(number % 3, number < self.begun)]
 
+    def at(self, name):
+        """Return the way from the working folder to a file of the project."""
+        return Path(os.path.relpath(self.project / name))
+
+    @property
+    def named_table(self):
+        """Once the run has written a table, the person names neither that nor the images."""
+        return None if self.is_remembered else self.at(self.table)
+
     def record(self, writing=False):
-        return opened(self.table, writing)
+        inputs = Inputs.open(self.at(self.run), None, self.named_table, "cpu")
+        return Source.labelled(inputs, writing=writing)[1]
 
     def suggested(self, out):
-        record = self.record(writing=True).continued_in(Path(out))
+        record = self.record(writing=True).continued_in(self.at(out))
         known = record.read()
         chosen = np.flatnonzero(known.labels.open & (known.lots >= RESERVED))[-2:]
         rows = dict.fromkeys(chosen, CHOSEN) | dict.fromkeys(choice.draw(known.labels, known.lots, 1), RANDOM)
@@ -64,12 +76,12 @@ class Labelling(RuleBasedStateMachine):
         self.waiting = self.suggested(out)
         assert self.filled() == before
         assert self.given.keys().isdisjoint(map(self.files.get, self.waiting))
-        self.table = out
+        self.table, self.is_remembered = out, True
 
     def filled(self):
         return [
             (row["id"], row[name])
-            for row in read(self.table)
+            for row in read(self.at(self.table))
             for name in ("label", "patient")
             if row.get(name)
         ]
@@ -78,22 +90,22 @@ class Labelling(RuleBasedStateMachine):
     def type_answers(self, then_rename):
         if not self.waiting:
             self.suggest(new_file=False)
-        rows = read(self.table)
+        rows = read(self.at(self.table))
         names = [Path(row["id"]).name for row in rows if row["asked"] and not row["label"]]
         for row in rows:
             name = Path(row["id"]).name
             if row["asked"] and not row["label"] and name in self.waiting and names.count(name) == 1:
-                number = number_of(Path("data", row["id"]))
+                number = number_of(self.at("data") / row["id"])
                 row["label"] = self.truth(number)
                 self.given[number] = Entry(row["label"], self.waiting[name])
-        write(self.table, rows)
+        write(self.at(self.table), rows)
         self.waiting = {}
         if then_rename:
             self.rename(then_rename, swap=True)
 
     @rule(rng=seeds, old_copy_is_saved=st.booleans())
     def answer_in_the_page(self, rng, old_copy_is_saved):
-        record, old = self.record(writing=True), Path(self.table).read_bytes()
+        record, old = self.record(writing=True), self.at(self.table).read_bytes()
         known = record.read()
         row = int(rng.choice(np.flatnonzero(known.labels.known | (known.lots >= RESERVED))))
         number = self.files[record.ids[row]]
@@ -102,8 +114,9 @@ class Labelling(RuleBasedStateMachine):
         record.save({row: Entry(label, CHOSEN)}, {row: before.label})
         self.given[number] = Entry(label, before.asked)
         self.waiting.pop(record.ids[row], None)
+        self.is_remembered = True
         if old_copy_is_saved:
-            Path(self.table).write_bytes(old)
+            self.at(self.table).write_bytes(old)
             self.record(writing=True).restore_lost()
 
     def corrected(self, number):
@@ -115,9 +128,9 @@ class Labelling(RuleBasedStateMachine):
         quoting=st.sampled_from([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]),
     )
     def save_as_a_spreadsheet(self, rng, separator, quoting):
-        rows = [row | {"label": row["label"].lstrip("'"), "remark": ""} for row in read(self.table)]
+        rows = [row | {"label": row["label"].lstrip("'"), "remark": ""} for row in read(self.at(self.table))]
         rng.shuffle(rows)
-        write(self.table, rows, "utf-8-sig", delimiter=separator, quoting=quoting)
+        write(self.at(self.table), rows, "utf-8-sig", delimiter=separator, quoting=quoting)
 
     @rule()
     def add_images(self):
@@ -125,7 +138,7 @@ class Labelling(RuleBasedStateMachine):
         for _ in range(4):
             free = next(i for i in range(9999) if f"{i}.png" not in self.files)
             self.files[f"{free}.png"] = number = EACH * len(self.files)
-            paint("data", [number], first=free)
+            paint(self.at("data"), [number], first=free)
 
     @rule(rng=seeds, swap=st.booleans())
     def rename(self, rng, swap):
@@ -134,9 +147,42 @@ class Labelling(RuleBasedStateMachine):
         new = [self.fresh(".png") for _ in old]
         moves = [*zip(old, new, strict=True), *(zip(new, [*old[1:], old[0]], strict=True) if swap else ())]
         for before, after in moves:
-            os.rename(f"data/{before}", f"data/{after}")
+            os.rename(self.at(f"data/{before}"), self.at(f"data/{after}"))
             self.files[after] = self.files.pop(before)
             self.waiting.pop(before, None)
+
+    @rule(deeper=st.booleans())
+    def move(self, deeper):
+        """Another project takes the old name."""
+        old, self.project = self.project, Path(mkdtemp(dir=self.scratch), *["deeper"] * deeper, "moved")
+        os.chdir(self.scratch)
+        os.renames(old, self.project)
+        self.make_lookalike(old)
+        os.chdir(self.project)
+
+    @rule(zipped=st.booleans())
+    def copy(self, zipped):
+        """The person goes on in the copy, from the same working folder."""
+        old, self.project = self.project, Path(mkdtemp(dir=self.scratch), "project")
+        if zipped:
+            shutil.unpack_archive(shutil.make_archive(self.project, "zip", old), self.project)
+        else:
+            shutil.copytree(old, self.project)
+        self.originals[old] = contents(old)
+
+    @rule(where=st.sampled_from([".", "..", "data", None]))
+    def change_the_working_folder(self, where):
+        os.chdir(self.project / where if where else self.make_lookalike(Path(mkdtemp(dir=self.scratch))))
+
+    def make_lookalike(self, folder):
+        """Write other images and labels under the names of the project's."""
+        paint(folder / "data", range(9000, 9024), first=0)
+        table_of(range(24), lambda i: f"wrong{i % 2}", folder / self.table)
+        return folder
+
+    @invariant()
+    def no_copy_touches_its_original(self):
+        assert {folder: contents(folder) for folder in self.originals} == self.originals
 
     @invariant()
     def each_label_is_on_its_image_with_its_group(self):
@@ -157,24 +203,20 @@ class CoinFlips(Labelling):
 
     def __init__(self, scratch, study, at_a_time, toss, scored):
         self.at_a_time, self.toss, self.scored = at_a_time, toss, scored
-        super().__init__(scratch)
-        self.run = shutil.copytree(study / "run", "run")
+        super().__init__(scratch, lambda: shutil.copytree(study / "run", "run"))
 
     def truth(self, number):
         return coin(1000 * self.toss + number // self.at_a_time)
 
     corrected = truth
 
-    def record(self, writing=False):
-        return Source.labelled(Inputs.open(self.run, "data", self.table, "cpu"), writing=writing)[1]
-
     def suggested(self, out):
-        result = sg.suggest(self.run, 4, out, "data", labels=self.table, random=20)
+        result = sg.suggest(self.at(self.run), 4, self.at(out), labels=self.named_table, random=20)
         return {name: asked for asked in (CHOSEN, RANDOM) for name in result[asked]}
 
     @rule()
     def refit(self):
-        sg.refit(self.run, self.table, out := self.fresh(""), "data")
+        sg.refit(self.at(self.run), self.at(self.table), self.at(out := self.fresh("")))
         self.run = out
 
     @initialize(data=st.data())
@@ -189,6 +231,9 @@ class CoinFlips(Labelling):
             "save": lambda: self.save_as_a_spreadsheet(rng, ";", csv.QUOTE_ALL),
             "rename": lambda: self.rename(rng, swap=True),
             "add": self.add_images,
+            "move": lambda: self.move(deeper=True),
+            "copy": lambda: self.copy(zipped=True),
+            "change the working folder": lambda: self.change_the_working_folder(None),
         }
         for name in data.draw(st.permutations(list(steps))):
             steps[name]()
@@ -197,7 +242,8 @@ class CoinFlips(Labelling):
 
     @invariant()
     def classify_claims_no_skill(self):
-        result, rows = sg.classify(self.run, "c.csv", "data"), read("c.csv")
+        result = sg.classify(self.at(self.run), self.at("c.csv"), labels=self.named_table)
+        rows = read(self.at("c.csv"))
         labels = {self.files[row["id"]]: row["label"] for row in rows if row["label"]}
         assert labels == {number: entry.label for number, entry in self.given.items()}
         for figure in ("cross_validated", "new_groups", *["accuracy"] * (self.at_a_time == 1)):
@@ -209,6 +255,12 @@ class CoinFlips(Labelling):
         assert np.mean([float(row["confidence"]) for row in new]) < 0.7
 
 
+def contents(folder):
+    """Return the tables of a project, with their hidden folders."""
+    files = (*folder.rglob("*.csv"), *folder.rglob("*.json"))
+    return {file: file.read_bytes() for file in files}
+
+
 def explore(machine, examples, steps):
     quick = {"suppress_health_check": list(HealthCheck), "phases": [Phase.generate]}
     run_state_machine_as_test(
@@ -216,8 +268,8 @@ def explore(machine, examples, steps):
     )
 
 
-def test_no_order_of_steps_loses_a_label(tmp_path):
-    explore(lambda: Labelling(tmp_path), 20, 15)
+def test_no_order_of_steps_loses_a_label(tmp_path, prepared):
+    explore(lambda: Labelling(tmp_path, lambda: prepared("data", "run")), 20, 15)
 
 
 @pytest.mark.parametrize(("examples", "steps"), [(2, 3), pytest.param(5, 8, marks=pytest.mark.slow)])

@@ -258,7 +258,7 @@ def test_a_kill_between_any_two_writes_loses_nothing(tmp_path, monkeypatch):
         swap("0.png", "1.png")
         found.append(labels_of(record := opened("l.csv")))
         assert record.lost() == {}
-    assert found == [{"1.png": "cat"}] * 2 + [{"1.png": "cat", "0.png": "dog"}]
+    assert found == [{"1.png": "cat"}] * 2 + [{"1.png": "cat", "0.png": "dog"}] * 2
 
 
 @pytest.mark.parametrize(

@@ -64,7 +64,9 @@ def test_random_sample_lost_neither_in_a_workbook_nor_in_refit(run, asked):
     about = sg.refit(run, "todo.csv", "better")["adapted"]["refit"]
     assert (about["labels"], about["random"]) == (20, 20)
     Path("todo.csv").unlink()
-    assert sg.classify("better", "c.csv")["accuracy"]["images"] == 20
+    result = sg.classify("better", "c.csv")
+    assert result["accuracy"]["images"] == 20
+    assert any("todo.csv: no such file; it uses its copy" in note for note in result["notes"])
 
 
 def test_second_measurement_and_any_other_classifier_leave_a_copy(prepared_run):

@@ -3,7 +3,6 @@
 import csv
 import json
 import pickle
-import re
 import shutil
 from pathlib import Path
 
@@ -89,8 +88,6 @@ def test_the_record_follows_a_renamed_image():
 
 
 def test_the_run_knows_its_last_table_and_replaces_its_own_outputs():
-    for pointer in Path("run").glob("labels*.path"):  # as if the project had been made in this folder
-        pointer.write_text(re.sub("/tmp/[^/]+", Path.cwd().as_posix(), pointer.read_text("utf-8")), "utf-8")
     shutil.copy("classes.csv", "then.csv")
     assert sg.classify("run", "classes.csv", counts="counts.csv", quiet=True)["labels"] >= 24
     assert_same_table("classes.csv", "then.csv", {"id", "label", "class"})
@@ -98,6 +95,20 @@ def test_the_run_knows_its_last_table_and_replaces_its_own_outputs():
         "classes.csv",
         "counts.csv",
     ]
+
+
+def test_the_project_is_used_from_another_folder(monkeypatch):
+    monkeypatch.chdir("scenes")
+    for run, data, name in [
+        ("run", None, "page"),
+        ("run", "../shifted", "added"),
+        ("refitted", None, "grouped"),
+    ]:
+        _, record = Source.labelled(Inputs.open(f"../{run}", data, device="cpu"))
+        then = json.loads(Path(f"../{name}.json").read_bytes())
+        assert record.read().labels.known.sum() == then["labels"]
+    sg.classify("../tiled", "../now.csv", quiet=True)
+    assert_same_table("../now.csv", "../tiles.csv", {"id", "label", "class"})
 
 
 def test_the_page_knows_its_table_until_that_is_edited():

@@ -7,7 +7,6 @@ from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
-from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import display
 from stopgrad._utils.shell import quote
 from stopgrad.adaptation.features import Cache
@@ -23,6 +22,7 @@ from stopgrad.runs.images import as_it_began, check_ended, log_read, store_split
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch, on_first, peers
 from stopgrad.runs.seen_labels import keep_inherited
+from stopgrad.runs.whereabouts import write_settings
 from stopgrad.stored.run import Run, RunFolder
 
 log = logging.getLogger(__name__)
@@ -74,7 +74,7 @@ def run(
                 shown.note(line)
             on_first(fabric, partial(store_splits, folder, inputs.dataset, settings.data))
         if fabric.is_global_zero:
-            write_text(folder.config, settings.to_yaml())
+            write_settings(folder, settings)
             keep_inherited(folder)
             run_logger(folder)
             log_read(inputs.dataset, show=True)

@@ -43,6 +43,7 @@ from stopgrad.runs.images import log_read, store_splits
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import inherited, keep_inherited, recognised
+from stopgrad.runs.whereabouts import write_settings
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
 from stopgrad.stored.formats import METRICS
 from stopgrad.stored.run import Run, RunFolder
@@ -266,7 +267,7 @@ def _save(refit: Refit, new: LoadedRun, dataset: Dataset) -> None:
     content["data"] = list(new.facts._replace(classes=dataset.classes))
     content["learner"] = new.encoder.state_dict(prefix="encoder.")
     store_splits(folder, dataset, settings.data)
-    write_text(folder.config, settings.to_yaml())
+    write_settings(folder, settings)
     keep_inherited(folder, inherited(refit.old))
     refit.late.record.remember_in(Places(folder.path, suffix=""))
     save_checkpoint(folder.checkpoint, content)

@@ -20,6 +20,7 @@ from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.weights import PRETRAINED
 from stopgrad.runs.folder import check_resumed, holds_run
 from stopgrad.runs.images import resumed_data
+from stopgrad.runs.whereabouts import present_settings
 from stopgrad.starting_weights import lacks_normalisation
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.run import ADAPT, RunFolder
@@ -65,7 +66,7 @@ def settings_for(
         if out is not None and folder.features.exists():
             raise UsageError(f"--out {out}: already has {folder.features.name}; choose another folder")
         return asked if changes.get("ignore") is None else _with_tint(asked)
-    stored = _read(folder.config)
+    stored = present_settings(folder, _read(folder.config))
     before, now = validate_adapt(stored), validate_adapt(merge(stored, given))
     if "tint" in (before.ignore or ()):
         now = _with_tint(now)

@@ -1,7 +1,6 @@
 """Turn the arguments of `label` into its page."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +34,7 @@ def open_page(
         if model is not None:
             raise unused_model(run)
         earlier.refuse(classifier)
-        work = Labelling.of_new_run(replace(new, out=new.out.absolute()) if anchored else new, labels)
+        work = Labelling.of_new_run(new.anchored() if anchored else new, labels)
         with display() as shown:
             if shown.visible and not new.is_finished:
                 shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")

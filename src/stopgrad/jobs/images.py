@@ -132,6 +132,7 @@ def _named(loaded: LoadedRun, changes: dict[str, Any]) -> dict[str, Any]:
     before = loaded.settings.data
     if "name" in changes or (folder := folder_of(before)) is None:
         return changes
+    loaded.whereabouts.check_images()
     if not folder.is_dir():
         raise UsageError(
             f"{loaded.folder.path}: its images are not in {folder}; name their folder with --data"

@@ -133,5 +133,7 @@ def data_settings(loaded: LoadedRun, data: Data) -> DataSettings:
     asked = own = loaded.settings.data
     if place := {key: changes.pop(key) for key in ("name", "dir", "opened") if key in changes}:
         asked = with_changes(DataSettings(name=own.name, workers=own.workers), place).read_as(loaded.reading)
+    if not place.keys() & {"name", "dir"}:
+        loaded.whereabouts.check_images()
     settings = run_data(loaded.folder, own, asked, changes)
     return settings.fitted(loaded.embedder.resize.fit) if settings.image_size else settings

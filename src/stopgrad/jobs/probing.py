@@ -56,6 +56,7 @@ def probe(
     loaded = inputs.loaded
     with listed_once():
         settings = inputs.settings
+        loaded.whereabouts.check_table(settings)
         dataset = load_dataset(settings).with_labelled(loaded.settings.evaluation.labelled)
     read, skipped = what_was_read(dataset), [asdict(file) for file in dataset.skipped]
     if dataset.probe.labels is None or dataset.test.labels is None:

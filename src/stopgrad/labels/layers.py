@@ -17,7 +17,8 @@ from stopgrad.data.sources.tracking.history import History, Origin, folder_besid
 from stopgrad.data.sources.tracking.table import Scope, Table, about_replaced
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.labels.folder import Folder, without_columns
-from stopgrad.labels.places import Places, followed, link_to
+from stopgrad.labels.places import Places, link_to
+from stopgrad.stored.links import Link, pure
 
 _COLUMNS = ("image", "label", "group", "label_kind")
 """The settings that belong to one table."""
@@ -32,6 +33,7 @@ class Layers:
         subfolders: whether the folder's own labels hold where no table has one.
         for_groups: further tables, of which only the groups hold.
         origin: that of the last table, if it has none yet.
+        missing: says which table one of them adds to, if that is not found.
     """
 
     tables: list[Table] = field(default_factory=list)
@@ -39,6 +41,7 @@ class Layers:
     for_groups: list[Table] = field(default_factory=list)
     origin: Origin | None = None
     notes: list[str] = field(default_factory=list)
+    missing: str | None = None
 
 
 @dataclass(frozen=True, eq=False)
@@ -61,6 +64,8 @@ class Finder:
             layers.tables.append(table)
         else:
             layers = self.below(table)
+        if layers.missing:
+            raise UsageError(f"{layers.missing}; name that table with --labels, or {last} to do without it")
         if self.scope.writing:
             return self.writable(layers)
         if not said.classes and not said.lost and len(layers.tables) == 1:
@@ -119,15 +124,15 @@ class Finder:
                 "--set data.layout=flat"
             )
         if origin.adds_to is not None:
-            if (place := followed(origin.adds_to, table.folder)) is None:
-                layers.notes.append(
-                    f"{table.place} adds to the labels in {origin.adds_to[-1]}, which is gone"
-                )
+            if (place := self.places.followed(origin.adds_to, table.folder)) is None:
+                gone = Link.read(origin.adds_to).whole
+                layers.missing = f"{table.place} adds to the labels in {gone}, which is gone"
+                layers.notes.append(layers.missing)
             elif not any(one.is_at(place) for one in (table, *above)):
                 layers = self.below(self.table(place, **origin.columns), (table, *above))
         for link in origin.copied_from:
             with suppress(UsageError):  # the labelled images have their groups in the table itself
-                if (place := followed(link, table.folder)) is not None:
+                if (place := self.places.followed(link, table.folder)) is not None:
                     layers.for_groups.append(self.table(place, tracked=False, **origin.columns))
         layers.tables.append(table)
         layers.origin = None
@@ -232,12 +237,21 @@ class Finder:
                 continue
             history = History.read(hidden := folder_beside(path))
             origin = history.origin
-            if origin.adds_to and table.is_at(followed(origin.adds_to, hidden)):
+            if origin.adds_to and self._leads_to(origin.adds_to, hidden, table):
                 if origin.columns.get("label") == table.settings.label:
                     return self.table(path)
             elif origin.subfolders is None and history.confirmed and _copies(self.table(path), table):
                 return self.table(path)
         return None
+
+    def _leads_to(self, stored: list[str], folder: Path, table: Table) -> bool:
+        """Whether a link means a table. If it leads nowhere, the user may have named the new place."""
+        if (place := self.places.followed(stored, folder)) is not None:
+            return table.is_at(place)
+        link = Link.read(stored)
+        if link.marks and isinstance(table.place, Path) and link.fits(table.place):
+            return True
+        return pure(link.whole).name == table.place.name
 
 
 def columns_of(table: Table) -> dict[str, Any]:

@@ -29,7 +29,7 @@ from stopgrad.labels.folder import Folder
 from stopgrad.labels.known import Known, joined
 from stopgrad.labels.layers import Finder, Layers, columns_of
 from stopgrad.labels.lots import Draw
-from stopgrad.labels.places import Places, are_own, link_to, suffix_of
+from stopgrad.labels.places import Places, are_own, link_to
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import Learned
 from stopgrad.stored.run import Run, RunFolder
@@ -51,7 +51,7 @@ class Record:
         self, settings: DataSettings, run: Path, own: bool = True, labels: LabelsLike = None,
         writing: bool = False, loaded: LoadedRun | None = None,
     ) -> None:  # fmt: skip
-        self._places, self._loaded = Places(run, suffix_of(settings, own)), loaded
+        self._places, self._loaded = Places.of(run, settings, own), loaded
         no_table = isinstance(labels, str) and labels == NONE
         if (root := folder_of(settings)) is not None:
             for table in (settings.labels, None if is_in_memory(labels) else labels, self._places.added_to):
@@ -240,11 +240,16 @@ class Record:
     def remember_in(self, places: Places) -> None:
         """Make the table a run's default, if it is one that we write."""
         if self.tables and self._layers.tables[-1].can_write and self.path.exists():
-            places.remember(self.path)
+            places.remember(self.path, copied=places.run != self._places.run)
 
     def _find(self, labels: LabelsLike) -> Layers:
         if labels is None:
-            return self._finder.by_default()
+            notes = self._places.check()
+            if self._loaded is not None and self._places.last is None:
+                self._loaded.whereabouts.check_table(self.settings)
+            layers = self._finder.by_default()
+            layers.notes += notes
+            return layers
         if not is_in_memory(labels):
             return self._finder.named(str(labels))
         return self._finder.given(table_for(labels, self.ids, folder_of(self.settings)))
@@ -449,9 +454,9 @@ class Record:
             for one in earlier:
                 _add_source(origin, one)
             for one in self._layers.for_groups:
-                link = link_to(one.place, table.folder)
-                if one.is_file and not one.is_of_run and link not in origin.copied_from:
-                    origin.copied_from.append(link)
+                linked = (self._places.followed(link, table.folder) for link in origin.copied_from)
+                if one.is_file and not one.is_of_run and not any(map(one.is_at, linked)):
+                    origin.copied_from.append(link_to(one.place, table.folder))
             copied, differing = {}, []
             for row, line in lines.items():
                 present = said.lines[row].label if row in said.lines else ""

@@ -43,6 +43,7 @@ from stopgrad.postmortem.measured import of_rows, of_vectors
 from stopgrad.runs.images import run_data, with_changes
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import seen_images
+from stopgrad.runs.whereabouts import Whereabouts, images_of, present_settings
 from stopgrad.stored.run import Run, RunFolder
 
 if TYPE_CHECKING:
@@ -211,12 +212,14 @@ def _of_runs(
 ) -> tuple[list[Compared], dict[str, Any]]:
     """Judge runs and checkpoints on the same images; also return which images these are."""
     folders = [RunFolder.existing(path) for path in paths]
-    settings = [stored_settings(read_yaml(folder.config)) for folder in folders]
+    settings = [stored_settings(present_settings(folder)) for folder in folders]
     splits, source = [Kept.read(folder.splits) for folder in folders], settings[0].data
     if chosen := bool(data) or data_dir is not None:
         place = None if data_dir is None else Path(data_dir)
         name = data_name(data.get("name") or source.name, place)
         source = with_changes(DataSettings(dir=place), {**data, "name": name})
+    else:
+        Whereabouts(folders[0].path, images_of(folders[0])).check_images()
     learned = [is_own(own.data, kept, source) for own, kept in zip(settings, splits, strict=True)]
     if not chosen and not all(learned):
         other = paths[learned.index(False)]

@@ -8,7 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple, cast
 
-from stopgrad._utils.files import link_if_equal, whole_file
+from stopgrad._utils.files import link_if_equal, whole_file, write_text
+from stopgrad.runs.whereabouts import links_for_copy
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.run import RunFolder
@@ -30,6 +31,7 @@ class PackedRun:
         left_out = {
             folder.path,
             folder.report,
+            folder.places,
             folder.features,
             folder.exported,
             folder.vectors,
@@ -45,6 +47,8 @@ class PackedRun:
             for file in filter(Path.is_file, place.iterdir() if place.is_dir() else [place]):
                 content = file.read_bytes()
                 files[file.relative_to(folder.path).as_posix()] = known.setdefault(content, content)
+        if links := links_for_copy(folder, None):
+            files[folder.places.name] = links
         return cls(files)
 
     def write(self, folder: RunFolder) -> None:
@@ -52,6 +56,8 @@ class PackedRun:
         for name, content in self.files.items():
             with whole_file(folder.path / name) as temporary:
                 temporary.write_bytes(content)
+        if folder.places.is_file() and (links := links_for_copy(folder, folder.path)):
+            write_text(folder.places, links.decode())
         link_if_equal(weights_file(folder.checkpoint), export_files(folder.exported)[0])
 
     @contextmanager

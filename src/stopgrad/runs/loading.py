@@ -1,6 +1,6 @@
 """Load a run from disk, ready to embed images."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
@@ -21,6 +21,7 @@ from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.processes import make_fabric
+from stopgrad.runs.whereabouts import Whereabouts
 from stopgrad.stored.checkpoint import restore_weights
 from stopgrad.stored.run import RunFolder
 
@@ -31,7 +32,8 @@ Layer = Literal["h", "z"]
 class LoadedRun:
     """A run loaded from disk, ready to embed images: settings, facts of its data, networks with weights.
 
-    ``learner`` holds the encoder and the other networks of a training. A run of `adapt` has none.
+    ``learner`` holds the encoder and the other networks of a training. A run of `adapt` has none. The data
+    settings name the places where the images and the table are now, as ``whereabouts`` has found them.
     """
 
     folder: RunFolder
@@ -41,6 +43,7 @@ class LoadedRun:
     learner: Learner | None
     embedder: Embedder
     step: int
+    whereabouts: Whereabouts = field(default_factory=Whereabouts)
 
     @property
     def reading(self) -> Reading:
@@ -79,6 +82,8 @@ def load_run(
     folder = RunFolder.existing(path)
     content = checkpoint_of(folder, path if path.is_file() else None)
     settings = stored_settings(content["settings"])
+    found = Whereabouts.of(folder, settings.data)
+    settings = settings.model_copy(update={"data": found.applied(settings.data)})
     channels, mean, std, classes, images = content["data"]
     facts = DataFacts(channels, tuple(mean), tuple(std), classes and tuple(classes), images)
     if isinstance(settings, AdaptSettings):
@@ -96,4 +101,4 @@ def load_run(
     fabric = fabric or make_fabric(device, numbers)
     fabric.to_device(networks.eval())
     embedder = build_embedder(settings, facts, fabric, encoder if learner is None else learner)
-    return LoadedRun(folder, settings, facts, encoder, learner, embedder, int(content["step"]))
+    return LoadedRun(folder, settings, facts, encoder, learner, embedder, int(content["step"]), found)

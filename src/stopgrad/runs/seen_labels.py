@@ -31,7 +31,15 @@ from stopgrad.data.sources.stores import Files
 from stopgrad.data.sources.tiles.grid import file_of, parsed
 from stopgrad.errors import UsageError
 from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.whereabouts import (
+    Whereabouts,
+    images_of,
+    keep_other_places,
+    other_place,
+    with_present_weights,
+)
 from stopgrad.stored.formats import KEY, LEARNED
+from stopgrad.stored.links import pure, real
 from stopgrad.stored.run import Run, RunFolder
 
 Mask = NDArray[np.bool_]
@@ -94,11 +102,12 @@ def inherited(run: Run) -> list[Lesson]:
     try:
         content = json.loads(file.read_bytes())
         LEARNED.check(content[KEY], file)
-        return [Lesson(**lesson) for lesson in content["lessons"]]
+        lessons = [Lesson(**lesson) for lesson in content["lessons"]]
     except UsageError:
         raise
     except (ValueError, KeyError, TypeError) as error:
         raise UsageError(f"{file}: damaged; delete it to look at the earlier runs again") from error
+    return [_where_it_is_now(run, lesson) for lesson in lessons]
 
 
 def lessons_of(run: Run) -> list[Lesson]:
@@ -123,7 +132,13 @@ def keep_inherited(folder: RunFolder, lessons: Sequence[Lesson] | None = None) -
     """Store `inherited` in a run whose settings are written, since the earlier runs may be removed."""
     if lessons := inherited(Run(folder.path)) if lessons is None else lessons:
         content = LEARNED.stamped({"lessons": [lesson._asdict() for lesson in lessons]})
+        keep_other_places(folder, [lesson.data for lesson in lessons if os.path.isabs(lesson.data)])
         write_text(folder.inherited_labels, json.dumps(content))
+
+
+def _where_it_is_now(run: Run, lesson: Lesson) -> Lesson:
+    place = other_place(run.folder, lesson.data) if pure(lesson.data).is_absolute() else None
+    return lesson if place is None else lesson._replace(data=str(real(place)))
 
 
 def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]:
@@ -145,7 +160,7 @@ def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]
 
 def _unrecorded(run: Run, visited: set[Path]) -> list[Lesson]:
     """Return `inherited` without its file. A fine-tuning may then have learned any of its labels."""
-    lessons = _of_sources(run.settings, visited)
+    lessons = _of_sources(with_present_weights(run.folder, run.settings), visited)
     if run.is_finetuned and (kept := Kept.read(run.folder.splits)) is not None:
         labelled = [name for name, label in zip(kept.ids, kept.labels, strict=True) if label is not None]
         lessons.append(_lesson(run, labelled))
@@ -163,6 +178,7 @@ def _own_lessons(run: Run) -> list[Lesson]:
 def _lesson(run: Run, ids: Collection[str]) -> Lesson:
     stated = run.settings["data"]
     data = DataSettings(**{key: stated[key] for key in ("name", "dir", "tile") if key in stated})
+    data = Whereabouts(run.path, images_of(run.folder)).applied(data)
     checksums = _checksums_of(Kept.read(run.folder.splits))
     return Lesson(_place(data), data.tile, {name: checksums.get(name, 0) for name in map(composed, ids)})
 
@@ -226,6 +242,11 @@ class _Search:
         return self._loaded is not None and is_own(self._loaded.settings.data, self._kept, self._settings)
 
     @cached_property
+    def _stored_name(self) -> str:
+        assert self._loaded is not None
+        return str(Run(self._loaded.folder.path).settings["data"]["name"])
+
+    @cached_property
     def _checksums(self) -> NDArray[np.int64]:
         known = _checksums_of(self._kept) if self._is_own else {}
         return np.array([known.get(name, 0) for name in self._names], np.int64)
@@ -265,6 +286,8 @@ class _Search:
         places = {_place(self._settings)}
         if self._loaded is not None and self._is_own:
             places.add(_place(self._loaded.settings.data))
+            if folder_of(self._settings) is None:  # the name of a data set may hold its former path
+                places.add(self._stored_name)
         if lesson.data in places and self._is_cut_otherwise(lesson):  # other tiles of the same pixels
             scenes = set(map(file_of, lesson.checksums))
             return np.array([file_of(name) in scenes for name in self._names], bool)

@@ -44,6 +44,7 @@ class RunFolder:
         self.checkpoint = path / "checkpoints" / "last.ckpt"
         self.healthy = path / "checkpoints" / "healthy.ckpt"
         self.splits = path / "splits.json"
+        self.places = path / "places.json"
         self.rescues = path / "rescues.json"
         self.start = path / "start.safetensors"
         self.best = path / "checkpoints" / "best.safetensors"

@@ -10,6 +10,7 @@ from stopgrad.config.schema import OPTIONS, validate
 from stopgrad.errors import UsageError
 from stopgrad.networks.timm_names import completed
 from stopgrad.runs.images import resumed_data
+from stopgrad.runs.whereabouts import present_settings
 from stopgrad.stored.run import ADAPT, RunFolder
 from stopgrad.stored.settings import FIRST_RESIZE
 from stopgrad.training.rescue import read_rescues
@@ -29,7 +30,7 @@ def given_settings(
     given = _over(written, _of_training(changes))
     if resumed is None or not (folder := RunFolder(resumed)).config.is_file():
         return given
-    stored = validate(_of_training(read_yaml(folder.config))).model_dump(mode="json")
+    stored = validate(_of_training(present_settings(folder))).model_dump(mode="json")
     if config is not None:  # the file does not have the changes of a rescue
         stored = read_rescues(folder)[1] or stored
     given, encoder = _over(stored, given), stored["encoder"]

@@ -29,6 +29,7 @@ from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch, peers
 from stopgrad.runs.seen_labels import to_inherit
 from stopgrad.runs.time_limit import comparison_time
+from stopgrad.runs.whereabouts import present_settings
 from stopgrad.starting_weights import Start, read_start, saved_start
 from stopgrad.stored.checkpoint import Checkpoint, load_checkpoint, restore_weights
 from stopgrad.stored.run import RunFolder
@@ -262,7 +263,7 @@ def _where_to_resume(
     """
     if not holds_run(folder, resume):
         return settings, None
-    before = validate(read_yaml(folder.config))
+    before = validate(present_settings(folder))
     if (first := read_rescues(folder)[1]) is not None:
         began = validate(first)
         if settings == began.but(data=moved(began.data, settings.data)):

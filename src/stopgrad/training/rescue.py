@@ -13,6 +13,7 @@ from stopgrad.diagnostics.remedies import changes_of
 from stopgrad.errors import UsageError
 from stopgrad.methods.method import Learner
 from stopgrad.runs.build import follow_online
+from stopgrad.runs.whereabouts import present_settings
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.formats import KEY, RESCUES, SETTINGS
 from stopgrad.stored.run import RunFolder
@@ -57,7 +58,7 @@ def read_rescues(folder: RunFolder) -> tuple[list[Rescue], dict[str, Any] | None
         return [], None
     content = json.loads(folder.rescues.read_text(encoding="utf-8"))
     RESCUES.check(content.get(KEY), folder.rescues)
-    original = validate(migrate_settings(content["settings"], folder.rescues))
+    original = validate(present_settings(folder, migrate_settings(content["settings"], folder.rescues)))
     return [Rescue(**row) for row in content["rescues"]], original.model_dump(mode="json")
 
 

@@ -6,7 +6,6 @@ from typing import Any
 
 import torch
 
-from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import display, warn
 from stopgrad.config.schema import facts_of
 from stopgrad.data.sample import Sample
@@ -17,6 +16,7 @@ from stopgrad.runs.build import uses_channels_last
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, size_facts, store_splits
 from stopgrad.runs.seen_labels import keep_inherited
+from stopgrad.runs.whereabouts import write_settings
 from stopgrad.starting_weights import save_start
 from stopgrad.stored.checkpoint import Checkpoint
 from stopgrad.stored.run import Run, RunFolder
@@ -169,7 +169,7 @@ def _open_folder(session: Session, folder: RunFolder, fresh: bool, note: str) ->
     elif fresh and session.settings.encoder.name.startswith(MODULE):
         save_start(session.as_before(None), folder.start)  # a resumed run may get a module with other weights
     store_splits(folder, session.dataset, session.settings.data)
-    write_text(folder.config, session.settings.to_yaml())
+    write_settings(folder, session.settings)
     keep_inherited(folder)
     run_logger(folder)
     log_read(session.dataset, show=not fresh)

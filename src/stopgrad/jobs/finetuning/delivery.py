@@ -13,6 +13,7 @@ from typing import Any
 from stopgrad._utils.files import to_json, write_text
 from stopgrad.errors import UsageError
 from stopgrad.labels.places import Places
+from stopgrad.runs.whereabouts import links_for_copy
 from stopgrad.stored.run import Run, RunFolder
 
 LABELS = "finetune-labels.jsonl"
@@ -36,6 +37,10 @@ def _put_teacher_first(folder: RunFolder, teacher: RunFolder, small: dict[str, A
         raise UsageError(f"{staged.path}: holds an earlier fine-tuning; move it away, and add --resume")
     shutil.rmtree(staged.path, ignore_errors=True)
     _copy_encoder(teacher, staged)
+    table, inner = Places(place, suffix="").last, RunFolder(folder.small_run)
+    if links := links_for_copy(teacher, place):
+        staged.places.write_bytes(links)
+    inner_links = links_for_copy(folder, inner.path)
     summary = {**Run(teacher.path).summary, "run": str(folder.path), "finetuned": small["finetuned"]}
     write_text(staged.summary, to_json(summary, indent=2) + "\n")
     place.rename(staged.small_run)
@@ -44,18 +49,24 @@ def _put_teacher_first(folder: RunFolder, teacher: RunFolder, small: dict[str, A
     except BaseException:
         staged.small_run.rename(place)
         raise
-    inner = RunFolder(folder.small_run)
+    if inner_links:
+        write_text(inner.places, inner_links.decode())
     write_text(inner.summary, to_json({**small, "run": str(inner.path)}, indent=2) + "\n")
     if inner.teacher_run.exists():  # the run that was made for a folder of images, perhaps with labels by now
         inner.teacher_run.rename(folder.teacher_run)
-    _pass_labels_on(inner, folder)
+    _pass_labels_on(table, inner, folder)
     return summary
 
 
-def _pass_labels_on(small: RunFolder, new: RunFolder) -> None:
+def _pass_labels_on(table: Path | None, small: RunFolder, new: RunFolder) -> None:
     """Make the labels of the fine-tuning the default of the teacher's copy, which may have older ones."""
-    table = Places(small.path, suffix="").last or shutil.copy2(small.label_table, new.path / LABELS)
-    Places(new.path, suffix="").remember(Path(table))
+    if table is None:
+        table = Path(shutil.copy2(small.label_table, new.path / LABELS))
+    else:
+        if table.parent == new.path.resolve():  # it has moved with the small network
+            table = small.path / table.name
+        Places(small.path, suffix="").remember(table, copied=True)
+    Places(new.path, suffix="").remember(table)
 
 
 def _copy_encoder(old: RunFolder, new: RunFolder) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from torch import nn
 
-from stopgrad._utils.files import to_json, write_text
+from stopgrad._utils.files import to_json
 from stopgrad._utils.progress import clock, display, phase, warn
 from stopgrad.config import flags
 from stopgrad.config.finetune import settings_for
@@ -35,6 +35,7 @@ from stopgrad.runs.folder import holds_run
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import connect, on_first, peers
 from stopgrad.runs.time_limit import seconds_of
+from stopgrad.runs.whereabouts import write_settings
 from stopgrad.starting_weights import read_start
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.finetuning import run as training
@@ -252,7 +253,7 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
     material = preparing.load(course, teacher.ask(course, until), settings, about)
     settings = preparing.begin_run(folder, course, settings)
     material.save(folder.material)
-    write_text(folder.config, settings.to_yaml())
+    write_settings(folder, settings)
 
 
 def _check_resumed(folder: RunFolder, before: Mapping[str, Any], request: _Request) -> None:

@@ -1,10 +1,13 @@
 """The run that `stopgrad label FOLDER` makes, and finds again when the command is repeated."""
 
 import json
+import os
+import re
 import shutil
+from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from typing import Any
 
 from filelock import FileLock
@@ -14,10 +17,14 @@ from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import phase
 from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.config.adapt import AdaptSettings
+from stopgrad.data.sources import DataSettings
 from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.errors import UsageError, local_input, local_output
 from stopgrad.jobs.inputs import changes_of, data_changes
 from stopgrad.runs.time_limit import seconds_of
+from stopgrad.runs.whereabouts import images_of, keep_images, keep_places, other_place
+from stopgrad.stored.links import real
 from stopgrad.stored.run import RunFolder
 
 IMAGES = 500
@@ -75,8 +82,11 @@ class NewRun:
         new = cls(Path(), changes, None if time is None else seconds_of(time))
         given = new.settings
         places = jobs.run_names(given.data.name, given.method, given.seed) if out is None else [Path(out)]
+        for place in _runs_near(Path(images), places[0].name) if out is None else places:
+            if (there := replace(new, out=place))._is_begun:
+                return there
         for place in places:
-            if (there := replace(new, out=place))._is_begun or not place.exists():
+            if not (there := replace(new, out=place)).out.exists():
                 return there
         if there.out.is_dir() and not any(there.out.iterdir()):
             return there
@@ -90,14 +100,24 @@ class NewRun:
         """The settings before the plan completes them."""
         return settings_for(self.changes, None, None, resume=False)
 
+    def anchored(self) -> "NewRun":
+        """Return the same run with absolute paths, for a caller who may change the working folder."""
+        data = {**self.changes["data"], "name": os.path.abspath(self.settings.data.name)}
+        return replace(self, out=self.out.absolute(), changes=self.changes | {"data": data})
+
     @property
     def is_finished(self) -> bool:
         """Whether the run can be used."""
         return RunFolder(self.out).summary.exists()
 
     def begin(self) -> None:
-        """Take the folder."""
-        write_text(self.out / REQUEST, self._request)
+        """Take the folder. A run that exists learns where its images are now."""
+        settings, folder = self.settings, RunFolder(self.out)
+        if not folder.config.exists():
+            write_text(self.out / REQUEST, json.dumps(self._request, sort_keys=True))
+            keep_places(folder, settings.data, settings.model_dump(mode="json"))
+        elif not self._finds_the_images:
+            keep_images(folder, Path(settings.data.name))
 
     def adapt(self) -> None:
         """Make the run, or continue it. If the images have changed since it was stopped, it begins again."""
@@ -122,13 +142,54 @@ class NewRun:
             jobs.adapt(out=self.out, time=self.time, brief=True, **changes)
 
     @property
-    def _request(self) -> str:
+    def _request(self) -> tuple[dict[str, Any], list[str]]:
+        """The data settings and the weights."""
         settings = self.settings
         data = settings.data.model_dump(mode="json", include=set(self.changes["data"]) - {"workers"})
         data["name"] = str(folder_of(settings.data))
-        return json.dumps([data, [source.weights for source in settings.sources]], sort_keys=True)
+        return data, [source.weights for source in settings.sources]
 
     @property
     def _is_begun(self) -> bool:
-        file = self.out / REQUEST
-        return file.is_file() and file.read_bytes() == self._request.encode()
+        """Whether ``out`` was begun for this request, perhaps in another place."""
+        folder, (data, weights) = RunFolder(self.out), self._request
+        try:
+            data_then, weights_then = json.loads((self.out / REQUEST).read_bytes())
+            images = images_of(folder, DataSettings(name=data_then["name"]))
+        except (OSError, ValueError, KeyError, TypeError):
+            return False
+        if images is None or len(weights) != len(weights_then):
+            return False
+        if not all(map(self._are_the_same_weights, weights_then, weights)):
+            return False
+        if _without_places(data) != _without_places(data_then):
+            return False
+        if images.found:
+            return real(images.place) == Path(data["name"])
+        return (kept := Kept.read(folder.splits)) is not None and kept.lies_in(Path(data["name"]))
+
+    @property
+    def _finds_the_images(self) -> bool:
+        images = images_of(RunFolder(self.out))
+        return images is not None and images.found
+
+    def _are_the_same_weights(self, then: str, now: str) -> bool:
+        return then == now or real(other_place(RunFolder(self.out), then) or then) == real(now)
+
+
+def _without_places(data: dict[str, Any]) -> dict[str, Any]:
+    table = data.get("labels")
+    return data | {"name": None, "labels": table and PureWindowsPath(table).name}
+
+
+def _runs_near(images: Path, name: str) -> Iterator[Path]:
+    """Yield the runs that `label` has named itself, in the working folder or one around the images.
+
+    ``name`` is that of a new run. Those of other names come last, since the images may have had another.
+    """
+    usual = re.compile(r".*-adapt-\d+(-\d+)?")
+    for folder in (Path(), *real(images).parents):
+        runs = [file.parent for file in folder.glob(f"runs/*/{REQUEST}") if usual.fullmatch(file.parent.name)]
+        for run in sorted(runs, key=lambda run: (not run.name.startswith(name), len(run.name), run.name)):
+            if folder == Path() or os.access(run, os.W_OK):  # shared images may have other people's runs
+                yield run

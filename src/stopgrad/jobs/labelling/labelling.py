@@ -77,6 +77,7 @@ class Labelling:
         """Begin with the images of a run, whether or not it is finished."""
         inputs = Inputs.open(new.out, None, labels, new.settings.device)
         if new.is_finished:
+            new.begin()
             return cls.open(inputs)
         with phase("Finding the images", kept=False), listed_once():
             record = Record(new.settings.data, new.out, labels=labels, writing=True)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from stopgrad.data.sources import DATASETS, is_data_set
 from stopgrad.data.sources.finding.folder_index import has_images
+from stopgrad.data.sources.objects import PYTHON
 from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.data.sources.storage import Place, exists, place_of, relative, resolved
@@ -40,6 +41,21 @@ def folder_of(data: DataSettings) -> Place | None:
     return None if path is None else resolved(place_of(path))
 
 
+def path_of(data: DataSettings) -> str | None:
+    """Return the local path that settings name, as it was typed: of a folder, or of a data set's files."""
+    kind, _, place = data.name.partition(":")
+    path = data.name if kind not in DATASETS else place or data.dir
+    return None if path is None or kind == PYTHON or is_url(path) else str(path)
+
+
+def with_path(data: DataSettings, path: str) -> DataSettings:
+    """Return the settings with another `path_of`."""
+    kind, _, place = data.name.partition(":")
+    if kind not in DATASETS:
+        return data.but(name=path)
+    return data.but(name=f"{kind}:{path}") if place else data.but(dir=Path(path))
+
+
 def moved(before: DataSettings, now: DataSettings) -> DataSettings:
     """Return the settings of a run with the places of ``now``, if these name the same kind of source.
 
@@ -71,5 +87,12 @@ def _moved_table(table: Place, old: Place, new: Place) -> str | None:
 def is_own(own: DataSettings, kept: Kept | None, asked: DataSettings) -> bool:
     """Whether ``asked`` names the images of a run with the settings ``own``, also in a new place."""
     if (folder := folder_of(asked)) is None:
-        return all(getattr(own, key) == getattr(asked, key) for key in ("name", "dir", "subset", "split"))
+        return _data_set(own) == _data_set(asked)
     return folder == folder_of(own) or (kept is not None and kept.lies_in(folder, own))
+
+
+def _data_set(data: DataSettings) -> tuple[object, ...]:
+    """Return what tells a data set from others, however its path is typed."""
+    if (path := path_of(data)) is not None:
+        data = with_path(data, str(resolved(path)))
+    return data.name, data.dir, data.subset, data.split

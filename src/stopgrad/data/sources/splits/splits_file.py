@@ -1,6 +1,7 @@
 """``splits.json``: which image a run has in which split. Later commands on the same images follow it."""
 
 import json
+import os
 import unicodedata
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -22,7 +23,7 @@ from stopgrad.data.sources.tiles.scan import digest_at
 from stopgrad.errors import UsageError
 from stopgrad.stored.formats import SPLITS
 
-_COMPARED = 32
+_COMPARED, _SEARCHED = 32, 512
 
 
 @dataclass(frozen=True, eq=False)
@@ -67,12 +68,23 @@ class Kept:
 
         def is_there(i: int) -> bool:
             names = {self.ids[i], composed(self.ids[i]), unicodedata.normalize("NFD", self.ids[i])}
-            return any(_of_id(root, name, reading) == self.checksums[i] for name in names)
+            return any(checksum_of_id(root, name, reading) == self.checksums[i] for name in names)
 
         in_order = sorted(sample, key=self.ids.__getitem__)  # the tiles of a scene come together
         with ThreadPoolExecutor(_COMPARED) as pool:  # requests mostly wait, but scenes need much memory
             each = pool.map if in_bucket(root) and not getattr(reading, "tile", None) else map
             return 2 * sum(each(is_there, in_order)) > len(sample)
+
+    def lies_renamed_in(self, root: Path) -> bool:
+        """Whether a folder holds most of these images under any names, or consists mostly of them."""
+        endings = {Path(name).suffix.lower() for name in self.ids}
+        below = (Path(folder, name) for folder, _, names in os.walk(root) for name in names)
+        files = sorted(file for file in below if file.suffix.lower() in endings and file.is_file())
+        sample = files[:: max(1, len(files) // _SEARCHED)]
+        shared = {checksum_of(file, None) for file in sample} & set(
+            self.checksums[self.checksums > 0].tolist()
+        )
+        return 2 * len(shared) * len(files) > len(sample) * min(len(files), len(self.ids))
 
     def rows_in(self, found: Found) -> Ints:
         """Return the row of each image among those that were found now, or -1."""
@@ -163,7 +175,8 @@ def keep_splits(path: Path, partition: Partition | None, workers: int | None = N
     write_text(path, json.dumps(SPLITS.stamped(content)) + "\n")
 
 
-def _of_id(root: Place, name: str, reading: Reading | None) -> int:
+def checksum_of_id(root: Place, name: str, reading: Reading | None) -> int:
+    """Return the checksum of an image or a tile below a folder."""
     if (tile := parsed(name)) is None:
         return checksum_of(root / name, reading)
     path = str(root / tile[0])

@@ -97,6 +97,10 @@ class Contents:
         except _GONE:
             return 0
 
+    def are_quick_to_read(self, count: int) -> bool:
+        """Whether so many files are read instead of trusting their times, which a copy of them changes."""
+        return count <= SEARCHED and not in_bucket(self.root)
+
     def fingerprint(self, row: int, decoded: bool = True) -> Fingerprint | None:
         """Describe an image, and its pixels if ``decoded``. None for those of fixed data sets."""
         if self._path(row) is None:
@@ -150,8 +154,10 @@ class Contents:
         return {checksum: rows for checksum, rows in found.items() if checksum and len(rows) == 1}
 
     def _is_new(self, row: int) -> bool:
-        """Whether a file has got its name or its content since the run began."""
-        return self.ids[row] not in self.of_run or self.touched(row) >= self._began
+        """Whether a file may have got its name or its content since the run began."""
+        if self.ids[row] not in self.of_run or self.are_quick_to_read(len(self.ids)):
+            return True
+        return self.touched(row) >= self._began
 
     @cached_property
     def _began(self) -> int:

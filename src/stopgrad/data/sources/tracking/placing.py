@@ -80,6 +80,15 @@ class Placer:
         for line in gone if was_copied else (*gone, *newer.values()):
             history.bind(line.key, of_run(line))
 
+    def recall_run_for_own_table(self, lines: Sequence[Line], history: History) -> None:
+        """Bind the keys of a table that was written with the run: all, or else those with a label."""
+        contents = self._contents
+        known = [line for line in lines if line.key and line.name in contents.of_run]
+        if not contents.are_quick_to_read(len(known)):
+            known = [line for line in known if line.label]
+        for line in known if contents.are_quick_to_read(len(known)) else ():
+            history.bind(line.key, Fingerprint(line.name, checksum=contents.of_run[line.name]))
+
     def place(self, lines: Sequence[Line], history: History) -> Placed:
         """Find the image of each line."""
         self._find([line for line in lines if line.key in history.images], history)

@@ -226,6 +226,8 @@ class Table:
         found = self._lines(sheet, history)
         confirmed = [Line(key, key, *entry) for key, entry in history.confirmed.items()]
         if self._is_first_reading and (scope.own or any(line.asked for line in found.lines)):
+            if scope.own and self.is_at(scope.run.label_table):
+                placer.recall_run_for_own_table(found.lines, history)
             placer.recall_run([*found.lines, *confirmed], history, self._written())
         self._is_first_reading = not self.tracked
         placed = placer.place(found.lines, history)

@@ -1,0 +1,337 @@
+"""Where the images, the table and the weights that a run names are now. ``places.json`` has their links.
+
+The settings keep each path as it was typed, so they are right only in the folder where the run was made.
+"""
+
+import json
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from pydantic import ValidationError
+
+from stopgrad._utils.files import write_text
+from stopgrad._utils.progress import warn
+from stopgrad.config.parse import read_yaml
+from stopgrad.config.schema import StoredSettings
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.finding.data_names import folder_of, path_of, with_path
+from stopgrad.data.sources.labels.folder_tables import named_table
+from stopgrad.data.sources.settings import NONE
+from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.errors import UsageError, is_url
+from stopgrad.runs import _earlier_paths as earlier
+from stopgrad.stored.formats import KEY, PLACES
+from stopgrad.stored.links import Check, Link, Trace, is_there, native, pure, real
+from stopgrad.stored.run import Run, RunFolder
+
+IMAGES, LABELS = "images", "labels"
+"""The names of two links. All others are named by `_key`."""
+
+
+@dataclass(frozen=True)
+class Whereabouts:
+    """What has become of the ``images`` and the ``table`` of a run; None if they are in no local place."""
+
+    run: Path = Path()
+    images: Trace | None = None
+    table: Trace | None = None
+
+    @classmethod
+    def of(cls, folder: RunFolder, stored: DataSettings) -> "Whereabouts":
+        """Look for what the data settings of a run name. What is missing is no error yet."""
+        links = _read(folder)
+        images = _find_images(folder, stored, links)
+        found = cls(folder.path, images)
+        if not _names_table(folder, stored):
+            return found
+        if links is None:
+            return replace(found, table=_earlier_table(found, stored))
+        link = links.get(LABELS)
+        return replace(found, table=link and link.follow(folder.path, project=lambda: found.project))
+
+    @property
+    def project(self) -> Path | None:
+        """The folder around the run and its images, if these have moved together."""
+        if self.images is None or not self.images.has_moved:
+            return None
+        return Path(os.path.commonpath([real(self.run), self.images.place]))
+
+    def applied(self, stored: DataSettings) -> DataSettings:
+        """Return the settings with the present places.
+
+        A path that is still right stays as it was typed. For a run that is named by an absolute path they
+        are absolute too, so that its user may change the working folder.
+        """
+        data, keeps = stored, not self.run.is_absolute()
+        if self.images is not None:
+            data = with_path(data, _spelled(str(path_of(stored)), self.images.place, keeps))
+        if self.table is not None:
+            data = data.but(labels=_spelled(str(stored.labels), self.table.place, keeps))
+        return data
+
+    def check_images(self) -> None:
+        """Raise `UsageError` if the images were not found. Warn if a folder was passed over."""
+        if (images := self.images) is None:
+            return
+        if not images.found:
+            raise UsageError(
+                f"{self.run}: its images are not in {images.tried}; name their folder with --data"
+            )
+        if images.rival == images.place:
+            warn(f"{images.place} no longer holds the images that {self.run} was made from")
+        elif images.rival is not None:
+            warn(f"{images.rival} holds other images; {self.run} uses its own, in {images.place}")
+
+    def check_table(self, data: DataSettings) -> None:
+        """Raise `UsageError` if the settings name the run's table, and it is not known where that is."""
+        table = self.table
+        if table is None or real(data.labels or NONE) != real(table.place):
+            return
+        if problem := problem_with_table(table):
+            raise UsageError(f"{self.run}: {problem}; name the table with --labels, or add --labels none")
+
+
+def problem_with_table(table: Trace) -> str | None:
+    """Say why the table of a link cannot be used, if so. Of two, neither is taken for the other."""
+    if not table.found:
+        if table.rival is not None:
+            return f"its labels are no longer in {table.place}, and {table.rival} has other labels"
+        return f"its labels are not in {table.tried}: no such file"
+    if table.rival is not None:
+        return f"its labels were in {table.place}, but {table.rival} may be meant, which has other labels"
+    return None
+
+
+def project_of(run: Path) -> Path | None:
+    """Return `Whereabouts.project` of a run, which need not be finished or even begun."""
+    return Whereabouts(run, images_of(RunFolder(run))).project
+
+
+def images_of(folder: RunFolder, asked: DataSettings | None = None) -> Trace | None:
+    """Return `Whereabouts.images`. A run without settings has only a link, or what it was ``asked`` for."""
+    links = _read(folder)
+    if folder.config.is_file():
+        with suppress(UsageError, KeyError, ValidationError):
+            return _find_images(folder, DataSettings.model_validate(Run(folder.path).settings["data"]), links)
+    if links is None:
+        return None if asked is None else _find_images(folder, asked, None)
+    return links[IMAGES].follow(folder.path) if IMAGES in links else None
+
+
+def other_place(folder: RunFolder, path: str) -> Path | None:
+    """Return where any other stored path leads now, such as that of weights; None if nothing is there."""
+    links = _read(folder)
+    if is_url(path):
+        return None
+    if (link := (links or {}).get(_key(path))) is None:
+        if not pure(path).is_absolute():
+            first = earlier.first_working_folder(folder.path) if links is None else None
+            return next(filter(is_there, [earlier.below(first, path)] if first else []), None)
+        link = earlier.link_of_absolute(path, folder.path, is_there)
+    # nothing tells a folder from another of its name, so one that has stayed in its place is preferred
+    is_it = None if link.marks else lambda place: place == native(link.whole) or not _stays(link)
+    trace = link.follow(folder.path, is_it, lambda: project_of(folder.path))
+    return trace.place if trace.found else None
+
+
+def with_present_weights(folder: RunFolder, settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return stored settings whose ``weights`` can be opened from here. Loading a run needs none of them."""
+    present = deepcopy(dict(settings))
+    for network in _with_weights(present):
+        if (place := other_place(folder, network["weights"])) is not None:
+            network["weights"] = _spelled(network["weights"], place, True)
+    return present
+
+
+def present_settings(folder: RunFolder, stored: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Return the settings of ``config.yaml``, or other ``stored`` ones, with all places as they are now."""
+    settings = with_present_weights(folder, read_yaml(folder.config) if stored is None else stored)
+    with suppress(KeyError, ValidationError):  # the caller names the wrong setting
+        data = DataSettings.model_validate(settings["data"])
+        found = replace(Whereabouts.of(folder, data), run=Path())
+        settings["data"] |= found.applied(data).model_dump(mode="json", include={"name", "dir", "labels"})
+    return settings
+
+
+def write_settings(folder: RunFolder, settings: StoredSettings) -> None:
+    """Write ``config.yaml``, and the links to what it names. Its paths must be right from here."""
+    plain = settings.model_dump(mode="json")
+    if not (plain.get("self_training") and folder.config.exists()):  # that training opens no path again
+        keep_places(folder, DataSettings.model_validate(plain["data"]), plain)
+    write_text(folder.config, settings.to_yaml())
+
+
+def keep_places(folder: RunFolder, data: DataSettings, settings: Mapping[str, Any]) -> None:
+    """Write the links to the images and the table of ``data``, and to the weights of ``settings``."""
+    named = {_key(network["weights"]): network["weights"] for network in _with_weights(settings)}
+    if (images := path_of(data)) is not None:
+        named[IMAGES] = images
+    if _names_table(folder, data):
+        named[LABELS] = str(named_table(str(data.labels), folder_of(data) or Path()))
+    links = {name: link for name, link in (_read(folder) or {}).items() if name not in (IMAGES, LABELS)}
+    _write(folder, links | _links_to(named, folder.path))
+
+
+def keep_images(folder: RunFolder, images: Path) -> None:
+    """Tell a run that has lost its images where they are now."""
+    if (links := _read(folder)) is None:
+        stored = DataSettings.model_validate(present_settings(folder)["data"])
+        keep_places(folder, stored.but(name=str(images), dir=None), {})
+    else:
+        _write(folder, links | {IMAGES: Link.to(images, folder.path)})
+
+
+def keep_other_places(folder: RunFolder, paths: list[str]) -> None:
+    """Add the links for `other_place`. A run of an earlier release goes on without any."""
+    if (links := _read(folder)) is not None or not folder.config.exists():
+        _write(folder, (links or {}) | _links_to({_key(path): path for path in paths}, folder.path))
+
+
+def links_for_copy(folder: RunFolder, home: Path | None) -> bytes | None:
+    """Return ``places.json`` for this run in another ``home``, or for one that is not known yet."""
+    stored = DataSettings.model_validate(Run(folder.path).settings["data"])
+    found, links = Whereabouts.of(folder, stored), _read(folder)
+    traces = {IMAGES: found.images, LABELS: found.table}
+    if links is None and not all(trace is None or trace.found for trace in traces.values()):
+        return None
+    places = {name: trace.place for name, trace in traces.items() if trace and trace.found}
+    for name in (links or {}).keys() - traces.keys():
+        if (place := other_place(folder, name.partition(":")[2])) is not None:
+            places[name] = place
+    lost = {name: Link("", link.whole, marks=link.marks) for name, link in (links or {}).items()}
+    new = {name: Link.to(place, home or folder.path) for name, place in places.items()}
+    if home is None:
+        new = {name: Link("", link.whole, marks=link.marks) for name, link in new.items()}
+    return _text(lost | new).encode()
+
+
+def _find_images(folder: RunFolder, stored: DataSettings, links: dict[str, Link] | None) -> Trace | None:
+    if (path := path_of(stored)) is None:
+        return None
+    is_it, can_tell = _recogniser(folder, stored), folder_of(stored) is not None and folder.splits.is_file()
+    if links is None:
+        trace = _earlier_images(folder, path, is_it, can_tell)
+    elif IMAGES in links:
+        trace, as_typed = links[IMAGES].follow(folder.path, is_it), real(os.path.expanduser(path))
+        if not trace.found and can_tell and as_typed.is_dir() and is_it(as_typed):
+            trace = Trace(as_typed, True, path)
+    else:
+        return None
+    is_users = folder_of(stored) is not None or (links is not None and folder.splits.is_file())
+    return trace if trace.found or is_users else None  # a published data set may be downloaded again
+
+
+def _recogniser(folder: RunFolder, stored: DataSettings) -> Check:
+    """Return the test whether a folder holds the images of a run. Without their checksums, any may."""
+    read = cache(lambda: Kept.read(folder.splits))
+
+    @cache
+    def is_it(place: Path) -> bool:
+        try:
+            if folder_of(stored) is None or (kept := read()) is None:
+                return True
+            if kept.lies_in(place, stored):
+                return True
+            return not real(folder.path).is_relative_to(place) and kept.lies_renamed_in(place)
+        except (UsageError, OSError):  # whoever reads these files will say what is wrong with them
+            return True
+
+    return is_it
+
+
+def _earlier_images(folder: RunFolder, path: str, is_it: Check, can_tell: bool) -> Trace:
+    """Find the images of a run without links. If one ``can_tell`` them from others, they are searched for."""
+    run, as_typed = folder.path, Path(os.path.abspath(os.path.expanduser(path)))
+    if pure(path).is_absolute() or path.startswith("~"):
+        whole = str(as_typed) if path.startswith("~") else path
+        link = earlier.link_of_absolute(whole, run, is_it if can_tell else as_typed.__eq__, is_proof=True)
+        trace = link.follow(run, is_it)
+    else:
+        first = earlier.first_working_folder(run)
+        folders = earlier.possible_working_folders(run) if can_tell else filter(None, [first, Path.cwd()])
+        places = (earlier.below(one, path) for one in folders)
+        place = next((one for one in places if is_there(one) and is_it(one)), None)
+        expected = earlier.below(first or real(run).parent, path)
+        trace = Trace(place or expected, place is not None, str(expected) if first else path)
+    if not trace.found and earlier.is_used_as_it_was_made(run) and is_there(as_typed):
+        return Trace(as_typed, True, path, rival=as_typed)  # it may have been filled again
+    return trace
+
+
+def _earlier_table(found: Whereabouts, stored: DataSettings) -> Trace:
+    """Find the table of a run without links, from the folder in which its images were named."""
+    run, path, images = found.run, os.path.expanduser(str(stored.labels)), found.images
+    if pure(path).is_absolute():
+
+        def is_it(place: Path) -> bool:
+            return place == native(path) or bool(found.project and place.is_relative_to(found.project))
+
+        return earlier.link_of_absolute(path, run, is_it).follow(run)
+    folders = [earlier.first_working_folder(run) or Path.cwd()]
+    if images is not None and images.found:
+        if not pure(named := str(path_of(stored))).is_absolute():
+            possible = earlier.possible_working_folders(run)
+            folders = [one for one in possible if earlier.below(one, named) == images.place][:1] or folders
+        folders.append(images.place)
+    places = [earlier.below(one, path) for one in folders]
+    place = next(filter(is_there, places), places[0])
+    return Trace(place, is_there(place), str(place))
+
+
+def _names_table(folder: RunFolder, data: DataSettings) -> bool:
+    """Whether a run reads a local table of which it has no copy."""
+    has_copy = folder.label_table.is_file() or folder.given_labels.is_file()
+    return not has_copy and data.labels not in (None, NONE) and not is_url(data.labels)
+
+
+def _with_weights(settings: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the settings of the networks whose weights may be a path."""
+    for network in (*(settings.get("sources") or ()), *map(settings.get, ("encoder", "target", "teacher"))):
+        if isinstance(network, dict) and isinstance(network.get("weights"), str):
+            yield network
+
+
+def _spelled(typed: str, place: Path, may_be_relative: bool) -> str:
+    is_right = real(os.path.expanduser(typed)) == real(place)
+    return typed if is_right and (may_be_relative or os.path.isabs(typed)) else str(place)
+
+
+def _stays(link: Link) -> bool:
+    return (whole := native(link.whole)) is not None and is_there(whole)
+
+
+def _key(path: str) -> str:
+    return f"path:{path}"
+
+
+def _links_to(paths: Mapping[str, str], home: Path) -> dict[str, Link]:
+    places = {name: Path(os.path.expanduser(path)) for name, path in paths.items() if not is_url(path)}
+    return {name: Link.to(place, home) for name, place in places.items() if is_there(place)}
+
+
+def _read(folder: RunFolder) -> dict[str, Link] | None:
+    """Return the links of a run; None if it is of a release that wrote none."""
+    if not (file := folder.places).is_file():
+        return None
+    try:
+        content = json.loads(file.read_bytes())
+        PLACES.check(content[KEY], file)
+        return {name: Link.read(link) for name, link in content["links"].items()}
+    except UsageError:
+        raise
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise UsageError(f"{file}: damaged; delete it to search for the run's images again") from error
+
+
+def _write(folder: RunFolder, links: Mapping[str, Link]) -> None:
+    write_text(folder.places, _text(links))
+
+
+def _text(links: Mapping[str, Link]) -> str:
+    return json.dumps(PLACES.stamped({"links": links}), indent=2) + "\n"

@@ -1,0 +1,263 @@
+"""A project is renamed, copied or used from elsewhere, and its runs find their images and labels."""
+
+import contextlib
+import json
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+import stopgrad as sg
+from stopgrad.classifiers.labels import CHOSEN, Entry
+from stopgrad.config.adapt import AdaptSettings
+from stopgrad.errors import UsageError
+from stopgrad.jobs.finetuning.delivery import deliver
+from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling._new_run import NewRun
+from stopgrad.runs.seen_labels import Lesson, inherited, keep_inherited
+from stopgrad.runs.whereabouts import present_settings, write_settings
+from stopgrad.stored.run import Run, RunFolder
+
+from .conftest import adapt, labels_of, paint, table_of, write
+
+RUN = "runs/one"
+GIVEN = {f"{i}.png": "ab"[i % 2] for i in range(12)}
+
+
+def record_of(run, data=None, labels=None, writing=False):
+    return Source.labelled(Inputs.open(run, data, labels, "cpu"), writing=writing)[1]
+
+
+def answer(run, labels, table=None, data=None):
+    record = record_of(run, data, table, writing=True)
+    record.save({record.row_of[name]: Entry(label, CHOSEN) for name, label in labels.items()}, {})
+
+
+def images_of(run):
+    return Path(record_of(run, labels="none").settings.name).resolve()
+
+
+def lookalike(folder):
+    paint(f"{folder}/data", range(500, 524), first=0)
+    table_of(range(12), lambda i: "xy"[i % 2], f"{folder}/labels.csv")
+    return Path(folder)
+
+
+def as_of_release_0_4(run, out, table=None):
+    """Leave only the paths that this release stored."""
+    Path(run, "places.json").unlink()
+    Path(run, "summary.json").write_text(json.dumps({"run": str(out)}), "utf-8")
+    if table:
+        Path(run, "labels.path").write_text(str(table), "utf-8")
+
+
+@pytest.fixture
+def project(prepared):
+    """Return a function that makes ``old``, whose run has read ``labels.csv`` or has written it."""
+
+    def make(table="written", data="data", release=None):
+        Path("old/runs").mkdir(parents=True)
+        with contextlib.chdir("old"):
+            paint(data, range(24))
+            if table == "read":
+                name = os.path.abspath("labels.csv") if os.path.isabs(data) else "labels.csv"
+                prepared(data, RUN, labels=table_of(range(12), lambda i: "ab"[i % 2], name))
+            else:
+                answer(prepared(data, RUN), GIVEN, "labels.csv")
+            if release:
+                as_of_release_0_4(RUN, RUN, table == "written" and os.path.abspath("labels.csv"))
+
+    return make
+
+
+@pytest.mark.parametrize("release", [None, "0.4"])
+@pytest.mark.parametrize("typed", [str, os.path.abspath], ids=["relative", "absolute"])
+@pytest.mark.parametrize("table", ["read", "written"])
+def test_a_run_finds_its_own_files_wherever_it_is(table, typed, release, project, monkeypatch):
+    project(table, "data" if typed is str else typed("old/data"), release)
+    monkeypatch.chdir(lookalike("elsewhere"))
+    assert labels_of(record_of(f"../old/{RUN}")) == GIVEN
+    shutil.copytree("../old", "../copy")
+    with open("../copy/labels.csv", "a", encoding="utf-8") as file:
+        file.write("20.png,a\n")
+    assert labels_of(record_of(f"../copy/{RUN}")) == GIVEN | {"20.png": "a"}
+    assert images_of(f"../copy/{RUN}") == Path("../copy/data").resolve()
+    os.renames("../old", "../deeper/renamed")
+    assert labels_of(record_of(f"../deeper/renamed/{RUN}")) == GIVEN
+
+
+@pytest.mark.parametrize("table", ["read", "written"])
+def test_a_missing_table_is_named_and_the_original_does_not_stand_in(table, project):
+    project(table)
+    shutil.copytree("old", "copy")
+    os.rename("copy/labels.csv", "aside.csv")
+    for writing in (False, True):
+        with pytest.raises(UsageError, match=r"not in .*copy.labels\.csv.*--labels"):
+            record_of(f"copy/{RUN}", writing=writing)
+    assert labels_of(record_of(f"copy/{RUN}", labels="aside.csv")) == GIVEN
+
+
+@pytest.mark.parametrize("table", ["read", "written"])
+def test_a_run_in_another_project_takes_nothing_of_that(table, project):
+    project(table)
+    run = shutil.copytree(f"old/{RUN}", lookalike("theirs") / RUN)
+    assert images_of(run) == Path("old/data").resolve()
+    with pytest.raises(UsageError, match=r"theirs.labels\.csv may be meant.*--labels"):
+        record_of(run)
+    os.rename("old", "gone")
+    for command in (sg.classify, sg.probe, sg.duplicates, lambda run: sg.embed(run, "v.npz")):
+        with pytest.raises(UsageError, match=r"its images are not in .*old.data; .* with --data"):
+            command(run)
+    assert labels_of(record_of(run, "gone/data", "gone/labels.csv")) == GIVEN
+
+
+@pytest.mark.parametrize("release", [None, "0.4"])
+def test_the_images_may_stay_on_their_disk(release, project):
+    project(data=os.path.abspath("disk/images"), release=release)
+    os.renames("old", "deeper/new")
+    assert labels_of(record_of(f"deeper/new/{RUN}")) == GIVEN
+
+
+def test_a_deleted_table_of_release_0_4_is_not_replaced_by_a_namesake(project):
+    project(release="0.4")
+    Path("old/tables").mkdir()
+    Path("old", RUN, "labels.path").write_text(os.path.abspath("old/tables/labels.csv"), "utf-8")
+    with pytest.raises(UsageError, match=r"not in .*tables.labels\.csv.*--labels"):
+        record_of(f"old/{RUN}")
+
+
+def test_a_copy_whose_images_were_sorted_into_folders_is_still_its_own(project):
+    project()
+    shutil.copytree("old", "copy")
+    for i in range(24):
+        os.renames(f"copy/data/{i}.png", f"copy/data/day/x{i}.png")
+    expected = {f"day/x{name}": label for name, label in GIVEN.items()}
+    assert labels_of(record_of(f"copy/{RUN}")) == expected
+
+
+@pytest.mark.parametrize("release", [None, "0.4"])
+def test_a_project_from_windows(release, project):
+    project(release=release)
+    run, here = Path("old", RUN), Path("old").resolve().as_posix()
+    if release:
+        config = run / "config.yaml"
+        config.write_text(config.read_text("utf-8").replace("name: data", r"name: .\data"), "utf-8")
+        (run / "summary.json").write_text(json.dumps({"run": r"runs\one"}), "utf-8")
+        (run / "labels.path").write_text(r"Q:\Jörg M\labels.csv", "utf-8")
+    for file in [] if release else [run / "places.json", run / "labels.path"]:
+        file.write_text(file.read_text("utf-8").replace(here, "Q:/Jörg M"), "utf-8")
+    assert labels_of(record_of(run)) == GIVEN
+
+
+@pytest.mark.parametrize("release", [None, "0.4"])
+def test_the_labels_of_other_folders_move_too(release, project):
+    project()
+    others = {"second": {"0.png": "c", "1.png": "d"}, "third": {"0.png": "e", "2.png": "f"}}
+    for number, (name, labels) in enumerate(others.items(), 1):
+        answer(f"old/{RUN}", labels, data=paint(f"old/{name}", range(100 * number, 100 * number + 8), 0))
+    for pointer in Path("old", RUN).glob("labels-*.path") if release else ():
+        pointer.unlink()
+    shutil.copytree("old", "copy")
+    for name, labels in others.items():
+        assert labels_of(record_of(f"copy/{RUN}", f"copy/{name}")) == labels
+    assert labels_of(record_of(f"copy/{RUN}", paint("copy/fourth", range(400, 408), 0))) == {}
+    answer(f"copy/{RUN}", {"3.png": "c"}, data="copy/second")
+    for i in (0, 1, 3):
+        os.rename(f"copy/second/{i}.png", f"copy/second/x{i}.png")
+    os.rename("copy", "renamed")
+    expected = {"x0.png": "c", "x1.png": "d", "x3.png": "c"}
+    assert labels_of(record_of(f"renamed/{RUN}", "renamed/second")) == expected
+
+
+def test_the_table_that_the_page_adds_to_moves_or_is_asked_for(prepared):
+    rows = [{"file": name, "kind": label} for name, label in GIVEN.items()]
+    answer(prepared(paint("old/data", range(24)), "old/run"), {"20.png": "a"}, write("old/given.csv", rows))
+    os.rename("old", "new")
+    assert labels_of(record_of("new/run")) == GIVEN | {"20.png": "a"}
+    os.rename("new/given.csv", "aside.csv")
+    with pytest.raises(UsageError, match=r"adds to the labels in .*given\.csv.*--labels"):
+        record_of("new/run")
+    assert labels_of(record_of("new/run", labels="aside.csv")) == GIVEN | {"20.png": "a"}
+
+
+def test_a_delivered_teacher_and_its_small_network_both_move(project, prepared):
+    project()
+    with contextlib.chdir("old"):
+        answer(small := prepared("data", "small"), {"0.png": "c", "1.png": "d"}, "later.csv")
+        Path(RUN, "summary.json").write_text("{}", "utf-8")
+        (small / "summary.json").write_text('{"finetuned": {"delivered": "teacher"}}', "utf-8")
+        RunFolder(small).material.touch()
+        deliver(RunFolder(small), Path(RUN))
+        shutil.copy(Path(RUN, "prepared"), small)
+    shutil.copytree("old", "copy")
+    for run in ("copy/small", "copy/small/small-network"):
+        assert images_of(run) == Path("copy/data").resolve()
+        assert record_of(run).tables == [Path("copy/later.csv").resolve()]
+
+
+def test_a_resumed_run_finds_its_weights(project):
+    project()
+    Path("old/mine.pt").write_bytes(b"\0weights")
+    with contextlib.chdir("old"):
+        write_settings(
+            RunFolder(Path(RUN)), AdaptSettings(data={"name": "data"}, sources=[{"weights": "mine.pt"}])
+        )
+        assert present_settings(RunFolder(Path(RUN)))["sources"] == [{"weights": "mine.pt"}]
+    os.rename("old", "new")
+    Path("mine.pt").write_bytes(b"\0others")
+    settings = present_settings(RunFolder(Path("new", RUN)))
+    assert settings["sources"] == [{"weights": str(Path("new/mine.pt").resolve())}]
+    assert settings["data"]["name"] == str(Path("new/data").resolve())
+
+
+def test_learned_images_are_looked_for_in_the_copy(project):
+    project()
+    lesson = Lesson(str(paint("old/second", range(4)).resolve()), 16, {"0.png": 1})
+    keep_inherited(RunFolder(Path("old", RUN)), [lesson])
+    shutil.copytree("old", "copy")
+    assert inherited(Run(Path("copy", RUN))) == [lesson._replace(data=str(Path("copy/second").resolve()))]
+
+
+def test_label_continues_the_run_of_a_folder(prepared):
+    def run_for(images):
+        return NewRun.of(images, None, "cpu", weights="patches")
+
+    paint("old/data", range(24))
+    with contextlib.chdir("old"):
+        (new := run_for("data")).begin()
+    shutil.copytree("old", "copy")
+    assert run_for("copy/data").out == Path("copy", new.out).resolve()
+    with contextlib.chdir("copy"):
+        assert run_for("data").out == new.out
+        assert run_for("../old/data").out == Path("../old", new.out).resolve()
+        assert not run_for(paint("other/data", range(50, 74), 0)).out.exists()
+        (run := prepared("data", "finished")).joinpath("label-request.txt").write_bytes(
+            (new.out / "label-request.txt").read_bytes()
+        )
+        shutil.rmtree(new.out), run.rename(new.out)
+        os.rename("data", "cells")
+        (again := run_for("cells")).begin()
+    assert again.out == new.out
+    assert images_of("copy" / new.out) == Path("copy/cells").resolve()
+
+
+def test_real_runs_move_with_their_vectors(monkeypatch):
+    paint("old/data", range(48))
+    with contextlib.chdir("old"):
+        adapt("data", RUN)
+        sg.refit(RUN, table_of(range(48), lambda i: "ab"[i // 4 % 2]), "runs/refit", quiet=True)
+        sg.Adapter.load(RUN, quiet=True).save("saved")
+        for run in (RUN, "runs/refit", "saved"):
+            sg.embed(run, part="all", quiet=True)
+    shutil.unpack_archive(shutil.make_archive("project", "zip", "old"), "new")
+    shutil.rmtree("old")
+    monkeypatch.chdir(lookalike("elsewhere"))
+    for run in (RUN, "runs/refit", "saved"):
+        assert sg.embed(f"../new/{run}", part="all", quiet=True)["reused"] == 48
+    assert sg.classify("../new/runs/refit", quiet=True)["labels"] == 48
+    assert sg.adapt(out=f"../new/{RUN}", resume=True, quiet=True)["method"] == "adapt"
+    compared = sg.compare(f"../new/{RUN}", "../new/saved", quiet=True)
+    assert re.search(r"new.{1,2}data", json.dumps(dict(compared), default=str))
