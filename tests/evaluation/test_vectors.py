@@ -5,10 +5,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.vectors import check_suffix, check_vectors, save_vectors
+from stopgrad.evaluation.vector_files import Rows, write_blocks
+from stopgrad.evaluation.vectors import check_suffix, check_vectors
 
 BOTH = pytest.mark.parametrize("suffix", [".npz", ".parquet"])
 text = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), min_size=1, max_size=8)
+
+
+def save_vectors(path, vectors, ids, labels=None, classes=None):
+    numbers = None if labels is None else labels.numpy()
+    write_blocks(path, [vectors.numpy()], Rows(len(ids), ids.__getitem__, numbers, classes, None))
 
 
 @pytest.fixture(autouse=True)
@@ -69,15 +75,6 @@ def test_an_unknown_suffix_is_one_line(name, tmp_path):
     with pytest.raises(UsageError, match=r"\.npz or \.parquet") as error:
         check_suffix(tmp_path / name)
     assert "\n" not in str(error.value)
-
-
-def test_lengths_that_differ_are_refused(tmp_path):
-    with pytest.raises(UsageError, match="1 ids"):
-        save_vectors(tmp_path / "e.npz", torch.eye(2), ["a"])
-    with pytest.raises(UsageError, match="expected 2 labels"):
-        save_vectors(tmp_path / "e.npz", torch.eye(2), ["a", "b"], torch.tensor([0]))
-    with pytest.raises(UsageError, match="no name"):
-        save_vectors(tmp_path / "e.npz", torch.eye(2), ["a", "b"], torch.tensor([0, 1]), ["x"])
 
 
 @pytest.mark.parametrize("bad", [float("nan"), float("inf"), -float("inf")])

@@ -275,7 +275,7 @@ def test_modes_and_directions_are_those_of_the_statistics(seed, off):
 
 def start(settings):
     facts, images = exact._images(settings.data, settings.view_size)
-    return exact.start_of(settings, counterpart(settings).method, facts, images)
+    return exact._initial(settings, counterpart(settings).method, *exact._untrained(settings, facts, images))
 
 
 def test_the_cosine_is_the_euclidean_distance_of_vectors_of_length_one():

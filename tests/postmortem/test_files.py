@@ -14,7 +14,7 @@ from safetensors.torch import save_file
 
 from stopgrad import diagnostics
 from stopgrad.errors import UsageError
-from stopgrad.evaluation.vectors import save_vectors
+from stopgrad.evaluation.vector_files import Rows, write_blocks
 from stopgrad.postmortem import files
 from stopgrad.postmortem.files import open_vectors
 
@@ -30,7 +30,7 @@ def npz(path, x):
 
 
 def ours(path, x):
-    save_vectors(path, torch.from_numpy(x), [str(i) for i in range(len(x))], torch.arange(len(x)))
+    write_blocks(path, [x.astype("f4")], Rows(len(x), str, np.arange(len(x)), None, None))
 
 
 def lists(path, x):

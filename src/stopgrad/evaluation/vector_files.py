@@ -46,7 +46,12 @@ def rows_at_once(width: int) -> int:
 
 
 def write_blocks(path: Path, blocks: Iterable[Floats], rows: Rows) -> int:
-    """Write at least one block of vectors as `save_vectors` describes, whole or not at all; return D."""
+    """Write at least one block of vectors, whole or not at all, and return D.
+
+    An ``.npz`` file has the arrays ``vectors`` (N, D) and ``ids``, and perhaps ``labels``, ``classes`` and
+    ``splits``. A ``.parquet`` file has the columns ``id`` and ``vector``, and perhaps ``label``, ``class``
+    and ``split``.
+    """
     blocks = iter(blocks)
     first, write = next(blocks), _write_npz if path.suffix.lower() == ".npz" else _write_parquet
     with whole_file(path) as temporary:

@@ -3,15 +3,11 @@
 Shapes: N vectors, D features, K classes.
 """
 
-from collections.abc import Sequence
-from pathlib import Path
-
 import torch
 from torch import Tensor
 
 from stopgrad.data.sources.storage import Place
 from stopgrad.errors import UsageError, require
-from stopgrad.evaluation.vector_files import Rows, write_blocks
 
 SUFFIXES = (".npz", ".parquet")
 CHECKED_AT_ONCE = 16_384
@@ -64,37 +60,3 @@ def check_suffix(path: Place) -> str:
     if suffix == ".parquet":
         require("pyarrow.parquet", "data")
     return suffix
-
-
-def save_vectors(
-    path: Path,
-    vectors: Tensor,
-    ids: Sequence[str],
-    labels: Tensor | None = None,
-    classes: Sequence[str] | None = None,
-    splits: Sequence[str] | None = None,
-) -> None:
-    """Write an embedding file; ``path`` is replaced in one step.
-
-    ``.npz``: arrays ``vectors`` (N, D) float32, ``ids`` (N,) str, ``labels`` (N,) int64 and ``classes``
-    (K,) str where given. ``.parquet``: columns ``id``, ``vector`` (lists of D floats), ``label`` and
-    ``class`` (its name) where given. The label -1 means none, and has no class. ``splits`` (N,) becomes the
-    array ``splits`` or the column ``split``.
-
-    Raises:
-        UsageError: unknown suffix, or lengths that differ.
-    """
-    check_suffix(path)
-    if vectors.ndim != 2 or len(ids) != len(vectors):
-        raise UsageError(f"{path}: {len(ids)} ids for vectors of shape {tuple(vectors.shape)}")
-    if labels is not None:
-        check_labels(labels.where(labels != -1, 0), len(vectors), f"{path}: labels")
-        labels = labels.long().cpu()
-        if classes is not None and len(labels) and int(labels.max()) >= len(classes):
-            raise UsageError(f"{path}: label {int(labels.max())} has no name among {len(classes)} classes")
-    numbers, split = (
-        None if labels is None else labels.numpy(),
-        None if splits is None else splits.__getitem__,
-    )
-    rows = Rows(len(ids), list(ids).__getitem__, numbers, classes, split)
-    write_blocks(path, [vectors.detach().float().cpu().numpy()], rows)

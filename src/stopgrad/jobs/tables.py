@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from stopgrad._utils.files import whole_file
 from stopgrad.data.sources.labels.sheet import as_text, csv_text
 from stopgrad.data.sources.receipts import NOT_OURS, Receipt
 from stopgrad.data.sources.storage import Place, check_writable
@@ -29,7 +28,7 @@ def check_result(path: Place, suffixes: Sequence[str] = (".csv", ".parquet"), fl
 
 def write_result(path: Place, columns: Mapping[str, Sequence[object]]) -> list[str]:
     """Do `write_table` through `replace_result`."""
-    return replace_result(path, lambda temporary: _write_columns(temporary, columns))
+    return replace_result(path, lambda temporary: write_table(temporary, columns))
 
 
 def replace_result(path: Place, write: Callable[[Path], None]) -> list[str]:
@@ -46,11 +45,6 @@ def remove_result(path: Place) -> None:
 
 def write_table(path: Path, columns: Mapping[str, Sequence[object]]) -> None:
     """Write columns to a .csv or .parquet file. None is an empty cell."""
-    with whole_file(path) as temporary:
-        _write_columns(temporary, columns)
-
-
-def _write_columns(path: Path, columns: Mapping[str, Sequence[object]]) -> None:
     if path.suffix.lower() == ".parquet":
         with path.open("wb") as file:
             require("pyarrow.parquet", "data").write_table(require("pyarrow", "data").table(columns), file)

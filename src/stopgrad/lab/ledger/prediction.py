@@ -203,15 +203,6 @@ def arrival(times: np.ndarray, weights: np.ndarray) -> float:
     return float(times[order][np.argmax(there)])
 
 
-def start_of(run: RunSettings, theory: Method, facts: "DataFacts", images: ArrayPart) -> InitialNetwork:
-    """Return the untrained network of a run in the quantities of its linear counterpart.
-
-    Raises:
-        UsageError: if the moments are off their joint eigenbasis by more than `TOLERANCE`.
-    """
-    return _initial(run, theory, *_untrained(run, facts, images))
-
-
 def _untrained(
     run: RunSettings, facts: "DataFacts", images: ArrayPart
 ) -> tuple[SiameseLearner, list[Tensor]]:
