@@ -382,6 +382,8 @@ def test_splits_beside_the_images_never_prevent_a_training(splits, why, read):
 def test_splits_that_are_the_labels_divide_nothing(read):
     splits = ["train"] * 9 + ["test"] * 3
     assert read(frame(KINDS, split=splits), "split") == (splits, None, [], [])
+    flags = [0] * 9 + [1] * 3
+    assert read(frame(KINDS, is_test=flags), "is_test") == (list(map(str, flags)), None, [], [])
 
 
 @readers
@@ -389,8 +391,9 @@ def test_a_named_column_of_groups_may_be_beside_the_images_or_the_labels(read):
     table = frame(KINDS, who=PATIENTS)
     assert read(table, KINDS, group="who").groups == PATIENTS
     assert read(saved(), table, group="who").groups == PATIENTS
-    with pytest.raises(UsageError, match="no column 'whom'"):
-        read(table, KINDS, group="whom")
+    for labels in (KINDS, None, "none"):
+        with pytest.raises(UsageError, match="no column 'whom'"):
+            read(table, labels, group="whom")
 
 
 @readers

@@ -50,7 +50,8 @@ class Folder:
         try:
             return cls._of(settings, load_all(settings), has_columns=True)
         except UsageError as error:
-            if isinstance(error, ReadFailure) or settings.labels not in (None, NONE) or not has_table:
+            is_of_table = has_table and (root is not None or without_columns(settings) != settings)
+            if isinstance(error, ReadFailure) or settings.labels not in (None, NONE) or not is_of_table:
                 raise
             return cls._of(settings, load_all(bare))
 

@@ -59,7 +59,8 @@ class Record:
         self.settings = settings.but(labels=NONE) if no_table and root else settings
         replaces_own = names_objects(settings) and settings.labels is None and is_in_memory(labels)
         without_own = without_own_labels(self.settings, labels) if replaces_own else self.settings
-        self.folder = Folder.find(without_own, labels is not None or self._places.last is not None)
+        has_table = not no_table and (labels is not None or self._places.last is not None)
+        self.folder = Folder.find(without_own, has_table)
         self.images, self.own = self.folder.images, own
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
         self.ids, self.row_of = self._contents.ids, self._contents.row_of

@@ -10,13 +10,10 @@ from stopgrad.data.sources.labels.folder_layout import FEWEST_GROUPS
 from stopgrad.data.sources.labels.interpreter import Rows, meanings, named_classes
 from stopgrad.data.sources.labels.spreadsheet import LOOKED_AT, clean
 from stopgrad.data.sources.labels.table_columns import HEADINGS, Columns, find_roles, heading
-from stopgrad.data.sources.objects.items import columns_of, is_a
+from stopgrad.data.sources.objects.items import columns_of, is_a, with_images
 from stopgrad.data.sources.objects.labels import Cell, Cells, cell_of, class_columns, column_of, is_single
 from stopgrad.data.sources.settings import NONE, DataSettings
 from stopgrad.errors import UsageError
-
-_LONGEST = 1000
-"""More bytes in a cell are an image."""
 
 
 def rows_of_cells(by_role: Mapping[str, Cells]) -> Rows:
@@ -62,15 +59,17 @@ def cells_in_columns(
         and len(set(found["group"].values) - {None}) < FEWEST_GROUPS
     ):
         del found["group"]  # it names the batches
-    if "split" in found and _are_taken_from(labels, found["split"]):
+    sources = [_column(parts, names[at]) for at in columns.marks.get("split", ())] or [found.get("split")]
+    if any(source is not None and _are_taken_from(labels, source) for source in sources):
         del found["split"]
+        columns.notes = [note for note in columns.notes if not note.startswith("splits")]
     elif "split" in found and (obstacle := _obstacle(found["split"])):
         notes.append(f"the column '{found.pop('split').title}' gives no splits: {obstacle}")
     return found, [] if settings.labels == NONE else [*columns.notes, *notes]
 
 
 def _first_cells(table: Any, settings: DataSettings) -> dict[Any, list[str]]:
-    """Return the first cells of the columns that have single values, or that the settings name."""
+    """Return the first cells of the named columns, and of those with single values that are no images."""
     named, first = (settings.label, settings.group_column, settings.batch_column), {}
     is_data_set = is_a(table, "datasets", "Dataset")
     head = table.select(range(min(len(table), LOOKED_AT))).with_format(None) if is_data_set else table
@@ -79,13 +78,9 @@ def _first_cells(table: Any, settings: DataSettings) -> dict[Any, list[str]]:
             first[name] = column_of(head, name).texts
         elif name in named or not is_data_set or is_a(table.features[name], "datasets", "Value"):
             values = list(islice(head[name], LOOKED_AT))
-            if name in named or all(map(_is_plain, values)):
+            if name in named or (all(map(is_single, values)) and not with_images({name: values[0]})):
                 first[name] = Cells(list(map(cell_of, values))).texts
     return first
-
-
-def _is_plain(value: Any) -> bool:
-    return len(value) <= _LONGEST if isinstance(value, bytes) else is_single(value)
 
 
 def _column(parts: Sequence[Any], name: Any) -> Cells:

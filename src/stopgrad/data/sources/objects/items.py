@@ -52,7 +52,7 @@ def items_of(images: Any, axes: str | None, column: str | None) -> Items:
         return _of_huggingface(images, column)
     if columns := columns_of(images):
         first = {name: next(iter(images[name]), None) for name in columns}
-        images, column = images[_chosen(columns, _with_images(first), column)], None
+        images, column = images[_chosen(columns, with_images(first), column)], None
     if isinstance(images, Iterator) or hasattr(images, "to_list"):  # a Series is not indexed by position
         images = list(images)
     if _holds_numbers(images):
@@ -139,7 +139,7 @@ def _is_path(value: object) -> bool:
     return isinstance(value, str | os.PathLike)
 
 
-def _with_images(row: Mapping[Any, Any]) -> list[Any]:
+def with_images(row: Mapping[Any, Any]) -> list[Any]:
     """Return the columns of a row that hold pixels, or else those that name image files."""
     pixels = [
         name
@@ -164,7 +164,7 @@ def _chosen(columns: list[Any], suitable: list[Any], column: str | None) -> Any:
 def _unpacked(item: Any, column: str | None) -> tuple[Any, Any]:
     """Return the image and the label of a data set's item: an image, a tuple or a mapping."""
     if isinstance(item, Mapping):
-        return item[_chosen(list(item), _with_images(item), column)], item.get("label")
+        return item[_chosen(list(item), with_images(item), column)], item.get("label")
     if isinstance(item, tuple | list):
         return item[0], item[1] if len(item) > 1 else None
     return item, None
@@ -189,7 +189,7 @@ def _of_huggingface(data: Any, column: str | None) -> Items:
 
     if data.format["type"] == "custom" or not len(data):  # its transform decides what an image is
         return Items(len(data), lambda i: _unpacked(data[i], column), _names_by_image(data))
-    suitable = columns(library.Image, library.Array2D, library.Array3D) or _with_images(data[0])
+    suitable = columns(library.Image, library.Array2D, library.Array3D) or with_images(data[0])
     image = _chosen(data.column_names, suitable, column)
     feature = data.features[image]
     rows = data.with_format(None).select_columns([image])
