@@ -1,5 +1,6 @@
 """`make demo`: its table, what it deletes, and how it is stopped."""
 
+import multiprocessing
 import os
 import signal
 import subprocess
@@ -7,7 +8,7 @@ import sys
 import time
 from contextlib import nullcontext
 from functools import partial
-from types import SimpleNamespace
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
@@ -15,9 +16,13 @@ import pytest
 from PIL import Image
 
 from stopgrad import jobs
+from stopgrad._utils import progress
 from stopgrad.data.sources import DataSettings, load_dataset
+from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.errors import UsageError
 from stopgrad.lab import demo
+from stopgrad.lab._demo_table import table_lines
+from stopgrad.lab._demo_workers import workers
 from stopgrad.stored.run import Run
 
 
@@ -36,8 +41,10 @@ def start(tmp_path, monkeypatch):
         monkeypatch.setattr(sys, "argv", ["demo", *words])
         demo.main()
 
-    pool = SimpleNamespace(map=map, submit=lambda *call: SimpleNamespace(result=partial(*call)))
-    monkeypatch.setattr(demo, "_processes", lambda _: nullcontext(pool))
+    def in_turn(_, tasks):
+        return {name: task() for name, task in tasks.items()}
+
+    monkeypatch.setattr(demo, "workers", lambda _: nullcontext(in_turn))
     monkeypatch.setattr(jobs, "pretrain", short)
     monkeypatch.setattr(jobs, "adapt", small)
     monkeypatch.setattr(jobs.new_runs, "write_report", lambda _: None)
@@ -60,8 +67,9 @@ def test_a_folder_with_or_without_labels(start, classes, tmp_path, capsys):
     said, summary = capsys.readouterr().out, Run(tmp_path / "runs/demo-mine-2/adapt").summary
     row = next(line for line in said.splitlines() if line.split()[:1] == ["adapt"])
     assert (f"{100 * summary['knn']:.1f} %" if classes[0] else f"{summary['std']:.2f}") in row
-    assert "no pretrained network" in said
-    assert f"saw 20 of {summary['read']['splits']['train']} images" in said
+    assert f"It had no pretrained network. It saw 20 of {summary['read']['splits']['train']} images." in said
+    assert max(map(len, said.splitlines()[:-1])) <= 80
+    assert said.splitlines()[-1].endswith(f"stopgrad label {Path('runs/demo-mine-2/adapt')}")
     assert ("supervised" in said) == ("kNN" in said) == bool(classes[0])
 
 
@@ -70,7 +78,7 @@ def test_a_folder_with_or_without_labels(start, classes, tmp_path, capsys):
 def test_digits_are_labelled_and_classified_also_offline(tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.lab._demo_classes.IMAGES", 150)
     monkeypatch.setattr("stopgrad.lab._demo_classes.ROUNDS", ((10, 0), (10, 20)))
-    lines = demo._run("digits:", tmp_path, "adapt", None)["to_classes"]
+    lines = demo._adapt("digits:", tmp_path / "adapt")["to_classes"]
     assert lines[0].endswith("150 digits, of which 40 were labelled")
     table, truth = pd.read_csv(tmp_path / "adapt/classes.csv"), load_dataset(DataSettings()).train.labels
     right = table["class"] == [f"digit {truth[int(name[:4])]}" for name in table["id"]]
@@ -101,7 +109,48 @@ def test_a_slow_machine_gets_more_time(tmp_path, monkeypatch):
         return {"time": time}
 
     monkeypatch.setattr(jobs, "pretrain", slow)
-    assert demo._run("digits", tmp_path, "directpred", 120) == {"time": 480}
+    assert demo._train("digits", tmp_path, "directpred", 120) == {"time": 480}
+
+
+def test_the_widest_table_fits_80_columns_and_has_its_footnotes_below():
+    row = {
+        "knn": 1.0,
+        "linear_probe": 1.0,
+        "std": 1.0,
+        "effective_rank": 256.0,
+        "verdict": max(VERDICTS, key=len),
+    }
+    rows = {name: {**row, "footnotes": [f"About {name}."] * 9} for name in demo.ARMS.values()}
+    lines = table_lines({"raw pixels": {"knn": 0.25}, **rows}, 10_000, labelled=True)
+    assert max(map(len, lines)) <= 80
+    table, below = lines[2 : lines.index("")], lines[lines.index("") :]
+    assert [line.split("  ")[0] for line in table[:2]] == ["raw pixels", "DirectPred [1]"]
+    assert table[0].split()[2:] == ["25.0", "%", "-", "-", "-"]
+    assert len(table) == 5
+    assert any(line.startswith("[4] About adapt.") for line in below)
+
+
+def _until_seen(file):
+    with progress.phase("Counting", total=4) as counting:
+        counting.advance(3)
+        ends = time.monotonic() + 60
+        while not file.exists() and time.monotonic() < ends:
+            time.sleep(0.02)
+    return file.exists()
+
+
+@pytest.mark.skipif(multiprocessing.get_all_start_methods()[0] != "fork", reason="the task is in this file")
+def test_the_progress_of_every_task_is_shown(tmp_path, monkeypatch):
+    def moved(_, phase):
+        if phase.title.endswith(": Counting") and (phase.done, phase.total) == (3, 4):
+            (tmp_path / phase.title.partition(":")[0]).touch()
+
+    monkeypatch.setattr(progress.Display, "moved", moved)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    monkeypatch.setenv("OMP_NUM_THREADS", "1")
+    with workers(2) as run_all:
+        seen = run_all("All", {name: partial(_until_seen, tmp_path / name) for name in "abc"})
+    assert seen == dict.fromkeys("abc", True)
 
 
 @pytest.mark.slow

@@ -5,13 +5,12 @@ from pathlib import Path
 
 from PIL import Image
 
-from stopgrad._utils.shell import quote
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.evaluation.passes import drawn
 from stopgrad.jobs.classifying.classify import classify
 from stopgrad.jobs.labelling.suggest import suggest
 
-IMAGES = 2000
+IMAGES = 1000
 ROUNDS = ((50, 0), (50, 0), (50, 50))
 """The numbers of chosen and of random images that are labelled in each round."""
 
@@ -25,15 +24,11 @@ def classify_digits(run: Path) -> list[str]:
         _answer(labels, truth)
     result = classify(run, out, folder, labels=labels, quiet=True)
     right = [row["class"] == truth[row["id"]] for row in _rows(out) if not row["label"]]
-    cheaply = (result["decided_by"] or {}).get("cheap", 0)
-    command = ["stopgrad", "label", run, "--data", folder, "--labels", labels]
     return [
         f"From images to classes: {result['images']:,} digits, of which {result['labels']} were labelled",
         f"  estimated accuracy  {result['headline']}",
         f"  true accuracy       {100 * sum(right) / len(right):.1f} % of the other {len(right):,}",
-        f"  cheap encoder       decided {cheaply:,} of them",
         f"  classes             {out}",
-        f"  label more          {' '.join(quote(str(word)) for word in command)}",
     ]
 
 

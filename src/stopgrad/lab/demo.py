@@ -10,37 +10,42 @@ Each core works on one run at a time.
 
 import argparse
 import itertools
-import math
-import multiprocessing
 import os
 import shutil
-import signal
 import sys
-from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any
+from textwrap import fill
+from typing import Any, NamedTuple
 
 from stopgrad._utils.shell import escape_unprintable, quote
 from stopgrad.errors import UsageError
+from stopgrad.lab._demo_table import WIDTH, table_lines
+from stopgrad.lab._demo_workers import workers
 
-DIGITS, ADAPT = "digits", "adapt"
+DIGITS, ADAPT, COLLAPSING = "digits", "adapt", "simsiam-np"
 ARMS = {
     "directpred": "DirectPred",
-    "simsiam-np": "SimSiam without predictor",
+    COLLAPSING: "SimSiam, no predictor",
     "supervised": "supervised",
     ADAPT: ADAPT,
 }
-ACCURACIES = {"knn": "kNN", "linear_probe": "linear probe", "linear_probe_20": "20 labels"}
+RAW = "raw pixels"
 SECONDS = 120
 """Time limit of each training on a folder. It is doubled if no run fits into it."""
+EPOCHS = 16
+"""Length of each training on digits."""
 OF_FOLDER, OF_DIGITS = 400, 1000
 """Numbers of images for `adapt`. With a time limit, its result would depend on how busy the machine is."""
 FOR_DIGITS = ({"weights": "hf:timm/resnet18.a1_in1k", "size": 96}, {"weights": "patches", "size": 32})
 """The quicker two of the default sources, at small sizes."""
 Row = dict[str, Any]
+
+
+class _Counts(NamedTuple):
+    train: int
+    test: int
+    labelled: bool
 
 
 def main() -> None:
@@ -60,26 +65,42 @@ def _demo(images: Path | None, out: Path | None) -> None:
         raise UsageError(f"{images}: no such folder")
     out, data = _free_folder(images, out), f"{DIGITS}:" if images is None else str(images)
     print(f"Learning from {images or '4096 handwritten digits at random pose'} ...", file=sys.stderr)
-    # one thread per run: at this size, a second run in parallel helps more than a second thread
-    os.environ["OMP_NUM_THREADS"] = "1"
-    with _processes(min(len(ARMS), os.cpu_count() or 1)) as pool:
-        train, test, labelled = pool.submit(_counts, images).result()
-        arms = [arm for arm in ARMS if labelled or arm != "supervised"]
-        limits = [None if images is None or arm == ADAPT else SECONDS for arm in arms]
-        results = dict(zip(arms, pool.map(partial(_run, data, out), arms, limits), strict=True))
+    with workers(min(len(ARMS), os.cpu_count() or 1)) as run_all:
+        (counts,) = run_all("Starting", {"images": partial(_counts, images)}).values()
+        arms = [arm for arm in ARMS if counts.labelled or arm != "supervised"]
+        # adapt takes longest, so it starts first
+        order = sorted(arms, key=lambda arm: arm != ADAPT)
+        tasks = {ARMS[arm]: partial(_row, data, out, arm, counts) for arm in order}
+        results = run_all("Comparing the methods", tasks if images else {**tasks, RAW: raw_pixels})
+    trained, adapted = results[ARMS["directpred"]], results[ADAPT]
     rows = {
-        "raw pixels": raw_pixels() if images is None else results["directpred"]["raw_pixels"],
-        "untrained encoder": results["directpred"]["untrained"],
-        **{_name(out / arm, train, test): result for arm, result in results.items()},
+        RAW: results.get(RAW) or trained["raw_pixels"],
+        "untrained encoder": trained["untrained"],
+        **{ARMS[arm]: results[ARMS[arm]] for arm in arms},
     }
-    _print_table(rows, test, labelled)
-    for note in (*results[ADAPT]["adapted"]["notes"], *(results[ADAPT]["read"] or {}).get("notes", ())):
-        print(note)
-    print("", *results[ADAPT]["to_classes"], "", sep="\n")
-    if not labelled:
-        print("Accuracy needs a subfolder for each class. Compare the nearest neighbours in the reports.")
-    for arm in ("directpred", ADAPT):
-        print(f"report  {out / arm / 'report.html'}")
+    table = table_lines({name: row for name, row in rows.items() if row}, counts.test, counts.labelled)
+    print("", *table, sep="\n")
+    if images is None:
+        print("", *adapted["to_classes"], sep="\n")
+    else:
+        for note in (*adapted["adapted"]["notes"], *(adapted["read"] or {}).get("notes", ())):
+            print(fill(note, WIDTH, break_long_words=False, break_on_hyphens=False))
+    if not counts.labelled:
+        print("Accuracy needs a subfolder for each class. Compare the reports by eye instead.")
+    print("", *(f"report  {out / arm / 'report.html'}" for arm in ("directpred", ADAPT)), sep="\n")
+    start = "FOLDER" if images is None else quote(str(out / ADAPT))
+    print("", "Next, label a few of your images and classify them all:", sep="\n")
+    print(f"    {_program()} label {start}")
+
+
+def _program() -> str:
+    """Return how to call stopgrad, which is not on the PATH after `make demo`."""
+    if shutil.which("stopgrad"):
+        return "stopgrad"
+    python = Path(sys.executable)
+    if python.is_relative_to(Path.cwd()):
+        python = python.relative_to(Path.cwd())
+    return f"{quote(str(python))} -m stopgrad"
 
 
 def _free_folder(images: Path | None, out: Path | None) -> Path:
@@ -113,7 +134,7 @@ def raw_pixels() -> dict[str, Any]:
     from stopgrad.data.sources import DataSettings, load_dataset
     from stopgrad.evaluation.probes import Probed, figures_of
 
-    dataset, own = load_dataset(DataSettings()), EvaluationSettings()
+    dataset, own = load_dataset(DataSettings()), EvaluationSettings(raw=False)
     fit, val, test = (
         torch.stack([part[i] for i in range(len(part))]).flatten(1).float() / 255
         for part in (dataset.probe, dataset.val, dataset.test)
@@ -125,99 +146,79 @@ def raw_pixels() -> dict[str, Any]:
     }
 
 
-@contextmanager
-def _processes(count: int) -> Iterator[ProcessPoolExecutor]:
-    """Yield a pool of ``count`` processes. On an error they are killed, and waiting trainings do not start.
-
-    From then on SIGTERM acts like Ctrl-C: both end the program without a traceback.
-    """
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with ProcessPoolExecutor(count) as pool:
-        try:
-            yield pool
-        except BaseException as error:
-            for child in multiprocessing.active_children():
-                child.kill()
-            if isinstance(error, KeyboardInterrupt):
-                sys.exit(128 + signal.SIGINT)
-            raise
-
-
-def _counts(images: Path | None) -> tuple[int, int, bool]:
+def _counts(images: Path | None) -> _Counts:
     """Return the numbers of training and of test images, and whether they have labels."""
     from stopgrad.data.sources import DataSettings, listed_once, load_dataset
 
     with listed_once():
         dataset = load_dataset(DataSettings(name=str(images or DIGITS)), in_memory=False)
-    return len(dataset.train), len(dataset.test), dataset.classes is not None
+    return _Counts(len(dataset.train), len(dataset.test), dataset.classes is not None)
 
 
-def _run(data: str, out: Path, arm: str, seconds: float | None) -> Row:
+def _row(data: str, out: Path, arm: str, counts: _Counts) -> Row:
+    """Return the summary of an arm's run, with the ``footnotes`` of its row."""
+    if arm == ADAPT:
+        summary = _adapt(data, out / arm)
+    else:
+        summary = _train(data, out, arm, None if data == f"{DIGITS}:" else SECONDS)
+    return {**summary, "footnotes": _footnotes(out / arm, counts)}
+
+
+def _train(data: str, out: Path, arm: str, seconds: float | None) -> Row:
+    """Train for ``seconds``, or else for `EPOCHS`, and measure only what the table and the report show."""
     from stopgrad import jobs
 
-    if arm == ADAPT:
-        return _adapt(data, out / arm)
+    evaluation = {"raw": False, "control": arm == "directpred"}
+    length: dict[str, Any] = {"time": seconds, "evaluation": evaluation}
+    if seconds is None:
+        length = {"epochs": EPOCHS, "evaluation": {**evaluation, "every": 4}}
     try:
-        return jobs.pretrain(data, arm, out / arm, time=seconds, quiet=arm != "directpred")
+        return jobs.pretrain(
+            data, arm, out / arm, on_collapse="stop" if arm == COLLAPSING else None, quiet=True, **length
+        )
     except UsageError as error:
         if seconds is None or not str(error).startswith("--time "):
             raise
         print(f"{arm} needs more than {seconds:g} seconds here; trying twice as many", file=sys.stderr)
-        return _run(data, out, arm, 2 * seconds)
+        return _train(data, out, arm, 2 * seconds)
 
 
 def _adapt(data: str, run: Path) -> Row:
-    """Return the summary of `adapt`, with the lines ``to_classes`` about the steps after it."""
+    """Return the summary of `adapt`; for digits, with the lines ``to_classes`` about the steps after it."""
     from stopgrad import jobs
     from stopgrad.lab._demo_classes import classify_digits
     from stopgrad.networks.hub import Unreachable
 
-    adapt = partial(jobs.adapt, data, run, views=1, choose_by="rule")
+    adapt = partial(jobs.adapt, data, run, views=1, choose_by="rule", quiet=True)
     if data != f"{DIGITS}:":
-        summary = adapt(images=OF_FOLDER)
-        return {**summary, "to_classes": [f"From images to classes: stopgrad label {quote(str(run))}"]}
+        return adapt(images=OF_FOLDER)
     try:
-        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS, quiet=True)
+        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS)
     except Unreachable:
-        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS[1:], quiet=True)
+        summary = adapt(images=OF_DIGITS, sources=FOR_DIGITS[1:])
     return {**summary, "to_classes": classify_digits(run)}
 
 
-def _name(folder: Path, train: int, test: int) -> str:
-    """Return the name of a run's row. It says if the run had no pretrained network, or not all images."""
+def _footnotes(folder: Path, counts: _Counts) -> list[str]:
+    """Return the sentences that say how a run differs from the others in the table."""
     from stopgrad.stored.run import Run
 
     run = Run(folder)
-    lines, adapted = [ARMS[folder.name]], run.summary.get("adapted", {})
-    if [source["weights"] for source in run.settings.get("sources", ())] == ["patches"]:
-        lines.append("no pretrained network")
-    if (used := run.settings.get("images") or run.settings["data"].get("limit") or train) < train:
-        lines.append(f"saw {used:,} of {train:,} images")
-    if 0 < adapted.get("labelled_images", 0) < min(used, train):
-        lines.append(f"probes on {adapted['labelled_images']:,} labels")
-    if adapted.get("test_images", test) < test:
-        lines.append(f"tested on {adapted['test_images']:,}")
-    return "\n  ".join(lines)
-
-
-def _print_table(rows: dict[str, Row | None], test: int, labelled: bool) -> None:
-    from rich.box import SIMPLE
-    from rich.console import Console
-    from rich.table import Table
-
-    def cell(value: float | None, form: str) -> str:
-        return "-" if value is None or math.isnan(value) else format(value, form).replace("%", " %")
-
-    scores = ACCURACIES if labelled else {}
-    table = Table(
-        f"on {test:,} held-out images", *scores.values(), "std", "effective rank", "verdict", box=SIMPLE
-    )
-    for name, row in rows.items():
-        if row:
-            figures = [cell(row.get(key), ".1%") for key in scores]
-            measures = [cell(row.get("std"), ".2f"), cell(row.get("effective_rank"), ".1f")]
-            table.add_row(name, *figures, *measures, row.get("verdict", ""))
-    Console(width=110).print(table)
+    said, adapted = [], run.summary.get("adapted", {})
+    if folder.name == COLLAPSING and run.summary["epochs"] < run.settings["epochs"]:
+        said.append(f"It was stopped after epoch {run.summary['epochs']}, because it had collapsed.")
+    if weights := [source["weights"] for source in run.settings.get("sources", ())]:
+        said.append(
+            "It had no pretrained network." if weights == ["patches"] else "It uses pretrained weights."
+        )
+    used = run.settings.get("images") or run.settings["data"].get("limit") or counts.train
+    if used < counts.train:
+        said.append(f"It saw {used:,} of {counts.train:,} images.")
+    if 0 < adapted.get("labelled_images", 0) < min(used, counts.train):
+        said.append(f"Its classifiers had {adapted['labelled_images']:,} labels.")
+    if adapted.get("test_images", counts.test) < counts.test:
+        said.append(f"It was tested on {adapted['test_images']:,} images.")
+    return said
 
 
 if __name__ == "__main__":
