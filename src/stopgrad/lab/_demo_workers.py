@@ -69,7 +69,8 @@ def _run_all(
 ) -> dict[str, Any]:
     # the processes are forked here, before the display has a thread
     names = {pool.submit(_run_reporting, name, task): name for name, task in tasks.items()}
-    bars, results = {name: _Bar() for name in tasks}, {}
+    bars = {name: _Bar() for name in tasks}
+    results: dict[str, Any] = {}
     with display(), phase(title, kept=False) as whole:
         while len(results) < len(tasks):
             waiting = [future for future, name in names.items() if name not in results]
