@@ -171,7 +171,8 @@ def test_a_data_set_of_the_hub_keeps_its_slash_and_gives_a_valid_folder(monkeypa
 def test_a_pattern_of_shards_keeps_its_folders(tmp_path, monkeypatch):
     (tmp_path / "0.tar").touch()
     monkeypatch.setattr(webdataset, "os", SimpleNamespace(sep="\\", path=os.path))
-    assert webdataset.find_shards(str(PureWindowsPath(tmp_path, "{0..0}.tar"))) == [f"{tmp_path}/0.tar"]
+    found = webdataset.find_shards(str(PureWindowsPath(tmp_path, "{0..0}.tar")))
+    assert found == [f"{tmp_path.as_posix()}/0.tar"]
 
 
 def test_a_drive_without_numbers_of_files_loses_no_folder(tmp_path, monkeypatch):

@@ -154,6 +154,7 @@ def test_a_connection_is_the_owners_only_while_it_is_held(has_tables, family, tm
             pytest.skip("no IPv6 here")
         accepted, peer = listener.accept()
         with accepted, client:
+            client.sendall(b"GET")  # Wine knows the process of a socket only once it is used
             assert Account().holds(Connection(peer, (host, port)))
             assert not Account().holds(Connection(peer, (host, port ^ 1)))
             client.close()  # Linux now lists it as root's

@@ -123,7 +123,7 @@ def test_a_saved_alignment_is_found_for_a_few_images():
     for file in sorted(Path("shifted").iterdir())[6:]:
         file.unlink()
     result = sg.classify("run", None, "shifted", classifier="todo.safetensors", align=True, quiet=True)
-    assert result["classifier"] == json.loads(Path("aligned.json").read_bytes())["classifier"]
+    assert Path(result["classifier"]) == Path(json.loads(Path("aligned.json").read_bytes())["classifier"])
 
 
 @pytest.mark.parametrize(

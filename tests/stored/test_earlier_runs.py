@@ -5,6 +5,7 @@ import io
 import json
 import lzma
 import shutil
+import sys
 from pathlib import Path
 
 import numpy as np
@@ -49,6 +50,8 @@ RUNS = [*TRAININGS, *ADAPTATIONS]
 MOVED_BY_ROUNDING = ("projector.3.bias", "target.network.1.3.bias", "predictor.layers.1.running_mean")
 """In BYOL, the predictor's batch normalisation cancels the projector's last bias. So its gradient is rounding
 alone, which Adam enlarges to steps that differ between processors. The other two follow this bias."""
+ROUNDS_AS_THEN = sys.platform != "win32" and "AVX" in torch.backends.cpu.get_cpu_capability()
+"""The first release rounds resized pixels. Other builds of torch round a few halves the other way."""
 
 
 @pytest.fixture
@@ -119,8 +122,7 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
         known = np.isin(now["ids"], then["ids"]) | ("data" not in arguments)
         assert now["ids"][known].tolist() == then["ids"].tolist()
         assert now["classes"][now["labels"][known]].tolist() == then["classes"][then["labels"]].tolist()
-        if (commit, name) == (FIRST, "shrunk") and "AVX" not in torch.backends.cpu.get_cpu_capability():
-            # this run rounds resized pixels, and other processors round a few halves to the other grey level
+        if (commit, name) == (FIRST, "shrunk") and not ROUNDS_AS_THEN:
             np.testing.assert_allclose(now["vectors"][known], then["vectors"], rtol=0, atol=1e-3)
         else:
             assert_same(now["vectors"][known], then["vectors"], name)
