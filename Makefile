@@ -6,7 +6,7 @@ BIN := .venv/bin
 LOCK := $(shell cat constraints.txt pyproject.toml | cksum | tr -d ' ')
 READY := .venv/.ready-$(LOCK)
 
-.PHONY: demo test test-ci pytest test-slow test-lowest test-browser screenshots settings tutorials docs test-search check format ledger ledger-photographs ledger-time bench clean
+.PHONY: demo test test-ci pytest test-slow test-lowest test-browser test-wine screenshots settings tutorials docs test-search check format ledger ledger-photographs ledger-time bench clean
 
 # `make demo DATA=FOLDER` takes your images; a DATA in the environment, as on many clusters, does not count
 demo: export IMAGES := $(if $(findstring command,$(origin DATA)),$(value DATA))
@@ -44,6 +44,17 @@ test-browser: $(READY)
 	$(if $(BROWSER),,$(SUDO) apt-get update -q && $(SUDO) apt-get install -qy chromium fonts-dejavu-core)
 	$(BIN)/pip install --quiet --constraint constraints.txt --editable '.[browser]'
 	OMP_NUM_THREADS=1 $(BIN)/pytest --override-ini addopts="--strict-markers --import-mode=importlib" tests/browser
+
+# tests with the Python of Windows under Wine, in an environment of their own; ARGS select other tests
+WINE := .venv/wine
+ON_WINDOWS := tests/test_readme.py tests/labels tests/stored tests/data/test_identity.py tests/data/test_receipts.py \
+	tests/contracts/test_windows.py tests/explorer/test_access.py src/stopgrad/_utils/files.py
+test-wine: $(WINE)/.ready-$(LOCK)
+	OMP_NUM_THREADS=1 tests/wine/run.sh "$(WINE)" python -m pytest $(or $(ARGS),-m "not slow and not ci" $(ON_WINDOWS))
+
+$(WINE)/.ready-$(LOCK): tests/wine/install.sh
+	PYTHON="$(PYTHON)" tests/wine/install.sh "$(WINE)"
+	@rm -f "$(WINE)"/.ready-* && touch "$@"
 
 # docs/img: the explorer's views, of the runs of `make demo`
 screenshots: $(READY)
