@@ -215,7 +215,7 @@ def shards(cells):
     with tarfile.open("all.tar", "w") as tar:
         for path, label in zip(saved(), texts(cells), strict=True):
             tar.add(path)
-            info = tarfile.TarInfo(path.replace(".png", ".cls"))
+            info = tarfile.TarInfo(Path(path).with_suffix(".cls").as_posix())
             info.size = len(content := (label or "").encode())
             tar.addfile(info, io.BytesIO(content))
     return "webdataset:all.tar", None

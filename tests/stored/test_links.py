@@ -1,6 +1,7 @@
 """The rule by which a stored path is found again."""
 
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -85,9 +86,9 @@ def test_links_of_both_systems_are_followed(stored, link):
 
 
 def test_a_symbolic_link_in_the_project_may_become_a_real_file(link):
-    try:
+    with suppress(OSError):
         Path("old/linked.csv").symlink_to(put("disk/table.csv"))
-    except OSError:
+    if not Path("old/linked.csv").is_symlink():  # Wine reports no error
         pytest.skip("no symbolic links")
     link = Link.to(Path("old/linked.csv"), Path("old/runs/one"))
     shutil.copytree("old", "unzipped"), shutil.rmtree("disk")
