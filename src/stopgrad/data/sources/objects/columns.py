@@ -59,8 +59,8 @@ def cells_in_columns(
         and len(set(found["group"].values) - {None}) < FEWEST_GROUPS
     ):
         del found["group"]  # it names the batches
-    sources = [_column(parts, names[at]) for at in columns.marks.get("split", ())] or [found.get("split")]
-    if any(source is not None and _are_taken_from(labels, source) for source in sources):
+    marks = [_column(parts, names[at]) for at in columns.marks.get("split", ())]
+    if "split" in found and any(_are_taken_from(labels, cells) for cells in (found["split"], *marks)):
         del found["split"]
         columns.notes = [note for note in columns.notes if not note.startswith("splits")]
     elif "split" in found and (obstacle := _obstacle(found["split"])):
