@@ -129,6 +129,14 @@ def test_a_deleted_table_of_release_0_4_is_not_replaced_by_a_namesake(project):
         record_of(f"old/{RUN}")
 
 
+def test_the_same_classifier_from_another_folder_is_not_kept_twice(project):
+    project()
+    sg.classify(f"old/{RUN}", quiet=True)
+    os.rename("old", "new")
+    sg.classify(f"new/{RUN}", quiet=True)
+    assert [file.name for file in Path("new", RUN).glob("classifier*")] == ["classifier.safetensors"]
+
+
 def test_a_copy_whose_images_were_sorted_into_folders_is_still_its_own(project):
     project()
     shutil.copytree("old", "copy")

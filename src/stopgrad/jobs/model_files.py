@@ -97,11 +97,23 @@ def save_model(
     if gate is not None:
         tensors |= {f"gate.{name}": tensor for name, tensor in gate._asdict().items()}
     tensors = {name: tensor.contiguous().clone() for name, tensor in tensors.items()}
-    content = save(tensors, {"stopgrad": json.dumps(about)})
-    kept = _copy_of(path) if path.exists() and path.read_bytes() != content else None
+
+    def content_for(run: object) -> bytes:
+        return save(tensors, {"stopgrad": json.dumps(about | {"run": run})})
+
+    is_other = path.exists() and path.read_bytes() != content_for(_run_in(path))
+    kept = _copy_of(path) if is_other else None
     with whole_file(path) as temporary:
-        temporary.write_bytes(content)
+        temporary.write_bytes(content_for(about["run"]))
     return kept
+
+
+def _run_in(path: Path) -> str | None:
+    """Return the run's path in a saved model. It changes with the working folder, and the model does not."""
+    try:
+        return Saved.read(path).run
+    except UsageError:
+        return None
 
 
 def _copy_of(path: Path) -> Path:
