@@ -26,6 +26,8 @@ from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.objects import as_data, labels_in_order
 from stopgrad.data.sources.tiles.grid import tile_name
 from stopgrad.errors import UsageError
+from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 from stopgrad.labels.record import Record
 from stopgrad.runs.images import resumed_data
 
@@ -440,6 +442,18 @@ def test_a_source_that_names_its_classes_is_read_as_subfolders_are(images, read)
 @readers
 def test_so_is_a_column_of_classes_that_is_named(read):
     assert read(named_numbers(), "label") == (["NA"] * 3 + ["cat"] * 4 + [None] * 5, None, [], [])
+
+
+@pytest.mark.parametrize("heading", ["file", "id"])
+def test_so_is_a_data_set_that_names_the_files_of_a_folder(heading, prepared):
+    table = named_numbers().remove_columns("image").add_column(heading, NAMES)
+    expected = ["NA"] * 3 + ["cat"] * 4 + [None] * 5
+    assert as_adapt("data", table) == as_classify("data", table) == (expected, None, [], [])
+    run = prepared("data", "run", labels=(stored := as_data("data", labels=table)["labels"]))
+    Path(stored).unlink()
+    for writing in (False, True):
+        labels = Source.labelled(Inputs.open(run, device="cpu"), writing=writing)[1].read().labels
+        assert [[*labels.classes, None][number] for number in labels.index] == expected
 
 
 def test_such_names_stay_classes_in_the_table_of_suggestions():

@@ -34,6 +34,7 @@ from stopgrad.data.sources.labels.spreadsheet import (
     read_text,
     rows_of,
     rows_of_records,
+    without_classes,
 )
 from stopgrad.data.sources.labels.table_columns import Columns, Unusable, find_columns, find_header
 from stopgrad.data.sources.labels.tools.export import Export
@@ -154,6 +155,8 @@ class _Reader:
         if (sheets := read_sheets(file)) is not None:
             return self._add_workbook(table, sheets)
         text, guessed = read_text(file, (Path(path).stem for path in self.paths))
+        text, classes = without_classes(text)
+        table.classes |= classes
         export = read_export(file.name, text, self.settings, self.names.knows)
         notes = self._add_export(table, export) if export else self._add_rows(table, partial(rows_of, text))
         return [*notes, f"read as {guessed}; if names look wrong, save it as UTF-8"] if guessed else notes

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
 
-from stopgrad.data.sources.labels.spreadsheet import Row, clean, read_text, rows_of
+from stopgrad.data.sources.labels.spreadsheet import CLASSES, Row, clean, read_text, rows_of
 from stopgrad.data.sources.labels.table_columns import heading
 from stopgrad.data.sources.labels.workbook import read_sheets
 from stopgrad.data.sources.storage import Place, exists, is_folder, stamp_of
@@ -39,6 +39,8 @@ class Sheet:
             if (sheets := read_sheets(place)) is not None:
                 return next(filter(None, map(cls.of_rows, sheets.values())), None)
             text = read_text(place, ids)[0]
+            if text.startswith(CLASSES):
+                return None
             if re.match(r'\s*\{\s*"', text):
                 return cls.of_rows(rows_of(text))
         except ReadFailure:

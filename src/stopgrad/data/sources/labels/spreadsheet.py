@@ -26,6 +26,8 @@ _MARKS = {
 }  # fmt: skip
 _CODE_PAGES = ("cp1252", "mac_roman", "cp850", "cp1250", "cp1251", "cp932", "gbk", "cp949")
 _BINARY = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"PAR1", b"\x1f\x8b")
+CLASSES = "# classes of the data set: "
+"""Begins the first line of a stored `GivenTable` that has classes. They follow as JSON."""
 LOOKED_AT = 200
 """Number of rows from which the separator and the header are found."""
 
@@ -42,6 +44,22 @@ class GivenTable:
         for line, cells in enumerate(self.cells, 1):
             if any(cleaned := [clean(cell) for cell in cells]):
                 yield line, cleaned
+
+    @property
+    def text(self) -> str:
+        """The table as CSV, below a line with its classes if it has any."""
+        csv.writer(text := io.StringIO(), lineterminator="\n").writerows(self.cells)
+        first = f"{CLASSES}{json.dumps(dict(self.classes))}\n" if self.classes else ""
+        return first + text.getvalue()
+
+
+def without_classes(text: str) -> tuple[str, dict[str, str]]:
+    """Return the CSV of `GivenTable.text`, and its classes. Any other text has none."""
+    if text.startswith(CLASSES):
+        first, _, rest = text.partition("\n")
+        with suppress(ValueError, AttributeError):
+            return rest, {cell: str(name) for cell, name in json.loads(first.removeprefix(CLASSES)).items()}
+    return text, {}
 
 
 def read_bytes(path: Place) -> bytes:

@@ -1,8 +1,6 @@
 """Turn labels, groups and batches that are given as Python objects into rows."""
 
-import csv
 import hashlib
-import io
 import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
@@ -287,10 +285,9 @@ def _text(cell: Cell) -> str:
 
 def stored_table(table: GivenTable) -> Path:
     """Write a table for a new run into the cache. Equal labels get the same file, so runs resume."""
-    csv.writer(text := io.StringIO(), lineterminator="\n").writerows(table.cells)
-    path = tables_folder() / _file_name(text.getvalue())
+    path = tables_folder() / _file_name(text := table.text)
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_text(path, text.getvalue())
+    write_text(path, text)
     return path
 
 
