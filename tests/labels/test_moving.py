@@ -115,6 +115,35 @@ def test_a_run_in_another_project_takes_nothing_of_that(table, project):
 
 
 @pytest.mark.parametrize("release", [None, "0.4"])
+@pytest.mark.parametrize("table", ["read", "written"])
+def test_a_project_in_the_old_place_lends_no_labels(table, release, project):
+    project(table, os.path.abspath("old/data"), release)
+    alone = shutil.copytree(f"old/{RUN}", "archive/of/runs/one")
+    os.rename("old", "new")
+    lookalike("old")
+    assert labels_of(record_of(f"new/{RUN}")) == GIVEN
+    with pytest.raises(UsageError, match=r"old.labels\.csv, but .* another project's.*--labels"):
+        record_of(alone, "new/data")
+    assert labels_of(record_of(alone, "new/data", "new/labels.csv")) == GIVEN
+
+
+def test_release_0_4_cannot_tell_which_of_two_projects_is_its_own(project):
+    project(release="0.4")
+    os.rename("old", "new")
+    lookalike("old")
+    with pytest.raises(UsageError, match=r"old.labels\.csv, but .*new.labels\.csv may be meant.*--labels"):
+        record_of(f"new/{RUN}")
+
+
+@pytest.mark.parametrize("release", [None, "0.4"])
+def test_a_table_that_stays_with_the_images_may_change_in_any_way(release, project):
+    project("read", os.path.abspath("old/data"), release)
+    os.renames(f"old/{RUN}", alone := "archive/of/runs/one")
+    table_of(range(12), lambda i: "xy"[i % 2], "old/labels.csv")
+    assert labels_of(record_of(alone)) == {f"{i}.png": "xy"[i % 2] for i in range(12)}
+
+
+@pytest.mark.parametrize("release", [None, "0.4"])
 def test_the_images_may_stay_on_their_disk(release, project):
     project(data=os.path.abspath("disk/images"), release=release)
     os.renames("old", "deeper/new")

@@ -23,7 +23,7 @@ from stopgrad.data.sources.tracking.history import History, folder_beside
 from stopgrad.errors import UsageError
 from stopgrad.runs._earlier_paths import link_of_absolute
 from stopgrad.runs.loading import LoadedRun
-from stopgrad.runs.whereabouts import problem_with_table, project_of
+from stopgrad.runs.whereabouts import follow_table, problem_with_table, project_of
 from stopgrad.stored.formats import KEY, LAST_TABLE
 from stopgrad.stored.links import Link, Trace, native, pure, real
 from stopgrad.stored.run import RunFolder
@@ -139,7 +139,7 @@ class Places:
 
     def traced(self, link: list[str], folder: Path) -> Trace:
         """Follow the link to a table on a disk."""
-        return Link.read(link).follow(folder, project=partial(project_of, self.run))
+        return follow_table(Link.read(link), folder, self.run)
 
     @property
     def _pointer(self) -> Path:

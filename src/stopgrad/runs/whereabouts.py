@@ -53,7 +53,7 @@ class Whereabouts:
         if links is None:
             return replace(found, table=_earlier_table(found, stored))
         link = links.get(LABELS)
-        return replace(found, table=link and link.follow(folder.path, project=lambda: found.project))
+        return replace(found, table=link and follow_table(link, folder.path, folder.path))
 
     @property
     def project(self) -> Path | None:
@@ -100,12 +100,53 @@ class Whereabouts:
 def problem_with_table(table: Trace) -> str | None:
     """Say why the table of a link cannot be used, if so. Of two, neither is taken for the other."""
     if not table.found:
+        if table.rival == table.place:
+            return f"its labels were in {table.place}, but the table there seems to be another project's"
         if table.rival is not None:
             return f"its labels are no longer in {table.place}, and {table.rival} has other labels"
         return f"its labels are not in {table.tried}: no such file"
     if table.rival is not None:
         return f"its labels were in {table.place}, but {table.rival} may be meant, which has other labels"
     return None
+
+
+def follow_table(link: Link, home: Path, run: Path) -> Trace:
+    """Follow the link to a table of a run. Another project may have taken the place that the run has left."""
+    trace = link.follow(home, project=lambda: project_of(run))
+    table, folder = trace.place, RunFolder(run)
+    if not trace.found or trace.rival is not None or table != native(link.whole):
+        return trace
+    if not link.home:
+        return _beside_other_images(trace, folder)
+    if real(home).as_posix() == link.home or link.fits(table):
+        return trace
+    # it was edited if the run's images are still in the project that it belonged to
+    project = next((one for one in table.parents if Path(link.home).is_relative_to(one)), None)
+    images = images_of(folder)
+    if project is None or images is None or (images.found and images.place.is_relative_to(project)):
+        return trace
+    return trace._replace(found=False, rival=table)
+
+
+def _beside_other_images(trace: Trace, folder: RunFolder) -> Trace:
+    """Do `follow_table` without marks, by what lies beside the table under the name of the run's images."""
+    table = trace.place
+    around = [one for one in table.parents if not real(folder.path).is_relative_to(one)]
+    if not around or (stored := _stored_data(folder)) is None or (path := path_of(stored)) is None:
+        return trace
+    is_absolute = pure(path).is_absolute()
+    places = (earlier.below(one, path) for one in around if not is_absolute or Path(path).is_relative_to(one))
+    namesake = next(filter(is_there, places), None)
+    if namesake is None or (images := images_of(folder)) is None:
+        return trace
+    if not images.found:
+        return trace if _recogniser(folder, stored)(namesake) else trace._replace(found=False, rival=table)
+    if real(images.place) == real(namesake):
+        return trace
+    own = Path(os.path.normpath(images.place / os.path.relpath(table, namesake)))
+    if is_absolute:  # so the project has moved
+        return Trace(own, is_there(own), str(own), has_moved=True)
+    return trace._replace(rival=own) if is_there(own) and real(own) != real(table) else trace
 
 
 def project_of(run: Path) -> Path | None:
@@ -116,9 +157,8 @@ def project_of(run: Path) -> Path | None:
 def images_of(folder: RunFolder, asked: DataSettings | None = None) -> Trace | None:
     """Return `Whereabouts.images`. A run without settings has only a link, or what it was ``asked`` for."""
     links = _read(folder)
-    if folder.config.is_file():
-        with suppress(UsageError, KeyError, ValidationError):
-            return _find_images(folder, DataSettings.model_validate(Run(folder.path).settings["data"]), links)
+    if (stored := _stored_data(folder)) is not None:
+        return _find_images(folder, stored, links)
     if links is None:
         return None if asked is None else _find_images(folder, asked, None)
     return links[IMAGES].follow(folder.path) if IMAGES in links else None
@@ -211,6 +251,13 @@ def links_for_copy(folder: RunFolder, home: Path | None) -> bytes | None:
     return _text(lost | new).encode()
 
 
+def _stored_data(folder: RunFolder) -> DataSettings | None:
+    if folder.config.is_file():
+        with suppress(UsageError, KeyError, ValidationError):
+            return DataSettings.model_validate(Run(folder.path).settings["data"])
+    return None
+
+
 def _find_images(folder: RunFolder, stored: DataSettings, links: dict[str, Link] | None) -> Trace | None:
     if (path := path_of(stored)) is None:
         return None
@@ -272,7 +319,7 @@ def _earlier_table(found: Whereabouts, stored: DataSettings) -> Trace:
         def is_it(place: Path) -> bool:
             return place == native(path) or bool(found.project and place.is_relative_to(found.project))
 
-        return earlier.link_of_absolute(path, run, is_it).follow(run)
+        return follow_table(earlier.link_of_absolute(path, run, is_it), run, run)
     folders = [earlier.first_working_folder(run) or Path.cwd()]
     if images is not None and images.found:
         if not pure(named := str(path_of(stored))).is_absolute():
