@@ -12,6 +12,7 @@ import pytest
 import stopgrad as sg
 from stopgrad.classifiers.labels import CHOSEN, Entry
 from stopgrad.config.adapt import AdaptSettings
+from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.delivery import deliver
 from stopgrad.jobs.images import Source
@@ -125,6 +126,25 @@ def test_a_project_in_the_old_place_lends_no_labels(table, release, project):
     with pytest.raises(UsageError, match=r"old.labels\.csv, but .* another project's.*--labels"):
         record_of(alone, "new/data")
     assert labels_of(record_of(alone, "new/data", "new/labels.csv")) == GIVEN
+
+
+def test_other_images_in_the_place_of_a_run_that_has_stayed_get_a_warning(project, capsys):
+    project()
+    images_of(f"old/{RUN}")
+    assert "no longer holds" not in capsys.readouterr().err
+    os.rename("old/data", "cells")
+    paint("old/data", range(500, 524), first=0)
+    assert images_of(f"old/{RUN}") == Path("old/data").resolve()
+    assert "no longer holds the images" in " ".join(capsys.readouterr().err.split())
+
+
+def test_a_resumed_run_has_its_labels_from_python_without_the_cache(prepared):
+    cached = as_data(paint("old/data", range(24)), labels=GIVEN)["labels"]
+    prepared("old/data", "old/run", labels=cached)
+    assert present_settings(RunFolder(Path("old/run")))["data"]["labels"] == cached
+    content = Path(cached).read_bytes()
+    os.rename("old", "new"), os.remove(cached)
+    assert Path(present_settings(RunFolder(Path("new/run")))["data"]["labels"]).read_bytes() == content
 
 
 def test_release_0_4_cannot_tell_which_of_two_projects_is_its_own(project):

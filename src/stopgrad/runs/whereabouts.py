@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
@@ -83,10 +83,21 @@ class Whereabouts:
             raise UsageError(
                 f"{self.run}: its images are not in {images.tried}; name their folder with --data"
             )
-        if images.rival == images.place:
-            warn(f"{images.place} no longer holds the images that {self.run} was made from")
+        if images.rival == images.place or (images.rival is None and self._is_refilled):
+            warn(
+                f"{images.place} no longer holds the images that {self.run} was made from; if they have "
+                "moved, name their folder with --data"
+            )
         elif images.rival is not None:
             warn(f"{images.rival} holds other images; {self.run} uses its own, in {images.place}")
+
+    @cached_property
+    def _is_refilled(self) -> bool:
+        """Whether the folder has other images by now. Scenes are too slow to decode for a warning."""
+        folder = RunFolder(self.run)
+        if self.images is None or (stored := _stored_data(folder)) is None or stored.tile:
+            return False
+        return not _recogniser(folder, stored)(self.images.place)
 
     def check_table(self, data: DataSettings) -> None:
         """Raise `UsageError` if the settings name the run's table, and it is not known where that is."""
@@ -196,6 +207,12 @@ def present_settings(folder: RunFolder, stored: Mapping[str, Any] | None = None)
         data = DataSettings.model_validate(settings["data"])
         found = replace(Whereabouts.of(folder, data), run=Path())
         settings["data"] |= found.applied(data).model_dump(mode="json", include={"name", "dir", "labels"})
+        if (
+            data.labels not in (None, NONE)
+            and folder.given_labels.is_file()
+            and not is_there(Path(data.labels))
+        ):
+            settings["data"]["labels"] = str(real(folder.given_labels))  # the cache has stayed behind
     return settings
 
 
