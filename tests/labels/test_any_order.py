@@ -4,6 +4,7 @@ import csv
 import itertools
 import os
 import shutil
+import time
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -39,6 +40,7 @@ class Labelling(RuleBasedStateMachine):
         self.table = table_of(
             range(self.count), lambda i: self.given.get(i, Entry()).label, patient=lambda i: f"P{i // EACH}"
         )
+        time.sleep(0.02)  # within one tick of the clock, nothing shows whether a rename came after the table
         self.files = {f"{i}.png": i for i in range(self.count)}
         self.waiting, self.steps = {}, 0
 
