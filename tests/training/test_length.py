@@ -110,16 +110,16 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
 
 
 @pytest.mark.usefixtures("small_encoder")
-def test_an_epoch_that_was_shortened_after_a_slow_start_becomes_whole_again(
+def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(
     tiny, tmp_path, monkeypatch, quick
 ):
-    fitting = itertools.chain([25], itertools.repeat(1000))  # steps, at each check
+    fitting = iter([25, 30, 12])  # the steps that fit after 20, 40 and 64
     monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
     monkeypatch.setattr(TimeLimit, "steps", lambda *_: next(fitting))
     monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
     settings = tiny(method="byol", epochs=1, batch_size=4, data={"limit": 256})
     run(settings, tmp_path / "run", show_progress=False, seconds=100)
-    assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 64]
+    assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 64, 76]
 
 
 @pytest.mark.usefixtures("small_encoder")

@@ -267,9 +267,8 @@ class Trainer:
 
     def _adapt_last_epoch(self) -> None:
         """Keep to the time limit within the last epoch, which is the only one of a short run."""
-        whole = math.ceil(self.epoch) * len(self.batches)
-        if self.total <= whole:
-            self.end_at(min(whole, self._last_step_in_time()), "to keep to the time limit")
+        if self.total <= math.ceil(self.epoch) * len(self.batches) and not self.state.plateau.ending:
+            self.end_at(self._last_step_in_time(), "to keep to the time limit")
 
     def _last_step_in_time(self) -> int:
         """Return the length of the run in steps that fits the time limit. It is the same on all ranks."""
