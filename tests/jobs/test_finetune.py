@@ -105,7 +105,7 @@ def test_a_stopped_run_resumes_to_the_same_weights(run, dying_at):
 
 
 def test_a_network_that_does_not_match_leaves_the_teacher_in_charge(run, monkeypatch):
-    monkeypatch.setattr("stopgrad.training.finetuning.run._classes", lambda _, labels, __: 0 * labels)
+    monkeypatch.setattr("stopgrad.training.finetuning.run._scores", lambda vectors, *_: 0 * vectors[:, :3])
     before = files_of(run)
     summary = sg.finetune(run, LABELS, "new", **TINY | {"epochs": 1})
     assert summary["finetuned"]["delivered"] == "teacher"

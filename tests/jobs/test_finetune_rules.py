@@ -1,15 +1,24 @@
 """Which labels are withheld, what an image is trained towards, and when the teacher is kept."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 import torch
+from sklearn.linear_model import Ridge
+from sklearn.model_selection import cross_val_predict
 from torch import nn
 
 from stopgrad.classifiers.labels import Labels, lots_of
+from stopgrad.data.sources import ArrayPart
+from stopgrad.data.views import Views
+from stopgrad.jobs.finetuning.window import best_window, held_out_error
 from stopgrad.jobs.finetuning.withheld import withheld, without
 from stopgrad.labels.known import Known
 from stopgrad.methods.self_training import SelfTraining
+from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.training.finetuning.comparison import Comparison
+from stopgrad.training.finetuning.curriculum import Curriculum
 from stopgrad.training.finetuning.material import Material
 
 COUNT = 300
@@ -73,7 +82,7 @@ def learner_with(opinions):
     encoder = nn.Linear(4, 4)
     encoder.width = 4
     learner = SelfTraining(smoothing=0).build(encoder, 2)
-    learner.teach(torch.tensor(opinions), torch.tensor([0.5, 0.5]))
+    learner.teach(torch.tensor(opinions))
     return learner
 
 
@@ -90,10 +99,50 @@ def test_the_teacher_decides_at_first_and_the_moving_average_later():
     assert learner.weigh(guesses, learner.opinions).tolist() == [1, 1]
 
 
-def test_a_class_that_takes_over_is_held_back():
-    learner = learner_with([[0.0, 0.0]])
-    learner.shares.copy_(torch.tensor([0.9, 0.1]))
-    assert learner.guess(torch.tensor([[0.7, 0.3]]), learner.opinions).classes.tolist() == [1]
+def test_the_moving_average_gets_its_say_in_the_second_half():
+    learner, says = learner_with([[0.9, 0.1]] * 4), []
+    nodes = learner([torch.randn(4, 4)] * 2, torch.full((4,), -1), torch.arange(4))
+    for progress in (0.1, 0.5, 0.525, 0.9):
+        learner.after_step(nodes, progress)
+        says.append(float(learner.say))
+    assert says == pytest.approx([0, 0, 0.5, 1])
+
+
+def test_early_steps_see_only_images_that_have_a_class():
+    material = Material.of_noise(["a", "b"], 100, 1, 4)
+    material.labels[10:], material.opinions[40:], material.checked[30:40] = -1, 0, True
+    material.images[:] = torch.arange(100)[:, None, None, None]
+    part, views = material.part(torch.arange(100), material.labels), Views(first=(), second=(), size=4)
+    batches = Curriculum(material, part, views, 10, seed=0)
+    batches.early_steps = len(batches)
+    early, late = (torch.cat([batch.index for batch in batches.epoch(epoch)]) for epoch in (0, 1))
+    assert set(early.tolist()) == set(range(30))
+    assert late.bincount().tolist() == [2] * 10 + [1] * 20 + [0] * 10 + [1] * 60
+    batch = next(batches.epoch(1, 3))
+    assert (255 * batch.views[1][:, 0, 0, 0]).round().tolist() == batch.index.tolist()
+    assert torch.equal(batch.labels, material.labels[batch.index])
+
+
+@pytest.mark.parametrize(("place", "crop"), [(slice(18, 22), 0.6), (slice(0, 4), None)])
+def test_the_window_shrinks_only_if_the_classes_show_in_the_middle(place, crop):
+    random, classes = torch.Generator().manual_seed(0), torch.arange(COUNT) % 2
+    images = torch.randint(200, (COUNT, 1, 1, 1), generator=random, dtype=torch.uint8).repeat(1, 1, 40, 40)
+    images[..., 6:34, 6:34] = 100
+    if crop is None:
+        images[:] = torch.randint(95, 105, images.shape, generator=random, dtype=torch.uint8)
+    images[classes == 1, :, place, place] += 50
+    encoder = nn.Sequential(nn.AdaptiveAvgPool2d(1), nn.Flatten())
+    encoder.settings, encoder.image_size = EncoderSettings(name="convnet-s"), 20
+    facts = SimpleNamespace(mean=(0.5,), std=(0.2,))
+    window = best_window(ArrayPart(images, None, list(map(str, ROWS))), ROWS, classes, encoder, facts)
+    assert (window and window.crop) == crop
+
+
+def test_the_error_of_a_window_is_that_of_leaving_each_image_out():
+    vectors, classes = torch.randn(30, 5, generator=torch.Generator().manual_seed(0)), torch.arange(30) % 3
+    scaled, targets = ((vectors - vectors.mean(0)) / vectors.std(0)).numpy(), np.eye(3)[classes] - 1 / 3
+    predicted = cross_val_predict(Ridge(3, fit_intercept=False), scaled, targets, cv=30)
+    assert held_out_error(vectors, classes) == pytest.approx(((predicted - targets) ** 2).sum(1).mean(), 1e-4)
 
 
 @pytest.mark.parametrize(("label", "towards"), [(-1, 0), (1, 1)])
@@ -105,12 +154,26 @@ def test_a_label_overrules_the_teacher(label, towards):
 
 
 @pytest.mark.parametrize(
-    ("differing", "confidence", "known", "matches"),
-    [(7, 0.92, 0, True), (9, 0.92, 0, False), (39, 0.6, 0, True), (9, 0.9, 4, True), (9, 0.9, 5, False)],
+    ("differing", "overruled", "confidence", "known", "matches"),
+    [
+        (12, 3, 0.92, 0, True),
+        (6, 5, 0.92, 0, False),
+        (17, 0, 0.92, 0, False),
+        (39, 19, 0.6, 0, True),
+        (9, 0, 0.9, 4, True),
+        (9, 0, 0.9, 5, False),
+    ],
 )
-def test_a_network_may_differ_as_often_as_its_teacher_doubts(differing, confidence, known, matches):
-    rows, teacher = torch.arange(100), torch.zeros(100, dtype=torch.int64)
-    truth = torch.where(rows < known, teacher, -1)
-    compared = Comparison.of((rows < differing).long(), teacher, torch.full((100,), confidence), truth)
+def test_a_network_may_be_overruled_half_as_often_as_its_teacher_doubts(
+    differing, overruled, confidence, known, matches
+):
+    rows = torch.arange(100)
+    teacher = torch.column_stack([rows + 1.0, torch.zeros(100)])
+    network = torch.full((100, 2), 0.02) * torch.tensor([1, 0])  # on another scale
+    network[:overruled, 1], network[overruled:differing, 1] = 0.021, 0.1
+    compared = Comparison.of(
+        network, teacher, torch.full((100,), confidence), torch.where(rows < known, 0, -1)
+    )
+    assert (compared.differing, compared.overruled) == (differing / 100, overruled / 100)
     assert compared.matches is matches
     assert (compared.labels, compared.teacher_right, compared.network_right) == (known, known, 0)

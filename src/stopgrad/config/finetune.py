@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from stopgrad._utils.resize import Resize
 from stopgrad.config import auto
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.inspection import inspect_weights
@@ -72,6 +73,14 @@ def settings_for(
     return settings.but(views=ignoring(settings.make_views(), names)) if names else settings
 
 
+def for_window(window: Resize, whole: RunSettings) -> Nested:
+    """Return the changes for a network that sees only a window. A ResNet gets fewer, but finer pixels."""
+    changes: dict[str, Any] = {"encoder": {"resize": window.model_dump()}}
+    if stages.has_stages(whole.encoder.name):
+        changes["view_size"] = 8 * round(whole.view_size * window.crop**0.5 / 8)
+    return changes
+
+
 def _continued(run: Path, kept: Any) -> Nested:
     """Return the encoder of a run of `pretrain`, or its ``kept`` stages, and the run's preprocessing."""
     start = inspect_weights(str(run), None)
@@ -84,11 +93,11 @@ def _continued(run: Path, kept: Any) -> Nested:
 def _small(teacher: RunSettings | AdaptSettings, work: float, changes: Nested) -> Nested:
     """Return the network that the user has named, or else the first stages of a published ResNet."""
     given, is_ample = section(changes, "encoder"), work >= auto.AMPLE
-    fit = teacher.fit if isinstance(teacher, AdaptSettings) else teacher.encoder.resize.fit
+    framed = teacher.resize if isinstance(teacher, AdaptSettings) else teacher.encoder.resize
     name, weights = given.get("name"), given.get("weights")
     if name is None and weights is None and isinstance(teacher, AdaptSettings):
         name, weights = _start_of(teacher)
-    encoder: dict[str, Any] = {"name": name, "resize": {"fit": fit}}
+    encoder: dict[str, Any] = {"name": name, "resize": {"fit": framed.fit, "trim": framed.trim}}
     size, statistics = AMPLE_SIZE if is_ample else SIZE, {"mean": None, "std": None}
     if weights is not None:
         start = inspect_weights(weights, name)

@@ -20,6 +20,8 @@ from stopgrad.networks.encoders import Encoder
 
 MOMENTUM = 0.97
 """How much of the running statistics of the guesses each step keeps."""
+HANDOVER = 0.05
+"""Share of the run in which the moving average gains its full say."""
 TINY = 1e-4
 """Lower bound of a probability, so that no single opinion rules a class out."""
 
@@ -27,16 +29,15 @@ TINY = 1e-4
 class SelfTraining(Frozen):
     """How `stopgrad finetune` learns from images without a label.
 
-    Each such image is trained towards its likeliest class. At first that is the teacher's. Later, a moving
-    average of the network has most of the say (Tarvainen and Valpola 2017, Mean Teacher). Uncertain guesses
-    count less (Chen et al. 2023, SoftMatch), and the moving average is corrected towards the expected shares
-    of the classes (Berthelot et al. 2020, ReMixMatch).
+    Each such image is trained towards its likeliest class. At first that is the teacher's. Once the network
+    has learned these, a moving average of it has most of the say (Tarvainen and Valpola 2017, Mean Teacher).
+    Uncertain guesses count less (Chen et al. 2023, SoftMatch).
     """
 
     tau: float = Field(0.97, ge=0, lt=1)
     """How much of the moving average each step keeps."""
-    handover: float = Field(0.3, gt=0, le=1)
-    """Share of the run after which the moving average has its full say."""
+    begin: float = Field(0.5, ge=0, le=1)
+    """Share of the run after which the moving average gives classes. An early one teaches its own errors."""
     teacher: float = Field(0.3, ge=0, le=1)
     """How much the teacher's opinion still counts then, if that of the moving average counts 1."""
     smoothing: float = Field(0.1, ge=0, lt=1)
@@ -57,12 +58,10 @@ class Guesses(NamedTuple):
 class SelfTrainingLearner(Learner):
     """Encoder and linear classifier, with a moving average of both. Call `teach` before the training.
 
-    Its nodes t are the class probabilities (B, K) that the moving average gives to each view.
+    Its nodes t are the class probabilities (B, K) of each view: the moving average's, once that has a say.
     """
 
     opinions: Tensor
-    expected: Tensor
-    shares: Tensor
     usual: Tensor
     variance: Tensor
     say: Tensor
@@ -77,9 +76,7 @@ class SelfTrainingLearner(Learner):
         self.classifier = nn.Sequential(nn.BatchNorm1d(encoder.width), last)
         self.average = EmaTarget(self.online, settings.tau, buffers="average").eval()
         self.register_buffer("opinions", torch.zeros(0, classes), persistent=False)
-        self.register_buffer("expected", torch.full((classes,), 1 / classes))
-        # running means: of the moving average's probabilities, and of the confidence in each class
-        self.register_buffer("shares", torch.full((classes,), 1 / classes))
+        # running means of the confidence in each class, and of its variance
         self.register_buffer("usual", torch.full((classes,), 0.5))
         self.register_buffer("variance", torch.tensor(0.04))
         self.register_buffer("say", torch.tensor(0.0))
@@ -96,15 +93,16 @@ class SelfTrainingLearner(Learner):
         return self
 
     @torch.no_grad()
-    def teach(self, opinions: Tensor, expected: Tensor) -> None:
-        """Store the teacher's probabilities (M, K), 0 where it has none, and the shares (K,) to expect."""
-        self.opinions = opinions.to(self.expected.device)
-        self.expected.copy_(expected)
+    def teach(self, opinions: Tensor) -> None:
+        """Store the teacher's probabilities (M, K), which are 0 where it has none."""
+        self.opinions = opinions.to(self.usual.device)
 
     def branch(self, x: Tensor) -> Branch:
         """Compute the features, the probabilities of the moving average, and as ``taught`` the scores."""
         h = self.encoder(x)
-        return Branch(h, h, h, self.average(x).float().softmax(1), self.classifier(h))
+        scores = self.classifier(h)
+        guessed = self.average(x) if self.say else scores.detach()
+        return Branch(h, h, h, guessed.float().softmax(1), scores)
 
     def join(
         self, branches: Sequence[Branch], labels: Tensor | None = None, indices: Tensor | None = None
@@ -126,10 +124,10 @@ class SelfTrainingLearner(Learner):
 
     def guess(self, own: Tensor, opinions: Tensor) -> Guesses:
         """Join the probabilities (B, K) of the moving average and of the teacher."""
-        aligned = (own * self.expected / self.shares).clamp(min=TINY).log()
+        alone = own.clamp(min=TINY).log()
         of_teacher = 1 - self.say * (1 - self.settings.teacher)
-        joint = (self.say * aligned + of_teacher * opinions.clamp(min=TINY).log()) / (self.say + of_teacher)
-        confidence, classes = torch.where(opinions.any(1, keepdim=True), joint, aligned).softmax(1).max(1)
+        joint = (self.say * alone + of_teacher * opinions.clamp(min=TINY).log()) / (self.say + of_teacher)
+        confidence, classes = torch.where(opinions.any(1, keepdim=True), joint, alone).softmax(1).max(1)
         return Guesses(classes, confidence)
 
     def weigh(self, guesses: Guesses, opinions: Tensor) -> Tensor:
@@ -149,8 +147,7 @@ class SelfTrainingLearner(Learner):
         means = guesses.confidence @ members / counts.clamp(min=1)
         self.usual.lerp_(torch.where(counts > 0, means, self.usual), 1 - MOMENTUM)
         self.variance.lerp_((guesses.confidence - self.usual[guesses.classes]).square().mean(), 1 - MOMENTUM)
-        self.shares.lerp_(own.mean(0).clamp(min=TINY), 1 - MOMENTUM)
-        self.say.fill_(min(1.0, progress / self.settings.handover))
+        self.say.fill_(min(1.0, max(0.0, progress - self.settings.begin) / HANDOVER))
         self.average.update(self.online)
 
     def _opinions_of(self, indices: Tensor) -> Tensor:

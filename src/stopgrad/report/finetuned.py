@@ -26,6 +26,16 @@ def sentences(about: JsonObject) -> Iterator[str]:
         f"{100 * compared['differing']:.0f} % otherwise than its teacher, which expects to be wrong on "
         f"{100 * compared['doubted']:.0f} %."
     )
+    if compared.get("overruled"):
+        yield (
+            f"Where they differ, the teacher is the surer one in "
+            f"{100 * compared['overruled'] / compared['differing']:.0f} % of the cases."
+        )
+    if about.get("window", 1) < 1:
+        yield (
+            f"It sees the middle {100 * about['window']:.0f} % of each side, where the classes show best. To "
+            "show it whole images, add --set encoder.resize.fit=squeeze."
+        )
     if compared["labels"]:
         yield (
             f"Of {compared['labels']:,} withheld labels, the network gets {compared['network_right']:,} "

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Self
 
 import torch
 from torch import nn
@@ -74,7 +74,7 @@ class Session:
         dataset: Dataset,
         start: Start | None = None,
         module: nn.Module | None = None,
-    ) -> "Session":
+    ) -> Self:
         """Do the same as `open` with data that are already loaded."""
         if dataset.decided:
             settings = settings.but(data=settings.data.but(**dataset.decided))

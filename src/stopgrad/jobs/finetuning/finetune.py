@@ -12,7 +12,8 @@ from torch import nn
 from stopgrad._utils.files import to_json
 from stopgrad._utils.progress import clock, display, phase, warn
 from stopgrad.config import flags
-from stopgrad.config.finetune import settings_for
+from stopgrad.config.finetune import for_window, settings_for
+from stopgrad.config.layers import section
 from stopgrad.config.machine import resolve_device, resolve_precision
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, validate
@@ -24,17 +25,18 @@ from stopgrad.jobs.adapting import adapt
 from stopgrad.jobs.finetuning import preparing, teacher
 from stopgrad.jobs.finetuning.course import Course, check_labels
 from stopgrad.jobs.finetuning.delivery import deliver
+from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.labels.places import are_own
 from stopgrad.labels.record import Record
 from stopgrad.networks._given import template_of
-from stopgrad.networks.encoders import build_encoder
 from stopgrad.report.notebook import PlanSummary, Summary
+from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.folder import holds_run
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import connect, on_first, peers
-from stopgrad.runs.time_limit import seconds_of
+from stopgrad.runs.time_limit import TARGET, seconds_of
 from stopgrad.runs.whereabouts import write_settings
 from stopgrad.starting_weights import read_start
 from stopgrad.stored.run import Run, RunFolder
@@ -45,8 +47,8 @@ from stopgrad.training.pretrain import complete
 
 USUAL_TIME, SHORTEST = "8m", 30.0
 """The default of ``time``, and the fewest seconds that it may have."""
-ADAPTING, TEACHING = 0.3, 0.3
-"""Shares of the time for making a run, if none is given, and for the teacher's vectors."""
+ADAPTING, TEACHING, LOADING = 0.3, 0.15, 0.15
+"""Shares of the time for making a run, if none is given, for the teacher's vectors, and to load images."""
 
 
 @job()
@@ -185,13 +187,18 @@ class _Request:
         if others is None and self.data_labels is not None:
             raise UsageError("--data-labels: needs --data with other images than the run's; use --labels")
         course = Course.open(own, others)
-        loaded, adapted = own.loaded, Run(own.loaded.folder.path).summary.get("adapted") or {}
+        return course, self.settings(course, self.changes)
+
+    def settings(self, course: Course, changes: Mapping[str, Any]) -> RunSettings:
+        """Return the complete settings with some changes, among which are the user's."""
+        loaded = course.own.source.loaded
+        adapted = Run(loaded.folder.path).summary.get("adapted") or {}
         data = course.own.source.settings.read_as(loaded.reading)
         ignored = tuple(adapted.get("ignored") or ())
-        settings = settings_for(loaded.settings, loaded.folder.path, ignored, data, self.work, self.changes)
-        if "batch_size" not in self.changes:
+        settings = settings_for(loaded.settings, loaded.folder.path, ignored, data, self.work, changes)
+        if "batch_size" not in changes:
             settings = settings.but(batch_size=min(settings.batch_size, len(course.own.held) // 32 * 8))
-        return course, complete(settings)
+        return complete(settings)
 
 
 def _seconds(time: str | float | None, has_epochs: bool) -> float | None:
@@ -237,20 +244,30 @@ def _check_folder(images: Path, run: Path, labels: LabelsLike) -> None:
 def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until: float | None) -> None:
     """Write all that the training needs. The settings come last, since they mark the folder as a run."""
     course, settings = request.complete()
-    if read_start(settings, request.template) is None:  # a wrong network is refused before the teacher's work
-        build_encoder(settings.encoder, settings.data.count, settings.view_size, request.template)
+    # a wrong network is refused before the teacher's work
+    facts = DataFacts.of(_noise(course, settings).dataset(settings))
+    learner = build_learner(settings, facts, read_start(settings, request.template), request.template)
     with display() as shown:
         for line in _about_labels(course) if shown.visible else ():
             shown.note(line)
+    is_continued = settings.encoder.weights == str(request.run)
+    opinions = teacher.ask(course, preparing.most_images(settings), until)
+    window = None
+    if not is_continued and "resize" not in section(request.changes, "encoder"):
+        part = course.own.source.images.part
+        if window := best_window(part, *opinions.fair_classes(), learner.encoder, facts):
+            settings = request.settings(course, merge(for_window(window, settings), request.changes))
     about = {
         "from": str(request.run),
-        "is_continued": settings.encoder.weights == str(request.run),
+        "is_continued": is_continued,
+        "window": window.crop if window else 1.0,
         "asked": request.asked,
         "seconds": seconds,
         "labels": course.counts(),
         "notes": list(course.notes()),
     }
-    material = preparing.load(course, teacher.ask(course, until), settings, about)
+    loaded_by = until and seconds and until + LOADING * seconds
+    material = preparing.load(course, opinions, settings, about, loaded_by)
     settings = preparing.begin_run(folder, course, settings)
     material.save(folder.material)
     write_settings(folder, settings)
@@ -276,17 +293,20 @@ def _about_labels(course: Course) -> list[str]:
     return [f"{images}; {labels}", *course.notes()]
 
 
+def _noise(course: Course, settings: RunSettings) -> Material:
+    classes, side = list(course.for_teacher.labels.classes), preparing.side_of(settings)
+    return Material.of_noise(classes, 2 * settings.batch_size, settings.data.count, side)
+
+
 def _plan(request: _Request, fabric: Fabric, seconds: float | None) -> dict[str, Any]:
     """Measure the speed of the training on noise, which takes as long as images. No file is written."""
     course, settings = request.complete()
-    classes, side = list(course.for_teacher.labels.classes), preparing.side_of(settings)
-    noise = Material.of_noise(classes, 2 * settings.batch_size, settings.data.count, side)
-    step = training.seconds_of_step(settings, fabric, noise, request.template)
+    step = training.seconds_of_step(settings, fabric, _noise(course, settings), request.template)
     images = min(len(course.own.held), preparing.most_images(settings))
     if seconds is None:
         steps = settings.epochs * images // settings.batch_size
     else:
-        steps = int(((0.85 - TEACHING) * seconds - training.seconds_after(settings, step)) / step)
+        steps = int(((TARGET - TEACHING - LOADING) * seconds - training.seconds_after(settings, step)) / step)
     limit = [] if seconds is None else [f"done within {clock(seconds)}; a quick teacher leaves more for that"]
     return {
         "images": images,

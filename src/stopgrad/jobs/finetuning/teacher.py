@@ -1,6 +1,8 @@
-"""The classes that the run's encoder gives to a sample of its images, without the withheld labels.
+"""The classes that the run's encoder gives to its images, without the withheld labels.
 
-Shapes: N images of the folder, P of the sample, K classes.
+The full encoder is slow, so it sees only a sample. If the run has a cheap encoder, that sees further images.
+
+Shapes: N images of the folder, P of them that the teacher has seen, K classes.
 """
 
 import time
@@ -11,70 +13,133 @@ import torch
 from torch import Tensor
 
 from stopgrad._utils.progress import phase
-from stopgrad.classifiers.classifier import fit_classes
-from stopgrad.classifiers.labels import Ints
+from stopgrad.classifiers._student import Student, predict
+from stopgrad.classifiers.classifier import Fit, fit_classes
+from stopgrad.classifiers.labels import Ints, Mask
 from stopgrad.classifiers.model import lead
-from stopgrad.embedding.on_demand import FullVectors
+from stopgrad.embedding.cache import VectorCache
+from stopgrad.embedding.cheap import CheapHead
+from stopgrad.embedding.on_demand import CheapVectors, FullVectors
 from stopgrad.errors import UsageError
+from stopgrad.jobs.cascade import held_out_vectors
 from stopgrad.jobs.finetuning.course import Course
 from stopgrad.jobs.fitting import stretched_of
 from stopgrad.jobs.images import Collection
 
 FEWEST, MOST = 400, 3000
-"""Bounds of the number of random images without a label that the teacher sees."""
-AT_ONCE = 100
+"""Bounds of the number of images without a label that pass the full encoder."""
+AT_ONCE = 200
 """Number of images between two looks at the clock."""
 MOST_LABELS, MOST_TESTED = 3000, 500
 """Largest numbers of taught and of withheld labels that the teacher embeds."""
 SHARPNESS = 4.0
 """Log-odds between the two best classes of an image with the usual lead."""
+TITLE = "Embedding images for the teacher"
 
 
 class Opinions(NamedTuple):
-    """The teacher's ``probabilities`` (P, K) for the sorted ``rows`` (P,), and its ``confidence`` (P,)."""
+    """What the teacher says about some images.
+
+    Attributes:
+        rows: (P,), the images.
+        probabilities, confidence: (P, K), and the chance (P,) that the likeliest class is right.
+        is_fair: (P,), the images that can test it: they have passed the full encoder, and not for being hard.
+    """
 
     rows: Ints
     probabilities: Tensor
     confidence: Tensor
+    is_fair: Mask
+
+    def fair_classes(self) -> tuple[Ints, Tensor]:
+        """Return the rows that are fair, in a fixed random order, and their likeliest classes."""
+        places = np.random.RandomState(0).permutation(np.flatnonzero(self.is_fair))
+        return self.rows[places], self.probabilities[places].argmax(1)
 
 
-def ask(course: Course, until: float | None) -> Opinions:
-    """Fit the run's classifier and apply it. The sample stops growing at the `time.monotonic` ``until``.
+def ask(course: Course, most: int, until: float | None) -> Opinions:
+    """Fit the run's classifier, and apply it to about ``most`` images. The run is not changed.
 
-    The run is not changed: vectors that it lacks stay in memory.
+    With the `time.monotonic` ``until``, the teacher stops then, but uses all vectors that the run has.
+    Without it, the result does not depend on these.
     """
     source, known = course.own.source, course.for_teacher
-    vectors = FullVectors(source.loaded, source.images.part, into=())
-    vectors.recognise()
+    part, head = source.images.part, CheapHead.read(source.loaded.folder)
     by_lot = np.argsort(known.lots, kind="stable")
     is_free = ~course.own.known.labels.known & ~course.own.test
-    held, free = by_lot[course.own.held[by_lot]], by_lot[is_free[by_lot]][:MOST]
-    needed = np.concatenate([_some_labels(known.labels.index, by_lot), held[:MOST_TESTED], free[:FEWEST]])
-    read = [vectors.complete(np.sort(needed), "Embedding images for the teacher")]
-    for start in range(FEWEST, len(free), AT_ONCE):
-        rows = np.sort(free[start : start + AT_ONCE])
-        if until is not None and time.monotonic() > until and not vectors.known[rows].all():
-            break
-        read.append(vectors.complete(rows, "Embedding images for the teacher"))
-    rows = np.sort(np.concatenate(read))
-    sample = known.take(rows)
-    if sample.labels.classes != known.labels.classes:
-        lacking = next(name for name in known.labels.classes if name not in sample.labels.classes)
-        raise UsageError(
-            f"finetune: no labelled image of the class '{lacking}' can be read; label another one"
-        )
-    collection = Collection(source, [source.images.name(row) for row in rows], vectors.of(rows), rows, {})
-    with phase("Asking the teacher", kept=False):
-        stretched = stretched_of(collection, sample)
-        fit = fit_classes(collection.space, sample.labels, ~sample.learned, sample.groups, stretched)
-    scores = fit.model.scores(collection.vectors)
-    leads = lead(scores)
+    held, free = by_lot[course.own.held[by_lot]], by_lot[is_free[by_lot]]
+    labelled = np.concatenate([_some_labels(known.labels.index, by_lot), held[:MOST_TESTED]])
+    names = set() if head is None else set(head.ids)
+    full = FullVectors(source.loaded, part, into=())
+    full.recognise(names)
+    # the cheap head's images are a random sample, and the run has their full vectors
+    of_head = np.array([name in names for name in part.ids])[free]
+    sample = np.concatenate([free[of_head], free[~of_head]])[:MOST]
+    fewest = max(FEWEST, int(of_head.sum()))
+    fair = full.complete(np.sort(np.concatenate([labelled, sample[:fewest]])), TITLE)
+    if head is None:
+        fair = np.union1d(fair, _in_time(full, sample[fewest:], until))
+    rows = fair
+    if until is not None:
+        rows = np.union1d(fair, free[full.known[free] & ~np.isin(free, fair)][: max(0, MOST - len(fair))])
+    vectors = full.of(rows)
+    fit = _fitted(course, rows, vectors)
+    scores = fit.model.scores(vectors)
+    is_fair, leads = np.isin(rows, fair), lead(scores)
     # a teacher that no label has tested is given no credit for doubting itself
     confidence = fit.confidence(leads) if fit.is_calibrated else torch.ones(len(rows))
-    return Opinions(rows, (SHARPNESS * scores / leads.median().clamp(min=1e-6)).softmax(1), confidence)
+    if head is not None:
+        cheap = CheapVectors(source.loaded, part, head, into=())
+        others = free[~np.isin(free, rows)][: max(0, most - len(rows))]
+        others, guessed = _cheap_scores(cheap, rows, vectors, scores, others, until)
+        rows, scores = np.concatenate([rows, others]), torch.cat([scores, guessed])
+        confidence = torch.cat([confidence, fit.model.confidence(lead(guessed))])
+    usual_lead = leads[is_fair].median().clamp(min=1e-6)
+    return Opinions(rows, (SHARPNESS * scores / usual_lead).softmax(1), confidence, np.isin(rows, fair))
 
 
 def _some_labels(index: Ints, by_lot: Ints) -> Ints:
     """Return at most about `MOST_LABELS` labelled rows, with the first of each class among them."""
     labelled = by_lot[index[by_lot] >= 0]
     return np.union1d(labelled[:MOST_LABELS], labelled[np.unique(index[labelled], return_index=True)[1]])
+
+
+def _in_time(vectors: VectorCache, rows: Ints, until: float | None) -> Ints:
+    """Compute vectors in this order until the time is over, and return the first rows that have one."""
+    read = [rows[:0]]
+    for start in range(0, len(rows), AT_ONCE):
+        some = np.sort(rows[start : start + AT_ONCE])
+        if until is not None and time.monotonic() > until and not vectors.known[some].all():
+            break
+        read.append(vectors.complete(some, TITLE))
+    return np.concatenate(read)
+
+
+def _fitted(course: Course, rows: Ints, vectors: Tensor) -> Fit:
+    source, known = course.own.source, course.for_teacher
+    sample = known.take(rows)
+    if sample.labels.classes != known.labels.classes:
+        lacking = next(name for name in known.labels.classes if name not in sample.labels.classes)
+        raise UsageError(
+            f"finetune: no labelled image of the class '{lacking}' can be read; label another one"
+        )
+    collection = Collection(source, [source.images.name(row) for row in rows], vectors, rows, {})
+    with phase("Asking the teacher", kept=False):
+        stretched = stretched_of(collection, sample)
+        return fit_classes(collection.space, sample.labels, ~sample.learned, sample.groups, stretched)
+
+
+def _cheap_scores(
+    cheap: CheapVectors, paired: Ints, full: Tensor, scores: Tensor, others: Ints, until: float | None
+) -> tuple[Ints, Tensor]:
+    """Learn the ``scores`` of the ``paired`` rows from cheap vectors. Return some ``others`` with theirs."""
+    cheap.recognise()
+    is_read = np.isin(paired, cheap.complete(paired, TITLE))
+    full, scores = full[is_read], scores[is_read]
+    student = Student(full, held_out_vectors(cheap.head, cheap.of(paired[is_read]))[0], scores.argmax(1))
+    _in_time(cheap, others, until)
+    others = others[cheap.known[others]]
+    if not len(others):
+        return others, scores[:0]
+    weights = student.weights(scores[student.rows])
+    return others, predict(cheap.of(others) - student.mean, student.examples, weights)

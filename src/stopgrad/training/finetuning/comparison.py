@@ -1,16 +1,19 @@
 """Whether a fine-tuned network matches its teacher, judged on images that it was not trained on.
 
 There are too few withheld labels to decide that, and a choice by them would flatter the figures that they
-give later. So the teacher's own confidence decides. A network that is always right differs from its teacher
-just where that is wrong. One that differs more often has made mistakes of its own.
+give later. So confidence decides. Where the two differ, the one that is surer is more often right. An
+equally good network is overruled in this way on half of these images, and they should be no more than the
+teacher expects to get wrong.
 
-Shapes: N images.
+Shapes: N images, K classes.
 """
 
 from typing import NamedTuple
 
 from scipy.stats import binomtest
 from torch import Tensor
+
+from stopgrad.classifiers.model import lead
 
 LEVEL = 0.05
 """Significance level at which withheld labels speak against the network."""
@@ -22,6 +25,7 @@ class Comparison(NamedTuple):
     Attributes:
         images: the number of images on which they are compared.
         differing: the share of them that get different classes.
+        overruled: the share that get different classes, and of which the teacher is surer.
         doubted: the share on which the teacher expects to be wrong.
         labels: the number of withheld labels among them.
         network_right, teacher_right: how many of these each gets right.
@@ -30,6 +34,7 @@ class Comparison(NamedTuple):
 
     images: int
     differing: float
+    overruled: float
     doubted: float
     labels: int
     network_right: int
@@ -37,13 +42,16 @@ class Comparison(NamedTuple):
     is_refuted: bool
 
     @classmethod
-    def of(cls, network: Tensor, teacher: Tensor, confidence: Tensor, truth: Tensor) -> "Comparison":
-        """Compare classes (N,). ``confidence`` (N,) is the teacher's, and ``truth`` (N,) -1 if unknown."""
+    def of(cls, scores: Tensor, of_teacher: Tensor, confidence: Tensor, truth: Tensor) -> "Comparison":
+        """Compare scores (N, K). ``confidence`` (N,) is the teacher's, and ``truth`` (N,) -1 if unknown."""
+        network, teacher = scores.argmax(1), of_teacher.argmax(1)
+        is_overruled = (network != teacher) & (_sureness(of_teacher) >= _sureness(scores))
         ours, theirs = (truth >= 0) & (network == truth), (truth >= 0) & (teacher == truth)
         won, lost = int((ours & ~theirs).sum()), int((theirs & ~ours).sum())
         return cls(
             images=len(truth),
             differing=float((network != teacher).double().mean()),
+            overruled=float(is_overruled.double().mean()),
             doubted=float(1 - confidence.double().mean()),
             labels=int((truth >= 0).sum()),
             network_right=int(ours.sum()),
@@ -54,4 +62,12 @@ class Comparison(NamedTuple):
     @property
     def matches(self) -> bool:
         """Whether nothing shows that the network is worse than its teacher."""
-        return self.differing <= self.doubted and not self.is_refuted
+        # being surer says little if most classes are mere guesses
+        is_near = self.differing <= 2 * self.doubted
+        return is_near and 2 * self.overruled <= self.doubted and not self.is_refuted
+
+
+def _sureness(scores: Tensor) -> Tensor:
+    """Return how many images (N,) have a smaller lead. Unlike scores, this compares between classifiers."""
+    leads = lead(scores)
+    return (leads[:, None] > leads).sum(1)

@@ -65,13 +65,6 @@ class Material:
         """Write the file, whole or not at all."""
         save_tensors(file, MATERIAL, vars(self))
 
-    @property
-    def shares(self) -> Tensor:
-        """The shares (K,) of the classes: the teacher's, with one image added to each class."""
-        guessed = self.opinions[self.opinions.any(1)].argmax(1)
-        counts = guessed.bincount(minlength=len(self.classes)) + 1
-        return counts / counts.sum()
-
     def epoch(self) -> Tensor:
         """Return the rows of an epoch. Labels are repeated, those of small classes more often."""
         rows = torch.nonzero(~self.checked)[:, 0]
@@ -82,14 +75,24 @@ class Material:
         times = (LABELLED * len(rows) * weights / weights.sum()).round().long()
         return torch.cat([rows, labelled.repeat_interleave((times - 1).clamp(min=0))])
 
+    def early_epoch(self) -> Tensor:
+        """Return the `epoch` in which the teacher's images stand in for those that it has not seen."""
+        rows, is_seen = self.epoch(), self.opinions.any(1)
+        stand_ins = torch.nonzero(is_seen & ~self.checked & (self.labels < 0))[:, 0]
+        is_unknown = ~is_seen[rows] & (self.labels[rows] < 0)
+        if len(stand_ins):
+            rows[is_unknown] = stand_ins[torch.arange(int(is_unknown.sum())) % len(stand_ins)]
+        return rows
+
     def part(self, rows: Tensor, labels: Tensor | None = None) -> ArrayPart:
         """Return some of the images, with their entries of ``labels`` (N,)."""
         return ArrayPart(self.images, labels, self.ids).take(rows)
 
     def dataset(self, settings: RunSettings) -> Dataset:
-        """Return the data set of the training. No withheld label is in it."""
+        """Return the data set of the training. No withheld label is in it; `Curriculum` picks its images."""
         data, channels = settings.data, self.images.shape[1]
-        train, checked = self.part(self.epoch(), self.labels), self.part(torch.nonzero(self.checked)[:, 0])
+        train = ArrayPart(self.images, self.labels, self.ids)
+        checked = self.part(torch.nonzero(self.checked)[:, 0])
         mean, std = (
             for_channels(values, channels)
             for values in (data.mean or IMAGENET_MEAN, data.std or IMAGENET_STD)

@@ -2,6 +2,7 @@
 
 import math
 import time
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -9,6 +10,7 @@ import torch
 from torch import nn
 
 from stopgrad._utils.progress import clock, display, phase
+from stopgrad._utils.resize import PLAIN
 from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import GIVEN, Labels
 from stopgrad.classifiers.space import Space
@@ -27,6 +29,7 @@ from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.summary import Outcome, learned
 from stopgrad.training.finetuning.comparison import Comparison
+from stopgrad.training.finetuning.curriculum import Curriculum, MaterialSession
 from stopgrad.training.finetuning.material import Material
 from stopgrad.training.plan import TimeLimit
 from stopgrad.training.pretrain import train_to_end
@@ -40,6 +43,8 @@ WARMUP = 0.08
 """Share of the run in which the learning rate rises."""
 FEWEST_STEPS, MOST_EPOCHS = 20, 300
 """Bounds of the length that a time limit gives."""
+GUESSING = 0.25
+"""Share by which the pass of the moving average lengthens a step."""
 FILES = 8.0
 """Seconds for the files and the report after the training."""
 
@@ -54,21 +59,23 @@ def open_session(
     """Build the learner, and hand it the teacher's opinions. A run that has begun has its own start."""
     has_begun = folder is not None and folder.config.exists() and folder.start.exists()
     start = saved_start(folder.start) if folder is not None and has_begun else read_start(settings, module)
-    session = Session.of(settings, fabric, material.dataset(settings), start, module)
+    session = MaterialSession.of(settings, fabric, material.dataset(settings), start, module)
+    session.material = material
+    session.embedder = replace(session.embedder, resize=PLAIN)  # its images are framed already
     assert isinstance(session.learner, SelfTrainingLearner)
-    session.learner.teach(material.opinions[material.epoch()], material.shares)
+    session.learner.teach(material.opinions)
     return session
 
 
 def seconds_of_step(
     settings: RunSettings, fabric: Fabric, material: Material, module: nn.Module | None
 ) -> float:
-    """Measure the time of a training step. All processes must call it together."""
+    """Measure the mean time of a training step. All processes must call it together."""
     with phase("Measuring the speed of this machine", kept=False):
-        seconds: float = fabric.broadcast(
-            build_trainer(open_session(settings, fabric, material, None, module), None, None).pace()
-        )
-    return seconds
+        session = open_session(settings, fabric, material, None, module)
+        seconds: float = fabric.broadcast(build_trainer(session, None, None).pace())
+    assert settings.self_training is not None
+    return seconds * (1 + GUESSING * (1 - settings.self_training.begin))
 
 
 def describe(settings: RunSettings, fabric: Fabric, step: float, steps: int) -> list[str]:
@@ -105,6 +112,9 @@ def run(
     if steps is not None:
         trainer.limit = limit
         trainer.end_at(steps, "to keep to the time limit")
+    assert isinstance(trainer.batches, Curriculum)
+    assert settings.self_training is not None
+    trainer.batches.early_steps = math.ceil(settings.self_training.begin * trainer.total)
     introduce(session, trainer.state.step)
     loss, diverged_at, _ = train_to_end(trainer)
     with phase("Comparing the network with its teacher"):
@@ -142,12 +152,12 @@ def _finish(
     if not session.fabric.is_global_zero:
         return {}
     is_finite = diverged_at is None and bool(vectors.isfinite().all())
-    classes = torch.full((len(checked),), -1)
+    scores = torch.zeros(len(checked), len(material.classes))
     if is_finite:
-        classes = _classes(vectors, material.labels[rows], material.classes)[: len(checked)]
+        scores = _scores(vectors, material.labels[rows], material.classes)[: len(checked)]
     compared = Comparison.of(
-        classes,
-        material.opinions[checked].argmax(1),
+        scores,
+        material.opinions[checked].clamp(min=1e-30).log(),
         material.confidence[checked],
         material.withheld[checked],
     )
@@ -192,7 +202,7 @@ def _examples(material: Material) -> torch.Tensor:
     return torch.cat([order[is_labelled][: 2 * NEIGHBOURS], others[:NEIGHBOURS]])
 
 
-def _classes(vectors: torch.Tensor, labels: torch.Tensor, names: list[str]) -> torch.Tensor:
-    """Return the classes (N,) that `classify` would give to vectors (N, D), of which some have a label."""
+def _scores(vectors: torch.Tensor, labels: torch.Tensor, names: list[str]) -> torch.Tensor:
+    """Return the scores (N, K) that `classify` would give to vectors (N, D), of which some have a label."""
     known = Labels(tuple(names), labels.numpy(), np.full(len(labels), GIVEN))
-    return fit_classes(Space(vectors), known).model.scores(vectors).argmax(1)
+    return fit_classes(Space(vectors), known).model.scores(vectors)

@@ -1,0 +1,62 @@
+"""Which images a fine-tuning sees at which step.
+
+At first, only images with a label or with the teacher's opinion can be learned. So these take the places of
+all others, until the moving average gives classes too.
+
+Shapes: P places of an epoch.
+"""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from stopgrad.data.batches import Batch, Batches
+from stopgrad.training.finetuning.material import Material
+from stopgrad.training.session import Session
+
+
+class Curriculum(Batches):
+    """Batches whose ``index`` is the row in the material. The other arguments are those of `Batches`.
+
+    Attributes:
+        early_steps: the number of steps that see only what is taught.
+    """
+
+    def __init__(self, material: Material, *arguments: Any, **named: Any) -> None:
+        super().__init__(*arguments, **named)
+        self._rows, self.early_steps = torch.cat([material.early_epoch(), material.epoch()]), 0
+
+    def __len__(self) -> int:
+        return len(self._rows) // 2 // self.batch_size
+
+    def order(self, epoch: int) -> Tensor:
+        """Return places: below P for an early step. An image has other views in each of its places."""
+        places, steps = len(self._rows) // 2, len(self)
+        random = np.random.RandomState(np.random.MT19937(np.random.SeedSequence([self.seed % 2**64, epoch])))
+        order = torch.from_numpy(random.permutation(places))[: steps * self.batch_size].view(steps, -1)
+        is_late = epoch * steps + torch.arange(steps) >= self.early_steps
+        return (order + places * is_late[:, None])[:, self._share]
+
+    def _gather(self, index: Tensor) -> Tensor:
+        return super()._gather(self._rows[index])
+
+    def _batch(self, index: Tensor, views: tuple[Tensor, ...]) -> Batch:
+        return super()._batch(self._rows[index], views)
+
+
+@dataclass
+class MaterialSession(Session):
+    """A session whose training images are those of a ``material``."""
+
+    material: Material = field(init=False)
+
+    def batches(self, each: Any = map) -> Curriculum:
+        """Create the batches for this rank."""
+        fabric = self.fabric
+        return Curriculum(
+            self.material, self.dataset.train, self.views, self.settings.batch_size, seed=self.settings.seed,
+            rank=fabric.global_rank, world=fabric.world_size, device=fabric.device, map_views=each,
+        )  # fmt: skip
