@@ -116,6 +116,15 @@ def write_classes(page):
     expect(page.get_by_label("Summary")).to_contain_text("136 images are in", timeout=LONG)
 
 
+def improve(page):
+    page.get_by_role("button", name="Improve the encoder").click()
+    expect(page.get_by_text("Usually less than a minute")).to_be_visible()
+    assert not list(Path("runs").glob("*-refit1"))
+    check_accessibility(page)
+    page.get_by_role("button", name="Start").click()
+    expect(page.get_by_label("Summary")).to_contain_text("-refit1.", timeout=LONG)
+
+
 def test_from_a_folder_to_classes(open_page, server):
     page, names = open_page("/"), []
     for _ in range(12):
@@ -157,6 +166,7 @@ def test_from_a_folder_to_classes(open_page, server):
     expect(page.get_by_label("Summary")).to_contain_text("55 of 136 labelled")
     review(page)
     write_classes(page)
+    improve(page)
     server.kill()
 
     labels = column("labels.csv", "label")

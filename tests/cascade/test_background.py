@@ -26,12 +26,15 @@ from stopgrad.errors import UsageError
 from stopgrad.explorer._background import Background
 from stopgrad.explorer._process import Job
 from stopgrad.explorer.labelling import LabelPage
+from stopgrad.jobs.finetuning.finetune import finetune
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.jobs.labelling._improvement import Improvement
 from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
 from stopgrad.jobs.labelling._preview import CascadeRounds
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.model_files import Saved
 from stopgrad.stored.run import Run
+from stopgrad.training.finetuning.comparison import Comparison
 
 
 @pytest.fixture(autouse=True)
@@ -316,3 +319,46 @@ def test_the_command_may_be_started_within_the_folder(waves):
     result = sg.suggest(".", 2, "labels.csv", weights="patches", quiet=True)
     assert (result["run"], result["images"]) == (str(new.out), 40)
     assert list(column("labels.csv", "label").values()) == ["a", "b", "c", "", ""]
+
+
+@pytest.mark.parametrize(
+    ("is_adapted", "images", "has_objects", "steps"),
+    [
+        (True, 1999, False, (True, False)),
+        (True, 2000, False, (True, True)),
+        (True, 2000, True, (True, False)),
+        (False, 100, False, (False, True)),
+        (False, 100, True, None),
+    ],
+)
+def test_a_large_folder_is_improved_by_a_small_network(is_adapted, images, has_objects, steps):
+    assert Improvement.of(is_adapted, images, has_objects) == steps
+
+
+@pytest.mark.parametrize(("is_better", "used"), [(True, "finetuned1"), (False, "refit2")])
+def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, is_better, used):
+    monkeypatch.setattr(Labelling, "improvement", Improvement(refits=True, finetunes=True))
+    monkeypatch.setattr(Background, "_in_process", lambda self, title, call, meanwhile: call())
+    monkeypatch.setattr(Comparison, "matches", is_better)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+
+    def briefly(*arguments, time, **named):
+        assert time == 480
+        if not idle.work.record.read().labels.known[30]:
+            idle.work.record.save({30: Entry("a", "chosen")}, {})
+            raise UsageError("the disk is full")
+        summary = finetune(*arguments, **named, epochs=1, view_size=16, model="convnet-s")
+        idle.work.record.save({31: Entry("b", "chosen")}, {})
+        return summary
+
+    monkeypatch.setattr("stopgrad.jobs.finetune", briefly)
+    idle.work.record.save({row: Entry("abc"[row % 3], "chosen") for row in range(2, 24)}, {})
+    assert idle.summary()["improvement"].startswith("About 8 minutes")
+    idle.improve()
+    catch_up(idle.background)
+    assert idle.progress()["failure"] == "Improving the encoder failed: the disk is full"
+    idle.retry()
+    catch_up(idle.background)
+    assert idle.work.folder.name.endswith(used)
+    assert f"Now using {idle.work.folder}." in idle.progress()["improved"]
+    assert np.flatnonzero(idle.work.record.read().labels.known).tolist() == [*range(24), 30, 31]

@@ -1,7 +1,7 @@
-"""The work that goes on while a person labels: adapting, embedding, and writing the table of classes.
+"""The work that goes on while a person labels: adapting, embedding, training and classifying.
 
-A thread embeds, a few seconds at a time, and so follows the labels. Adapting and classifying are whole
-commands, and get a process.
+A thread embeds, a few seconds at a time, and so follows the labels. The others are whole commands, and get a
+process.
 """
 
 import atexit
@@ -21,6 +21,7 @@ from stopgrad.errors import UsageError
 from stopgrad.explorer._device_lock import DEVICE
 from stopgrad.explorer._process import Job, Step, reason_of
 from stopgrad.jobs.classifying.classify import classify
+from stopgrad.jobs.labelling._improvement import REFITTED
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import Task
 from stopgrad.jobs.labelling.labelling import Labelling
@@ -36,7 +37,7 @@ PAUSE = 0.5
 """Seconds between two looks for new work."""
 POOLING = 0.08
 """Largest share of a long pass that is spent on finding the neighbours in the growing pool."""
-ADAPTING, EMBEDDING = "Adapting the encoder", "Embedding the images"
+ADAPTING, EMBEDDING, IMPROVING = "Adapting the encoder", "Embedding the images", "Improving the encoder"
 
 
 class Background:
@@ -49,7 +50,9 @@ class Background:
         self.work, self.out = work, out
         self.failure: str | None = None
         self.classified: dict[str, Any] | None = None
-        self._stop, self._retry, self._classify = Event(), Event(), Event()
+        self.improved: str | None = None
+        self._stop, self._retry, self._classify, self._improve = Event(), Event(), Event(), Event()
+        self._failed = self._classify
         self._job: Job | None = None
         self._task: str | None = None
         self._step: Step | None = None
@@ -74,11 +77,25 @@ class Background:
 
     def classify(self) -> None:
         """Write the table as soon as the vectors allow, with the labels of that moment."""
+        self.classified, self._asked_for = None, self._two_classes()
+        self._ask(self._classify)
+
+    def improve(self) -> None:
+        """Make a better run with the labels, and change to it. A table that is asked for waits for it."""
+        if self.work.improvement is None:
+            raise UsageError("Only a finished run can be improved, and only with its own folder of images.")
+        self._two_classes()
+        self.improved = None
+        self._ask(self._improve)
+
+    def _two_classes(self) -> Known:
         known = self.work.record.read()
         if len(known.labels.classes) < 2:
             raise UsageError("First label images of two classes.")
-        self.classified, self._asked_for = None, known
-        self._classify.set()
+        return known
+
+    def _ask(self, wish: Event) -> None:
+        wish.set()
         if not self._halted:
             self.failure = None
 
@@ -86,14 +103,15 @@ class Background:
         """Repeat what has failed."""
         if self.failure is not None:
             self.failure = None
-            (self._retry if self._halted else self._classify).set()
+            (self._retry if self._halted else self._failed).set()
 
     def state(self) -> dict[str, Any]:
         """Return what the page shows. ``version`` changes with the vectors."""
         job, pool, classifying = self._job, self.work.pool, self._classify.is_set()
-        step = self._step if job is None else job.step
+        step, improving = self._step if job is None else job.step, self._improve.is_set()
+        has_work = self._task is not None or classifying or improving or self._halted
         return {
-            "busy": self.failure is None and (self._task is not None or classifying or self._halted),
+            "busy": self.failure is None and has_work,
             "task": self._task,
             "step": step and step._asdict(),
             "ready": len(pool.rows),
@@ -102,6 +120,8 @@ class Background:
             "failure": self.failure,
             "classifying": classifying,
             "classified": self.classified,
+            "improving": improving,
+            "improved": self.improved,
         }
 
     def _run(self) -> None:
@@ -120,22 +140,24 @@ class Background:
         if self._retry.is_set():
             self._retry.clear()
             self._task, self._halted = "Finding the images", False
-            self._reopen()
+            self._change_to(self.work.reopened)
         elif self._halted:
             return False
         elif isinstance(new := self.work.encoder, NewRun):
             self._in_process(ADAPTING, new.adapt, meanwhile=self._embed)
-            self._reopen()
+            self._change_to(self.work.reopened)
+        elif self._improve.is_set():
+            self._improve_encoder()
         elif self._classify.is_set() and self.work.supply.is_complete:
             self._write_classes()
         else:
             return self._embed()
         return True
 
-    def _reopen(self) -> None:
+    def _change_to(self, opened: Callable[[], Labelling]) -> None:
         """Change to new vectors, once they give suggestions and figures."""
         with DEVICE.for_background():
-            work = self.work.reopened()
+            work = opened()
         while not self._stop.is_set() and (task := _next_task(work)) is not None and task.urgent:
             self._work_on(task)
         self._renew_pool(work)
@@ -187,6 +209,25 @@ class Background:
         self._pool_due = began + (time.monotonic() - began) / POOLING
         self._version += 1
 
+    def _improve_encoder(self) -> None:
+        self._task, self._step = IMPROVING, None
+        steps, before, says = self.work.improvement, self.work.folder, REFITTED
+        try:
+            if steps and steps.refits:
+                self._change_to(self.work.refitted)
+            if steps and steps.finetunes:
+                out, call = self.work.finetuning()
+                is_better, says = self._in_process(IMPROVING, call, partial(self._embed, only_short=True))
+                if is_better:
+                    self._change_to(partial(self.work.with_run, out))
+            self.improved = f"{says} Now using {self.work.folder}."
+            if self.work.folder != before:
+                self.improved += f" {before} is unchanged."
+        except Exception as error:
+            self._task, self._failed = IMPROVING, self._improve
+            self._report(error)
+        self._improve.clear()
+
     def _write_classes(self) -> None:
         """Wait for other pages in this folder, which could choose the same free name, and then write."""
         with ExitStack() as stack:
@@ -212,6 +253,7 @@ class Background:
                 result = self._in_process(title, call, meanwhile=partial(self._embed, only_short=True))
         except Exception as error:
             self._classify.clear()
+            self._failed = self._classify
             self._report(error)
             return
         if out != self.out and self.out.is_file():

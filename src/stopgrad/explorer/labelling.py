@@ -89,7 +89,7 @@ class LabelPage:
         router = APIRouter(tags=["label"])
         for reading in (self.summary, self.progress, self.next, self.image, self.similar, self.duplicates):
             router.add_api_route(f"/{reading.__name__}", reading)
-        changing = (self.labels, self.rename, self.lost, self.refit, self.classify, self.retry)
+        changing = (self.labels, self.rename, self.lost, self.refit, self.improve, self.classify, self.retry)
         for posted in (*changing, self.grid, self.members, self.search):
             checks = [Depends(self._same_table)]
             router.add_api_route(f"/{posted.__name__}", posted, methods=["POST"], dependencies=checks)
@@ -111,6 +111,7 @@ class LabelPage:
             "bands": work.record.images.part.channels,
             "tiled": bool(work.record.settings.tile),
             "adapted": work.can_refit,
+            "improvement": work.improvement and work.improvement.says,
             "warnings": work.warnings(),
             "lost": len(work.record.lost()),
             "out": out,
@@ -124,6 +125,10 @@ class LabelPage:
     def classify(self) -> None:
         """Write the table of classes in the background."""
         self.background.classify()
+
+    def improve(self) -> None:
+        """Improve the encoder in the background, as the summary's ``improvement`` says, and then use it."""
+        self.background.improve()
 
     def retry(self) -> None:
         """Repeat what has failed in the background."""

@@ -2,8 +2,9 @@
 
 import itertools
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -28,6 +29,7 @@ from stopgrad.jobs.images import Collection, Source
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling import _preview as preview
 from stopgrad.jobs.labelling._first_look import MOST, FirstLook
+from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task, drawable
 from stopgrad.labels.known import Known
@@ -89,7 +91,11 @@ class Labelling:
         """Find the images again, and use the run if it has been finished meanwhile."""
         if isinstance(self.encoder, NewRun):
             return self.of_new_run(self.encoder, self.table)
-        return self.open(replace(self.inputs.with_run(self.inputs.run), labels=self.table))
+        return self.with_run(self.inputs.run)
+
+    def with_run(self, run: Path) -> "Labelling":
+        """Go on with the same images and labels, and the encoder of a finished run."""
+        return self.open(replace(self.inputs.with_run(run), labels=self.table))
 
     @property
     def source(self) -> Source:
@@ -218,21 +224,36 @@ class Labelling:
         return " ".join(quote(str(word)) for word in (*words, "--out", out))
 
     @property
+    def improvement(self) -> Improvement | None:
+        """How the labels can improve the encoder; None unless these are the images of a finished run."""
+        source = self.encoder
+        if not isinstance(source, Source) or not source.own or folder_of(source.settings) is None:
+            return None
+        return Improvement.of(source.loaded.learner is None, len(self.record.ids), self.inputs.has_objects)
+
+    @property
     def can_refit(self) -> bool:
         """Whether these are the images of a finished run of `adapt`."""
-        if not isinstance(source := self.encoder, Source):
-            return False
-        return source.own and source.loaded.learner is None and folder_of(source.settings) is not None
+        return self.improvement is not None and self.improvement.refits
 
     def refitted(self) -> "Labelling":
         """Solve the head again in a new run, and continue with that. It never sees the random sample."""
         source = self.source
         out = _next_run(source.loaded.folder.path, "refit")
-        data = {"name": source.settings.name, "dir": source.settings.dir}
-        table = next((str(table) for table in reversed(self.record.tables) if table.exists()), "none")
+        table, data = self._for_new_run()
         jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type, quiet=True)
         source = replace(source, inputs=self.inputs.with_run(out))
         return Labelling(source.inputs, self.record.with_run(source.loaded), source)
+
+    def finetuning(self) -> tuple[Path, Callable[[], tuple[bool, str]]]:
+        """Return a free folder, and a call of `finetuned` that writes it. Another process can make it."""
+        out, (table, data) = _next_run(self.folder, "finetuned"), self._for_new_run()
+        return out, partial(finetuned, self.folder, table, out, data, self.source.loaded.embedder.device.type)
+
+    def _for_new_run(self) -> tuple[str, dict[str, Any]]:
+        """Return the labels and the images, as arguments of the command that makes a new run."""
+        table = next((str(table) for table in reversed(self.record.tables) if table.exists()), "none")
+        return table, {"name": self.source.settings.name, "dir": self.source.settings.dir}
 
     def next_task(self, known: Known) -> Task | None:
         """Do `Supply.next_task`. Last come the images that the accuracy of a cascade depends on."""
@@ -262,5 +283,6 @@ class Labelling:
 def _next_run(run: Path, kind: str) -> Path:
     """Return a free folder beside a run: for the kind "refit" NAME-refit1, NAME-refit2, ..."""
     run = run.resolve() if run.name in ("", "..") else run
-    names = (f"{run.name.partition('-refit')[0]}-{kind}{number}" for number in itertools.count(1))
+    first = run.name.partition("-refit")[0].partition("-finetuned")[0]
+    names = (f"{first}-{kind}{number}" for number in itertools.count(1))
     return next(path for name in names if not (path := run.with_name(name)).exists())

@@ -1,5 +1,5 @@
 // What the labels amount to: accuracy, classes, and the next step.
-import { copier, make, say } from "../page.js";
+import { copier, make } from "../page.js";
 import { button } from "./images.js";
 import { number, reviewAddress } from "./labels.js";
 
@@ -45,14 +45,16 @@ export class Summary {
       "div", { className: "buttons" },
       button("Restore them", "", () => post("lost", { restore: true })), button("Keep my edits", "", () => post("lost", { restore: false })),
     ));
-    const words = "Improve the encoder", title = "Solves the encoder's head again with your labels, as a new run.";
-    this.refit = button(words, "", async () => {
-      const before = labels.state.run;
-      this.refit.textContent = "Solving …";
-      await post("refit");
-      this.refit.textContent = words;
-      if (labels.state.run !== before) say(`Now using ${labels.state.run}. ${before} is unchanged.`);
-    }, { title });
+    this.improve = button("Improve the encoder", "", () => { this.offer.hidden = false; });
+    this.plan = make("p");
+    const start = button("Start", "", () => act(async () => {
+      await labels.post("improve");
+      this.offer.hidden = true;
+      this.drawWork({ improving: true });
+    }));
+    this.offer = make("div", { role: "status", hidden: true }, this.plan, make(
+      "div", { className: "buttons" }, start, button("Not now", "", () => { this.offer.hidden = true; }),
+    ));
     this.write = button("Write classes.csv", "", () => act(async () => {
       await labels.post("classify");
       this.drawWork({ classifying: true });
@@ -61,16 +63,18 @@ export class Summary {
     const copy = copier("Copy the command", () => labels.state.command);
     this.element = make(
       "section", { className: "summary", ariaLabel: "Summary" }, this.lost, this.figures,
-      make("h2", { textContent: "Classify all images" }), make("div", { className: "buttons" }, this.write, this.refit),
-      this.written, make("details", {}, make("summary", { textContent: "As a command" }), this.command, copy),
+      make("h2", { textContent: "Classify all images" }), make("div", { className: "buttons" }, this.write, this.improve),
+      this.offer, this.written, make("details", {}, make("summary", { textContent: "As a command" }), this.command, copy),
     );
   }
 
-  drawWork({ classifying, classified }) {
-    const content = JSON.stringify([classifying, classified]);
+  drawWork({ classifying, classified, improving, improved }) {
+    const content = JSON.stringify([classifying, classified, improving, improved]);
     if (content === this.drawnWork) return;
     this.drawnWork = content;
     this.written.replaceChildren();
+    if (improving) this.written.append(note("The encoder is improved in the background. You can go on labelling."));
+    if (improved) this.written.append(make("p", { textContent: improved }));
     if (classifying) this.written.append(note("The table is written in the background. Keep stopgrad running."));
     if (!classified) return;
     const { images, out, labels, classes, notes, headline, verdict } = classified;
@@ -80,7 +84,7 @@ export class Summary {
   }
 
   draw() {
-    const { classes, file, lost, command, adapted, out } = this.labels.state, content = JSON.stringify(this.labels.state);
+    const { classes, file, lost, command, improvement, out } = this.labels.state, content = JSON.stringify(this.labels.state);
     if (content === this.drawn) return; // new links would lose the focus, or a click
     this.drawn = content;
     this.lost.hidden = !lost;
@@ -89,8 +93,9 @@ export class Summary {
       this.command.replaceChildren(...command.split(/(?<= )/).map((textContent) => make("span", { textContent })));
     }
     this.write.textContent = `Write ${out}`;
-    this.refit.hidden = !adapted;
-    this.refit.disabled = this.write.disabled = classes.length < 2;
+    this.plan.textContent = improvement;
+    this.improve.hidden = !improvement;
+    this.improve.disabled = this.write.disabled = classes.length < 2;
     this.figures.replaceChildren(...figuresOf(this.labels.state));
   }
 }
