@@ -19,7 +19,8 @@ import numpy as np
 import torch
 
 from benchmarks import harness
-from benchmarks.adapt.whole_folder import class_of, dino, embedded
+from benchmarks.adapt.page import class_of
+from benchmarks.adapt.whole_folder import dino, embedded
 from stopgrad.adaptation.cheap_head import head_for
 from stopgrad.classifiers.cascade import Cascade, Pairs, fit_cascade
 from stopgrad.classifiers.classifier import fit_classes

@@ -9,40 +9,35 @@ command's time includes its start and the pauses for answers. The frozen network
 
 With --sample, the frozen networks see only so many random images, and their time to embed is scaled to the
 folder. Their rows are printed and saved in WORK/results.json before the command starts.
+
+With --trained, the page's labels go to `stopgrad finetune` and to its rivals instead; see `trained`.
 """
 
 import csv
 import json
 import random
 import shutil
-import subprocess
-import sys
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
-from urllib.parse import urlencode
-from urllib.request import ProxyHandler, Request, build_opener
 
 import numpy as np
-import psutil
 import timm
 import torch
 from PIL import Image
 from sklearn.cluster import KMeans
 from sklearn.linear_model import LogisticRegression
-from sklearn.metrics import accuracy_score, balanced_accuracy_score
 from sklearn.preprocessing import scale
 
 from benchmarks import harness
+from benchmarks.adapt import trained
+from benchmarks.adapt.page import Page, Row, accuracies, class_of, labelling
 from benchmarks.adapt.rivals import DINO, RESNET
 from stopgrad._utils.files import write_text
 from stopgrad.data.sources.decoding.decode import SUFFIXES
 
 Encode = Callable[[list[Image.Image]], torch.Tensor]
-Row = dict[str, Any]
 DRAWS = 5
 
 
@@ -50,19 +45,12 @@ def flattened(folder: Path, flat: Path, limit: int | None) -> list[Path]:
     """Copy random images into one folder, as CLASS--NAME."""
     files = [file for file in sorted(folder.glob("[!.]*/[!.]*")) if file.suffix.lower() in SUFFIXES]
     random.Random(0).shuffle(files)
-    flat.mkdir(parents=True)
-    return [Path(shutil.copy(file, flat / f"{file.parent.name}--{file.name}")) for file in files[:limit]]
-
-
-def class_of(name: str) -> str:
-    return name.partition("--")[0]
-
-
-def accuracies(truth: Any, predicted: Any) -> Row:
-    return {
-        "accuracy": accuracy_score(truth, predicted),
-        "balanced": balanced_accuracy_score(truth, predicted),
-    }
+    copies = [flat / f"{file.parent.name}--{file.name}" for file in files[:limit]]
+    flat.mkdir(parents=True, exist_ok=True)
+    for file, copy in zip(files, copies, strict=False):
+        if not copy.exists():
+            shutil.copy(file, copy)
+    return copies
 
 
 def dino() -> Encode:
@@ -112,66 +100,6 @@ def frozen(
         yield f"frozen {name}, {way} labels", means | {"sample": sample}
 
 
-def memory_of(process: psutil.Process) -> int:
-    """Return bytes. On Linux, a page that several processes share is divided among them."""
-    return process.memory_full_info().pss if psutil.LINUX else process.memory_info().rss
-
-
-class Page:
-    """A client of the labelling page. It notes the command's largest memory, and the time of its steps."""
-
-    def __init__(self, process: psutil.Popen) -> None:
-        began = time.monotonic()
-        if not (line := process.stdout.readline()):
-            sys.exit("stopgrad label has ended without a page")
-        self.process, self.address, self.memory = process, json.loads(line)["address"], 0
-        self.headers, self.opener = {"content-type": "application/json"}, build_opener(ProxyHandler({}))
-        self.headers["x-table"] = self.ask("summary")["table"]
-        self.looked = time.monotonic()
-        self.steps = defaultdict(float, {"Opening the page": self.looked - began})
-
-    def ask(self, route: str, body: object = None) -> Any:
-        """Get a route, or post a body to it."""
-        content = None if body is None else json.dumps(body).encode()
-        with self.opener.open(Request(f"{self.address}/api/label/{route}", content, self.headers)) as reply:
-            return json.load(reply) if reply.headers.get_content_subtype() == "json" else reply.read()
-
-    def state_after(self, seconds: float) -> Row:
-        """Wait, and return the progress; exit if the background work has failed."""
-        time.sleep(seconds)
-        with suppress(psutil.NoSuchProcess):
-            family = [self.process, *self.process.children(recursive=True)]
-            self.memory = max(self.memory, sum(map(memory_of, family)))
-        if (state := self.ask("progress"))["failure"]:
-            sys.exit(state["failure"])
-        titles = filter(None, (state["task"], state["step"] and state["step"]["title"]))
-        before, self.looked = self.looked, time.monotonic()
-        self.steps[": ".join(titles) or "Waiting for labels"] += self.looked - before
-        return state
-
-
-@contextmanager
-def labelling(work: Path, flags: list[str]) -> Iterator[Page]:
-    words = [
-        "label",
-        "photos",
-        "--out",
-        "run",
-        "--labels",
-        "labels.csv",
-        "--port",
-        "0",
-        "--no-browser",
-        "--json",
-    ]
-    command = [sys.executable, "-m", "stopgrad", *words, *flags]
-    with psutil.Popen(command, cwd=work, stdout=subprocess.PIPE) as process:
-        try:
-            yield Page(process)
-        finally:
-            process.terminate()
-
-
 def intervals(printed: Row, rows: list[Row], accuracy: float) -> list[Row]:
     """Return each printed estimate beside its true value. ``rows`` are all those of classes.csv."""
     shares = {one["name"]: one["share"] for one in printed["classes"]}
@@ -194,22 +122,9 @@ def slowest_summary(page: Page, answer: Row) -> float:
 
 
 def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[str]) -> Row:
-    began, shown, waits, summaries = time.monotonic(), [], [], []
+    began = time.monotonic()
     with labelling(work, flags) as page:
-
-        def timed(times: list[float], route: str, body: object = None) -> Any:
-            asked = time.monotonic()
-            reply = page.ask(route, body)
-            times.append(time.monotonic() - asked)
-            return reply
-
-        while len(shown) < labels:
-            for offer in timed(waits, "next")[: labels - len(shown)]:
-                page.ask(f"image?{urlencode({'id': offer['id']})}")
-                shown.append(time.monotonic() - began)
-                timed(summaries, "summary")  # the page asks after each label, while the person looks
-                page.state_after(max(0, pause - summaries[-1]))
-                timed(waits, "labels", [answer := offer | {"label": class_of(offer["id"])}])
+        answer = page.answer(labels, pause)
         page.ask("classify", {})
         while not (printed := page.state_after(1)["classified"]):
             pass
@@ -221,9 +136,9 @@ def ours(work: Path, labels: int, pause: float, flags: list[str], sample: set[st
     right = [row["class"] == class_of(row["id"]) for row in rows if row["id"] in sample]
     files = {file.stat().st_ino: file.stat().st_size for file in (work / "run").rglob("*")}
     details = {
-        "seconds to the first image": shown[0],
-        "seconds of an answer, 90th percentile": np.quantile(waits, 0.9),
-        "seconds to update the figures, 90th percentile": np.quantile(summaries, 0.9),
+        "seconds to the first image": page.shown[0] - began,
+        "seconds of an answer, 90th percentile": np.quantile(page.waits, 0.9),
+        "seconds to update the figures, 90th percentile": np.quantile(page.summaries, 0.9),
         "the same, once, with all vectors": at_the_end,
         "% decided by the cheap encoder": 100 * np.mean([row.get("decided_by") == "cheap" for row in rows]),
         "mean confidence in %": 100 * np.mean([float(row["confidence"]) for row in rows]),
@@ -281,11 +196,19 @@ def main() -> None:
     parser.add_argument("--pause", type=float, default=3, help="seconds that a person takes for a label")
     parser.add_argument("--time", help="passed on to stopgrad label")
     parser.add_argument("--weights", help="likewise")
+    parser.add_argument("--trained", nargs="+", choices=trained.WAYS, help="ways that train a network")
+    parser.add_argument("--minutes", type=float, default=8, help="the time of each of these")
+    parser.add_argument("--seeds", type=int, default=1, help="runs of finetune")
     given = parser.parse_args()
+    if given.trained is None and (given.work / "run").exists():
+        parser.error(f"{given.work} has a run; only --trained goes on with one")
     files = flattened(given.folder, given.work / "photos", given.images)
     sample = files[: given.sample]
     if len(sample) < 2 * given.labels:
         parser.error(f"{len(sample)} images in subfolders are too few for {given.labels} labels")
+    flags = [f"--{name}={value}" for name in ("time", "weights") if (value := getattr(given, name))]
+    if given.trained:
+        return trained.compare(given, flags, sample)
     sides, task = {}, [given.folder.name, len(files), len(sample), given.labels]
 
     def keep() -> None:
@@ -300,7 +223,6 @@ def main() -> None:
         parser.error(f"{given.rivals} is for other images or another number of labels")
     keep()
     print(comparison(sides), flush=True)
-    flags = [f"--{name}={value}" for name in ("time", "weights") if (value := getattr(given, name))]
     sides["stopgrad"] = ours(given.work, given.labels, given.pause, flags, {file.name for file in sample})
     keep()
     title = f"# {given.folder.name}: {len(files):,} images, {given.labels} labels"
