@@ -116,6 +116,7 @@ nav:
       - reference/glossary.md
   - Measurements:
       - measurements/cascade.md
+      - measurements/finetune.md
       - measurements/few_labels.md
       - measurements/shift.md
       - measurements/landsat.md
