@@ -335,7 +335,7 @@ def test_a_large_folder_is_improved_by_a_small_network(is_adapted, images, has_o
     assert Improvement.of(is_adapted, images, has_objects) == steps
 
 
-@pytest.mark.parametrize(("is_better", "used"), [(True, "finetuned1"), (False, "refit2")])
+@pytest.mark.parametrize(("is_better", "used"), [(True, "finetuned1"), (False, "refit1")])
 def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, is_better, used):
     monkeypatch.setattr(Labelling, "improvement", Improvement(refits=True, finetunes=True))
     monkeypatch.setattr(Background, "_in_process", lambda self, title, call, meanwhile: call())
@@ -346,6 +346,7 @@ def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, 
         assert time == 480
         if not idle.work.record.read().labels.known[30]:
             idle.work.record.save({30: Entry("a", "chosen")}, {})
+            arguments[2].mkdir()
             raise UsageError("the disk is full")
         summary = finetune(*arguments, **named, epochs=1, view_size=16, model="convnet-s")
         idle.work.record.save({31: Entry("b", "chosen")}, {})
@@ -354,11 +355,15 @@ def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, 
     monkeypatch.setattr("stopgrad.jobs.finetune", briefly)
     idle.work.record.save({row: Entry("abc"[row % 3], "chosen") for row in range(2, 24)}, {})
     assert idle.summary()["improvement"].startswith("About 8 minutes")
+    table = idle.work.record.path
     idle.improve()
     catch_up(idle.background)
     assert idle.progress()["failure"] == "Improving the encoder failed: the disk is full"
     idle.retry()
     catch_up(idle.background)
     assert idle.work.folder.name.endswith(used)
+    assert idle.work.record.path == table
+    about = Run(table.parent.with_name("run-finetuned1")).summary["finetuned"]
+    assert about["labels"]["set_aside"] == 6
     assert f"Now using {idle.work.folder}." in idle.progress()["improved"]
     assert np.flatnonzero(idle.work.record.read().labels.known).tolist() == [*range(24), 30, 31]

@@ -82,7 +82,8 @@ def test_labels_by_coin_claim_no_skill_also_after_a_second_finetune(run, monkeyp
     monkeypatch.setattr(Comparison, "matches", True)
     coins = dict(zip(NAMES[:100], np.random.default_rng(0).choice(["heads", "tails"], 100), strict=False))
     sg.finetune(run, coins, "once", **TINY | {"epochs": 12})
-    assert sg.finetune("once", coins, "twice", epochs=12, quiet=True)["finetuned"]["is_continued"]
+    about = sg.finetune("once", coins, "twice", epochs=12, quiet=True)["finetuned"]
+    assert (about["is_continued"], about["may_differ"]) == (True, False)
     assert Run(Path("twice")).settings["encoder"]["weights"] == "once"
     (taught,) = learned_by("twice")
     assert len(taught) == 80
@@ -179,6 +180,7 @@ def test_a_time_limit_sets_the_steps_and_a_plan_writes_nothing(run, monkeypatch)
         ({"epochs": None, "time": "5s"}, "too short"),
         ({"time": "5m"}, "remove one"),
         ({"model": "timm/nothing"}, "no model"),
+        ({"batch_size": 512}, "fewer than a batch"),
         ({"data_labels": "none"}, "needs --data"),
         ({"out": "run/inside"}, "is not changed"),
         ({"run": "run/checkpoints/last.ckpt"}, "name its folder"),

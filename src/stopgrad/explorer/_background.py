@@ -5,6 +5,7 @@ process.
 """
 
 import atexit
+import shutil
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -211,22 +212,32 @@ class Background:
 
     def _improve_encoder(self) -> None:
         self._task, self._step = IMPROVING, None
-        steps, before, says = self.work.improvement, self.work.folder, REFITTED
+        steps, before, says = self.work.improvement, self.work.folder, list[str]()
         try:
-            if steps and steps.refits:
-                self._change_to(self.work.refitted)
             if steps and steps.finetunes:
-                out, call = self.work.finetuning()
-                is_better, says = self._in_process(IMPROVING, call, partial(self._embed, only_short=True))
-                if is_better:
-                    self._change_to(partial(self.work.with_run, out))
-            self.improved = f"{says} Now using {self.work.folder}."
+                says.append(self._finetune())
+            if steps and steps.refits and self.work.folder == before:
+                self._change_to(self.work.refitted)
+                says.append(REFITTED)
+            self.improved = " ".join([*says, f"Now using {self.work.folder}."])
             if self.work.folder != before:
                 self.improved += f" {before} is unchanged."
         except Exception as error:
             self._task, self._failed = IMPROVING, self._improve
             self._report(error)
         self._improve.clear()
+
+    def _finetune(self) -> str:
+        """Train, and change to the network if it matches its teacher. Return the result in words."""
+        out, call = self.work.finetuning()
+        try:
+            is_better, says = self._in_process(IMPROVING, call, partial(self._embed, only_short=True))
+        except Exception:
+            shutil.rmtree(out, ignore_errors=True)  # the next try has other labels, and begins anew
+            raise
+        if is_better:
+            self._change_to(partial(self.work.with_run, out))
+        return str(says)
 
     def _write_classes(self) -> None:
         """Wait for other pages in this folder, which could choose the same free name, and then write."""

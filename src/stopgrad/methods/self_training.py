@@ -65,6 +65,8 @@ class SelfTrainingLearner(Learner):
     usual: Tensor
     variance: Tensor
     say: Tensor
+    early_steps: Tensor
+    """The steps until `SelfTraining.begin`, as first planned. A resumed run needs them for its batches."""
 
     def __init__(self, settings: SelfTraining, encoder: Encoder, classes: int) -> None:
         super().__init__()
@@ -80,6 +82,7 @@ class SelfTrainingLearner(Learner):
         self.register_buffer("usual", torch.full((classes,), 0.5))
         self.register_buffer("variance", torch.tensor(0.04))
         self.register_buffer("say", torch.tensor(0.0))
+        self.register_buffer("early_steps", torch.tensor(0))
 
     @property
     def online(self) -> nn.Sequential:

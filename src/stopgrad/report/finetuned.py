@@ -33,8 +33,8 @@ def sentences(about: JsonObject) -> Iterator[str]:
         )
     if about.get("window", 1) < 1:
         yield (
-            f"It sees the middle {100 * about['window']:.0f} % of each side, where the classes show best. To "
-            "show it whole images, add --set encoder.resize.fit=squeeze."
+            f"It sees a square in the middle, {100 * about['window']:.0f} % of the shorter side, where the "
+            "classes show best. To show it whole images, add --set encoder.resize.fit=squeeze."
         )
     if compared["labels"]:
         yield (

@@ -73,7 +73,7 @@ def build_trainer(
         saved_step=state.step,
     )
     if folder is not None:
-        sample = Sample.of(session.dataset, session.views, settings.encoder.resize, settings.seed)
+        sample = Sample.of(session.dataset, session.views, session.embedder.resize, settings.seed)
         of_images = sample.facts | size_facts(session.dataset)
         monitor.facts.update(of_images)
         if fabric.is_global_zero:

@@ -257,10 +257,14 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
         part = course.own.source.images.part
         if window := best_window(part, *opinions.fair_classes(), learner.encoder, facts):
             settings = request.settings(course, merge(for_window(window, settings), request.changes))
+    taught_by = Run(request.run)
+    earlier = taught_by.summary.get("finetuned") or {} if is_continued else {}
     about = {
         "from": str(request.run),
         "is_continued": is_continued,
-        "window": window.crop if window else 1.0,
+        # an encoder that has never learned classes is no better for being different
+        "may_differ": is_continued and not taught_by.is_finetuned and "stages" not in request.changes,
+        "window": window.crop if window else earlier.get("window", 1.0),
         "asked": request.asked,
         "seconds": seconds,
         "labels": course.counts(),
@@ -268,6 +272,12 @@ def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until:
     }
     loaded_by = until and seconds and until + LOADING * seconds
     material = preparing.load(course, opinions, settings, about, loaded_by)
+    if (count := len(material.epoch())) < settings.batch_size:
+        if count < 8 or "batch_size" in request.changes:
+            raise UsageError(
+                f"finetune: {count} images are left to train on, fewer than a batch of {settings.batch_size}"
+            )
+        settings = settings.but(batch_size=count // 8 * 8)
     settings = preparing.begin_run(folder, course, settings)
     material.save(folder.material)
     write_settings(folder, settings)

@@ -118,9 +118,12 @@ def _loaded(
     order = np.lexsort((folder.known.lots, ~is_seen, ~folder.taught, ~is_needed))
     needed, is_wanted = int(is_needed.sum()), is_needed | ~(folder.test | folder.held)
     rows = order[is_wanted[order]][: max(most, needed)]
+    # in the folder's order within large blocks, or each tile would decode its whole scene
+    first = max(needed, FEWEST_LOADED)
+    rows = np.concatenate(list(map(np.sort, np.split(rows, range(first, len(rows), FEWEST_LOADED)))))
 
     def enough(tried: int) -> bool:
-        return until is not None and tried >= max(needed, FEWEST_LOADED) and time.monotonic() > until
+        return until is not None and tried >= first and time.monotonic() > until
 
     with phase("Loading images", len(rows)):
         return squares(folder.source.images.part, rows, side_of(settings), settings.encoder.resize, enough)

@@ -68,13 +68,13 @@ def ask(course: Course, most: int, until: float | None) -> Opinions:
     by_lot = np.argsort(known.lots, kind="stable")
     is_free = ~course.own.known.labels.known & ~course.own.test
     held, free = by_lot[course.own.held[by_lot]], by_lot[is_free[by_lot]]
-    labelled = np.concatenate([_some_labels(known.labels.index, by_lot), held[:MOST_TESTED]])
+    labelled = np.concatenate([_some_labels(known.labels.index, by_lot, most), held[:MOST_TESTED]])
     names = set() if head is None else set(head.ids)
     full = FullVectors(source.loaded, part, into=())
     full.recognise(names)
     # the cheap head's images are a random sample, and the run has their full vectors
     of_head = np.array([name in names for name in part.ids])[free]
-    sample = np.concatenate([free[of_head], free[~of_head]])[:MOST]
+    sample = np.concatenate([free[of_head], free[~of_head]])[: min(MOST, most)]
     fewest = max(FEWEST, int(of_head.sum()))
     fair = full.complete(np.sort(np.concatenate([labelled, sample[:fewest]])), TITLE)
     if head is None:
@@ -98,10 +98,11 @@ def ask(course: Course, most: int, until: float | None) -> Opinions:
     return Opinions(rows, (SHARPNESS * scores / usual_lead).softmax(1), confidence, np.isin(rows, fair))
 
 
-def _some_labels(index: Ints, by_lot: Ints) -> Ints:
-    """Return at most about `MOST_LABELS` labelled rows, with the first of each class among them."""
+def _some_labels(index: Ints, by_lot: Ints, most: int) -> Ints:
+    """Return at most about `MOST_LABELS` and ``most`` labelled rows, with the first of each class."""
     labelled = by_lot[index[by_lot] >= 0]
-    return np.union1d(labelled[:MOST_LABELS], labelled[np.unique(index[labelled], return_index=True)[1]])
+    firsts = labelled[np.unique(index[labelled], return_index=True)[1]]
+    return np.union1d(labelled[: min(MOST_LABELS, most)], firsts)
 
 
 def _in_time(vectors: VectorCache, rows: Ints, until: float | None) -> Ints:

@@ -70,7 +70,7 @@ def best_window(part: Part, rows: Ints, classes: Tensor, encoder: Encoder, facts
 
     @torch.no_grad()
     def error_of(resize: Resize) -> float:
-        read, images, _ = squares(part, rows[:MOST], encoder.image_size, resize)
+        read, images, _ = squares(part, np.sort(rows[:MOST]), encoder.image_size, resize)
         vectors = torch.cat([encoder((scaled(some) - mean) / std) for some in images.split(BATCH)])
         return held_out_error(vectors, torch.tensor([class_of[row] for row in read.tolist()]))
 

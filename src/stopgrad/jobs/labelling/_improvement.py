@@ -16,7 +16,10 @@ REFITTED = "The encoder's last layer was solved again with your labels."
 
 
 class Improvement(NamedTuple):
-    """Whether `refit` runs, and whether `finetune` does. It follows `refit`, and keeps that if it loses."""
+    """Which commands may run. `finetune` comes first, while labels can still be set aside to test it.
+
+    `refit` runs unless a network is delivered.
+    """
 
     refits: bool
     finetunes: bool
@@ -35,8 +38,8 @@ class Improvement(NamedTuple):
         if not self.refits:
             return f"About {MINUTES} minutes: the network is trained further with your labels."
         return (
-            f"About {MINUTES} minutes: the encoder learns your labels, and then teaches a small, fast "
-            "network. The network is used only if it matches its teacher."
+            f"About {MINUTES} minutes: a small, fast network learns your classes. If it does not match the "
+            "present encoder, that one's last layer is solved again with your labels instead."
         )
 
 

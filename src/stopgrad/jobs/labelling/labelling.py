@@ -91,11 +91,12 @@ class Labelling:
         """Find the images again, and use the run if it has been finished meanwhile."""
         if isinstance(self.encoder, NewRun):
             return self.of_new_run(self.encoder, self.table)
-        return self.with_run(self.inputs.run)
+        return self.open(replace(self.inputs.with_run(self.inputs.run), labels=self.table))
 
     def with_run(self, run: Path) -> "Labelling":
-        """Go on with the same images and labels, and the encoder of a finished run."""
-        return self.open(replace(self.inputs.with_run(run), labels=self.table))
+        """Go on with the same images and table, and the encoder of a run that was made from this one."""
+        source = replace(self.source, inputs=self.inputs.with_run(run))
+        return Labelling(source.inputs, self.record.with_run(source.loaded), source)
 
     @property
     def source(self) -> Source:
@@ -242,17 +243,17 @@ class Labelling:
         out = _next_run(source.loaded.folder.path, "refit")
         table, data = self._for_new_run()
         jobs.refit(source.run, table, out, data, device=source.loaded.embedder.device.type, quiet=True)
-        source = replace(source, inputs=self.inputs.with_run(out))
-        return Labelling(source.inputs, self.record.with_run(source.loaded), source)
+        return self.with_run(out)
 
     def finetuning(self) -> tuple[Path, Callable[[], tuple[bool, str]]]:
         """Return a free folder, and a call of `finetuned` that writes it. Another process can make it."""
         out, (table, data) = _next_run(self.folder, "finetuned"), self._for_new_run()
         return out, partial(finetuned, self.folder, table, out, data, self.source.loaded.embedder.device.type)
 
-    def _for_new_run(self) -> tuple[str, dict[str, Any]]:
+    def _for_new_run(self) -> tuple[LabelsLike, dict[str, Any]]:
         """Return the labels and the images, as arguments of the command that makes a new run."""
-        table = next((str(table) for table in reversed(self.record.tables) if table.exists()), "none")
+        given = "none" if self.inputs.labels is None else self.inputs.labels
+        table = next((str(table) for table in reversed(self.record.tables) if table.exists()), given)
         return table, {"name": self.source.settings.name, "dir": self.source.settings.dir}
 
     def next_task(self, known: Known) -> Task | None:

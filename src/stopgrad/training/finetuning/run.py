@@ -113,8 +113,11 @@ def run(
         trainer.limit = limit
         trainer.end_at(steps, "to keep to the time limit")
     assert isinstance(trainer.batches, Curriculum)
-    assert settings.self_training is not None
-    trainer.batches.early_steps = math.ceil(settings.self_training.begin * trainer.total)
+    learner = session.learner
+    assert isinstance(learner, SelfTrainingLearner)
+    if checkpoint is None:
+        learner.early_steps.fill_(math.ceil(learner.settings.begin * trainer.total))
+    trainer.batches.early_steps = int(learner.early_steps)
     introduce(session, trainer.state.step)
     loss, diverged_at, _ = train_to_end(trainer)
     with phase("Comparing the network with its teacher"):
@@ -161,8 +164,7 @@ def _finish(
         material.confidence[checked],
         material.withheld[checked],
     )
-    # a teacher that is the network's own start is no better for being different
-    is_good = not compared.is_refuted if material.about["is_continued"] else compared.matches
+    is_good = not compared.is_refuted if material.about["may_differ"] else compared.matches
     weights = sum(w.nbytes for w in learner.encoder.state_dict().values())
     written = Run(folder.path)
     outcome = Outcome(
