@@ -54,7 +54,9 @@ def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad):
     assert ended.status == 0, ended.err
     assert "has learned your classes" in ended.out
     assert (files_of(run), Path("labels.csv").read_bytes()) == before
-    assert "has learned your classes" in Path("small/report.html").read_text(encoding="utf-8")
+    report = Path("small/report.html").read_text(encoding="utf-8")
+    assert "has learned your classes" in report
+    assert "the images have no labels" not in report
     assert not Path("small/material.pt").exists()
 
     result = sg.classify("small", onnx="model.onnx", quiet=True)

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 from stopgrad._utils.files import JsonObject
 
+NO_ACCURACY = "For the accuracy, run stopgrad classify. It tests the network on the withheld labels."
+
 
 def headline(about: JsonObject) -> str:
     """Say which encoder a fine-tuning has delivered. ``about`` is the summary's entry ``finetuned``."""
@@ -31,15 +33,15 @@ def sentences(about: JsonObject) -> Iterator[str]:
             f"Where they differ, the teacher is the surer one in "
             f"{100 * compared['overruled'] / compared['differing']:.0f} % of the cases."
         )
-    if about.get("window", 1) < 1:
-        yield (
-            f"It sees a square in the middle, {100 * about['window']:.0f} % of the shorter side, where the "
-            "classes show best. To show it whole images, add --set encoder.resize.fit=squeeze."
-        )
     if compared["labels"]:
         yield (
             f"Of {compared['labels']:,} withheld labels, the network gets {compared['network_right']:,} "
             f"right and the teacher {compared['teacher_right']:,}."
+        )
+    if about.get("window", 1) < 1:
+        yield (
+            f"It sees a square in the middle, {100 * about['window']:.0f} % of the shorter side, where the "
+            "classes show best. To show it whole images, add --set encoder.resize.fit=squeeze."
         )
     if about["unreadable"]:
         yield f"Images that could not be read: {about['unreadable']:,}."

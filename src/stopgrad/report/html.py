@@ -13,6 +13,7 @@ from stopgrad.report.data import what_was_read
 from stopgrad.report.figures import curves, embedding, spectra
 from stopgrad.report.figures.eigenvalues import Eigenvalues, draw_eigenvalues
 from stopgrad.report.figures.style import as_number
+from stopgrad.report.finetuned import NO_ACCURACY
 from stopgrad.report.forecast import forecast
 from stopgrad.report.page import (
     MOST_STEPS,
@@ -113,7 +114,7 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
             "On validation images, during the training. To save time, neighbours are searched in only some "
             "of the training images, so the final accuracy is usually higher. The verdict does not use it: "
             "a collapsed encoder can still be better than chance.",
-            "No accuracy was measured: the images have no labels.",
+            NO_ACCURACY if run.is_finetuned else "No accuracy was measured: the images have no labels.",
         ),
         panel(
             "Quality without labels",

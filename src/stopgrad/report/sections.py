@@ -18,6 +18,7 @@ from stopgrad.errors import require
 from stopgrad.report import answer
 from stopgrad.report.answer import finite
 from stopgrad.report.figures.curves import MEASURES, NODES
+from stopgrad.report.finetuned import NO_ACCURACY
 from stopgrad.report.published import comparison
 from stopgrad.stored.run import Evaluation, Run, SideBySide
 
@@ -161,6 +162,8 @@ def key_figures(run: Run) -> str:
         if finite(now) or finite(then):
             gain = f"{100 * (now - then):+.1f}" if finite(now) and finite(then) else "–"
             rows.append([name, percent(now), percent(then), gain])
+    if not rows and run.is_finetuned:
+        return note(NO_ACCURACY)
     if not rows:
         return note(
             "No accuracy was measured: "
