@@ -43,7 +43,7 @@ from stopgrad.runs.images import log_read, store_splits
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.results import THUMBNAIL, save_embedding, save_export, write_summary
 from stopgrad.runs.seen_labels import inherited, keep_inherited, recognised
-from stopgrad.runs.whereabouts import write_settings
+from stopgrad.runs.whereabouts import links_for_home, write_settings
 from stopgrad.stored.checkpoint import load_checkpoint, save_checkpoint
 from stopgrad.stored.formats import METRICS
 from stopgrad.stored.run import Run, RunFolder
@@ -104,6 +104,7 @@ def run(loaded: LoadedRun, data: DataSettings, labels: LabelsLike, out: Path) ->
         with phase("Measuring the encoder"):
             summary = _summarise(refit, new, dataset, began) | {"run": str(out)}
             write_text(folder.summary, to_json(summary, indent=2) + "\n")
+        links_for_home(folder, out)
     shutil.rmtree(unfinished, ignore_errors=True)
     return summary
 

@@ -36,6 +36,7 @@ from stopgrad.jobs.inputs import Temporary
 from stopgrad.runs._packed import PackedRun
 from stopgrad.runs.loading import LoadedRun, load_run
 from stopgrad.runs.processes import has_peers
+from stopgrad.runs.whereabouts import links_for_home
 from stopgrad.stored.run import Run, RunFolder
 
 _OF_THE_IMAGES = ("data", "trim", "focus", "images", "choose_by")
@@ -164,6 +165,7 @@ class Adapter(TransformerMixin, BaseEstimator):
             self._run.write(folder := RunFolder(scratch))
             summary = json.loads(folder.summary.read_bytes()) | {"run": str(path)}
             write_text(folder.summary, to_json(summary, indent=2) + "\n")
+            links_for_home(folder, place)
         jobs.new_runs.write_report(RunFolder(Path(path)))
         return Path(path)
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple, cast
 
-from stopgrad._utils.files import link_if_equal, whole_file, write_text
-from stopgrad.runs.whereabouts import links_for_copy
+from stopgrad._utils.files import link_if_equal, whole_file
+from stopgrad.runs.whereabouts import links_for_copy, links_for_home
 from stopgrad.stored.checkpoint import weights_file
 from stopgrad.stored.exports import export_files
 from stopgrad.stored.run import RunFolder
@@ -56,8 +56,7 @@ class PackedRun:
         for name, content in self.files.items():
             with whole_file(folder.path / name) as temporary:
                 temporary.write_bytes(content)
-        if folder.places.is_file() and (links := links_for_copy(folder, folder.path)):
-            write_text(folder.places, links.decode())
+        links_for_home(folder, folder.path)
         link_if_equal(weights_file(folder.checkpoint), export_files(folder.exported)[0])
 
     @contextmanager

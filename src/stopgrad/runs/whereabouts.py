@@ -250,6 +250,12 @@ def keep_other_places(folder: RunFolder, paths: list[str]) -> None:
         _write(folder, (links or {}) | _links_to({_key(path): path for path in paths}, folder.path))
 
 
+def links_for_home(folder: RunFolder, home: Path) -> None:
+    """Write the links of a run for the ``home`` that it is about to be renamed to."""
+    if folder.places.is_file() and (links := links_for_copy(folder, home)):
+        write_text(folder.places, links.decode())
+
+
 def links_for_copy(folder: RunFolder, home: Path | None) -> bytes | None:
     """Return ``places.json`` for this run in another ``home``, or for one that is not known yet."""
     stored = DataSettings.model_validate(Run(folder.path).settings["data"])
@@ -283,7 +289,7 @@ def _find_images(folder: RunFolder, stored: DataSettings, links: dict[str, Link]
         trace = _earlier_images(folder, path, is_it, can_tell)
     elif IMAGES in links:
         trace, as_typed = links[IMAGES].follow(folder.path, is_it), real(os.path.expanduser(path))
-        if not trace.found and can_tell and as_typed.is_dir() and is_it(as_typed):
+        if not trace.found and can_tell and os.path.isdir(as_typed) and is_it(as_typed):
             trace = Trace(as_typed, True, path)
     else:
         return None
