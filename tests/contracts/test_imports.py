@@ -192,7 +192,7 @@ def test_a_wrong_flag_is_refused_before_torch():
 
 def test_help_is_quick():
     """Processor time, which other work on the machine does not stretch; the best of three."""
-    resource = pytest.importorskip("resource")
+    resource = pytest.importorskip("resource", reason="Windows has no module resource")
 
     def seconds() -> float:
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
