@@ -1,5 +1,6 @@
 """Rules that check one measure."""
 
+from abc import abstractmethod
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from statistics import fmean
@@ -18,8 +19,16 @@ from stopgrad.lab.ledger.rules.verdicts import (
 from stopgrad.lab.ledger.statistics import Estimate, estimate, largest_share
 
 
+class OfMean(DecisionRule):
+    """A check that is decided by the interval of a mean. Its statistics are the fields of an `Estimate`."""
+
+    @abstractmethod
+    def admits(self, low: Any, high: Any) -> tuple[Any, Any]:
+        """Return whether all of an interval passes, and whether a part does. The ends may be arrays."""
+
+
 @dataclass(frozen=True)
-class _Compared(DecisionRule):
+class _Compared(OfMean):
     """Compares a measure of the arms ``a`` and ``b``, seed by seed."""
 
     a: str
@@ -61,6 +70,10 @@ class Greater(_Compared):
     def __str__(self) -> str:
         return f"{self._subject}: the interval of the mean must be > {self.by:g}"
 
+    def admits(self, low: Any, high: Any) -> tuple[Any, Any]:
+        """See `OfMean.admits`."""
+        return low > self.by, high > self.by
+
     def _decide(self, numbers: Numbers) -> Verdict:
         numbers = self._paired(numbers)
         lost = self._lost(numbers)
@@ -74,7 +87,8 @@ class Greater(_Compared):
             what += " (the effect goes the other way round)"
         if lost:
             what += f' ("{self.b}" diverged on {len(lost)} more)'
-        return _checked(gap.low > self.by, gap.high > self.by or bool(lost), what, asdict(gap))
+        passes, could_pass = self.admits(gap.low, gap.high)
+        return _checked(passes, could_pass or bool(lost), what, asdict(gap))
 
     def _lost(self, numbers: Numbers) -> set[int | None]:
         """Return the seeds on which only ``b`` has no accuracy, because it diverged."""
@@ -103,12 +117,14 @@ class Indistinguishable(_Compared):
     def __str__(self) -> str:
         return f"{self._subject}: the interval of the mean must be within ±{self.margin:g}"
 
+    def admits(self, low: Any, high: Any) -> tuple[Any, Any]:
+        """See `OfMean.admits`."""
+        return (-self.margin < low) & (high < self.margin), (-self.margin < high) & (low < self.margin)
+
     def _decide(self, numbers: Numbers) -> Verdict:
         gap = _difference(self._paired(numbers), self.a, self.b, self.measure)
-        within = -self.margin < gap.low and gap.high < self.margin
         what = _said(self._subject, gap, f"within ±{self.margin:g}")
-        overlaps = -self.margin < gap.high and gap.low < self.margin
-        return _checked(within, overlaps, what, asdict(gap))
+        return _checked(*self.admits(gap.low, gap.high), what, asdict(gap))
 
 
 @dataclass(frozen=True)
@@ -131,20 +147,22 @@ class _Bounded(DecisionRule):
 
 
 @dataclass(frozen=True)
-class Within(_Bounded):
+class Within(_Bounded, OfMean):
     """The mean of a measure lies in [low, high], with its whole interval."""
 
     def __str__(self) -> str:
         return f"{self._subject}: the interval of the mean must be {_range(self.low, self.high)}"
 
+    def admits(self, low: Any, high: Any) -> tuple[Any, Any]:
+        """See `OfMean.admits`."""
+        return (self.low <= low) & (high <= self.high), (self.low <= high) & (low <= self.high)
+
     def _decide(self, numbers: Numbers) -> Verdict:
         of_seed = values_of(numbers, self.arm, self.measure)
         _enough(of_seed)
         found = estimate(list(of_seed.values()))
-        inside = self.low <= found.low and found.high <= self.high
         what = _said(self._subject, found, _range(self.low, self.high))
-        overlaps = self.low <= found.high and found.low <= self.high
-        return _checked(inside, overlaps, what, asdict(found))
+        return _checked(*self.admits(found.low, found.high), what, asdict(found))
 
 
 @dataclass(frozen=True)
