@@ -5,7 +5,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
 from stopgrad.lab.ledger.rules import STEPS, DecisionRule, Numbers, Verdict
-from stopgrad.lab.ledger.schema import Experiment, Trial
+from stopgrad.lab.ledger.schema import AddedSeeds, Experiment, Trial
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.ledger.store import Record, TrialStore
 
@@ -31,6 +31,8 @@ class Row:
         photographs: the row of the same experiment on photographs, if any of its trials are there. Only pages
             fill it in.
         features: the same for the scale ``features``.
+        planned: the experiment's added seeds, while they are not all finished. The row is then that of the
+            experiment without them.
     """
 
     experiment: Experiment
@@ -42,6 +44,7 @@ class Row:
     so_far: Verdict | None = None
     photographs: "Row | None" = None
     features: "Row | None" = None
+    planned: AddedSeeds | None = None
 
     @property
     def where(self) -> str:
@@ -59,6 +62,14 @@ class Row:
         """Arm -> seed -> measure -> value."""
         return {
             arm: {seed: record.result.numbers for seed, record in of_seed.items()}
+            for arm, of_seed in self.records.items()
+        }
+
+    @property
+    def numbers_with_steps(self) -> Numbers:
+        """`numbers` with the length of each training, as the rule reads them."""
+        return {
+            arm: {seed: _length(record) | record.result.numbers for seed, record in of_seed.items()}
             for arm, of_seed in self.records.items()
         }
 
@@ -115,7 +126,8 @@ def read_row(
 ) -> Row:
     """Return the row of an experiment. ``seeds`` and ``quick`` are those of `Experiment.trials`.
 
-    A trial from before a measure that the rule reads counts as missing.
+    A trial from before a measure that the rule reads counts as missing. Added seeds count only when all of
+    them are finished, so that a run that is stopped at a lucky moment gives no verdict.
 
     Raises:
         LookupError: if the rule reads a measure that its arms do not have.
@@ -135,9 +147,10 @@ def read_row(
     beside = prediction.trials(experiment, seeds, quick)
     predicted = {arm: _finished(of_seed, store) for arm, of_seed in beside.items()}
     whole = Row(experiment, None, missing, records, untrained, predicted)
-    numbers = {
-        arm: {s: _length(r) | r.result.numbers for s, r in own.items()} for arm, own in records.items()
-    }
+    if missing and experiment.added and seeds is None:
+        first = read_row(replace(experiment, added_seeds=None), store, quick=quick)
+        return replace(first, planned=experiment.added)
+    numbers = whole.numbers_with_steps
     if missing:
         unfinished = [arm for arm in trials if len(records[arm]) < len(trials[arm])]
         return replace(whole, so_far=_so_far(experiment.rule, numbers, unfinished))

@@ -187,6 +187,26 @@ class Arm:
 
 
 @dataclass(frozen=True)
+class AddedSeeds:
+    """More seeds for some arms, whose number was fixed after the first seeds had left a claim undecided.
+
+    The verdict stays that of the first seeds until all of these are finished. Then it is taken from all
+    seeds together.
+
+    Attributes:
+        seeds: the number of seeds of these arms, the first ones included.
+        arms: names of the arms.
+        images: the images of the first seeds, see `Trial`. No seeds are added on other images.
+        scale: name of their scale.
+    """
+
+    seeds: int
+    arms: tuple[str, ...]
+    images: str
+    scale: str = "photographs"
+
+
+@dataclass(frozen=True)
 class Experiment:
     """A claim of a paper, how it is tested and what decides it.
 
@@ -226,6 +246,7 @@ class Experiment:
         linear: see `Trial`.
         timed_as: for a function that trains, the settings of its own on which its time depends. None if it
             is not one training.
+        added_seeds: seeds that were added later, at one scale.
 
     Raises:
         ValueError: if the parts do not fit together.
@@ -256,6 +277,7 @@ class Experiment:
     seeds_at: Mapping[str, int] = field(default_factory=dict)
     linear: Mapping[str, Any] | None = None
     timed_as: Mapping[str, Any] | None = field(default_factory=dict)
+    added_seeds: AddedSeeds | None = None
 
     def __post_init__(self) -> None:
         names = [arm.name for arm in self.arms]
@@ -264,7 +286,8 @@ class Experiment:
         there = {name: {arm.name for arm in self.arms_at.get(name, ())} for name in self.rule_at}
         read = self.rule.arms().union(*(rule.arms() - there[name] for name, rule in self.rule_at.items()))
         further = {arm.name for arms in self.arms_at.values() for arm in arms}
-        if strangers := (read | (set(self.paper_numbers) - further)) - set(names):
+        named = {*self.paper_numbers, *(self.added.arms if self.added else ())}
+        if strangers := (read | (named - further)) - set(names):
             raise ValueError(f"{self.id}: no arm '{min(strangers)}'")
         if names and self.trains and not self.seeds:
             raise ValueError(f"{self.id}: training needs seeds")
@@ -290,6 +313,12 @@ class Experiment:
     def keeps_runs(self) -> bool:
         """Whether the store keeps the run of each trial. On digits and features, it is quickly repeated."""
         return self.trains and self.scale not in ("digits", "features")
+
+    @property
+    def added(self) -> AddedSeeds | None:
+        """``added_seeds``, if they are for this scale and these images."""
+        added = self.added_seeds
+        return added if added and (added.scale, added.images) == (self.scale, self.images) else None
 
     @property
     def cost(self) -> dict[str, float] | None:
@@ -328,6 +357,7 @@ class Experiment:
             scale=scale.name,
             images=scale.images,
             linear=None if protocol is None else protocol.model_dump(),
+            added_seeds=None if scale.changes else self.added_seeds,
         )
 
     def _arms_at(self, scale: "Scale") -> tuple[Arm, ...]:
@@ -361,9 +391,15 @@ class Experiment:
         chosen = self.chosen_seeds(seeds, quick)
         trials = {}
         for arm in self.arms:
-            own = chosen[: arm.seeds] if seeds is None else chosen
+            own = chosen[: len(self.seeds_of(arm)) or None] if seeds is None else chosen
             trials[arm.name] = {seed: make(arm, seed, quick) for seed in own}
         return trials
+
+    def seeds_of(self, arm: Arm) -> tuple[int, ...]:
+        """Return the seeds of an arm, with the added ones."""
+        if self.added and arm.name in self.added.arms:
+            return tuple(range(1, self.added.seeds + 1))
+        return self.seeds[: arm.seeds]
 
     def measures(self, arm: str) -> set[str]:
         """Return the stored measures that the rule reads of an arm."""
@@ -373,7 +409,7 @@ class Experiment:
         """Return the seeds of the trials, see `trials`; (None,) if there are none."""
         count = seeds if seeds is not None else QUICK_SEEDS if quick else None
         if count is None or not self.trains or len(self.seeds) == 1:
-            return self.seeds or (None,)
+            return max((self.seeds, *map(self.seeds_of, self.arms)), key=len) or (None,)
         return tuple(range(1, count + 1))
 
     def _exact(self, arm: Arm, seed: int | None, quick: bool) -> Trial:
@@ -410,7 +446,7 @@ class Experiment:
             "base": dict(self.base),
             "arms": {arm.name: dict(arm.changes) for arm in self.arms},
             "seeds": list(self.seeds),
-            "seeds_of_arms": {arm.name: list(self.seeds[: arm.seeds]) for arm in self.arms},
+            "seeds_of_arms": {arm.name: list(self.seeds_of(arm)) for arm in self.arms},
             "paper_numbers": {arm: dict(values) for arm, values in self.paper_numbers.items()},
             "cost": self.cost,
         }
