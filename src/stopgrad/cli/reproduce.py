@@ -151,13 +151,15 @@ def reproduce(
 
             done = runner.stored(trials, results, repeat_older)
             _plan(done, {} if headlines else seconds_of(done.missing, results, executor), at_once, as_json)
+            if scale == "photographs" and not as_json:
+                _print_outlook([read_row(experiment, results, seeds=seeds) for experiment in chosen])
             return
         done = runner.run(trials, results, at_once=at_once, executor=executor, repeat_older=repeat_older)
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
     counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
     runs = _runs(done, results)
     if as_json:
-        experiments = [row.to_dict() for row in rows]
+        experiments = [row.to_dict() | _outlook(row) for row in rows]
         said = {**counts, "failed": done.failed, "runs": runs, "set": changes or []}
         show({**said, "experiments": experiments}, True, [])
     else:
@@ -240,7 +242,7 @@ def _list(experiments: "list[Experiment]", as_json: bool) -> None:
     rows: list[tuple[str, ...]] = []
     for e in experiments:
         minutes = "-" if e.cost is None else f"{e.cost['minutes']:g}"
-        counts = {len(e.seeds[: arm.seeds]) or 1 for arm in e.arms}
+        counts = {len(e.seeds_of(arm)) or 1 for arm in e.arms}
         seeds = " or ".join(map(str, sorted(counts))) or "-"
         rows.append((e.id, e.title, e.kind, str(len(e.arms)), seeds, minutes))
     console().print(table(("experiment", "what is tested", "kind", "arms", "seeds", "minutes"), rows))
@@ -302,9 +304,23 @@ def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) ->
             )
         )
     console().print(table(("experiment", "scale", "verdict", "why"), lines))
+    _print_outlook(rows)
     for name, error in failed.items():
         console().print(f"failed  {name}: {error}", markup=False, highlight=False, soft_wrap=True)
     _summary(counts, f"{counts['ran']} run now")
+
+
+def _outlook(row: "Row") -> dict[str, str]:
+    """Return the sentences on what would decide a claim, and on its added seeds. Either may be empty."""
+    from stopgrad.lab.ledger.deciding import about_added_seeds, to_decide
+
+    return {"to_decide": to_decide(row), "added_seeds": about_added_seeds(row)}
+
+
+def _print_outlook(rows: "list[Row]") -> None:
+    for row in rows:
+        for sentence in filter(None, _outlook(row).values()):
+            console().print(f"{row.experiment.id}: {sentence}", markup=False, highlight=False, soft_wrap=True)
 
 
 def _summary(counts: dict[str, int], rest: str) -> None:

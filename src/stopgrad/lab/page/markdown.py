@@ -16,7 +16,8 @@ not computed: a language model wrote them after the runs.
 {tables.ABOUT}
 
 The pictures are on the HTML page that the same command writes. [On photographs](photographs.md) shows how to
-test a claim on your own images."""
+test a claim on your own images, and how we estimate
+[what would decide one](photographs.md#what-would-decide-a-claim)."""
 
 OVERVIEW = "ledger.md"
 

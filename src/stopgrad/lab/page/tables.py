@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, get_args
 
+from stopgrad.lab.ledger.deciding import about_added_seeds, to_decide
 from stopgrad.lab.ledger.rows import Row
 from stopgrad.lab.ledger.rules import (
     FAILS,
@@ -178,6 +179,8 @@ def notes(row: Row) -> dict[str, str]:
     found = {
         "What was tried on digits": row.experiment.tried if unconfirmed else "",
         "Digits and photographs": there.experiment.compared if there and there.verdict else "",
+        "To decide it on photographs": to_decide(there) if there else "",
+        "Added seeds on photographs": about_added_seeds(there) if there else "",
     }
     return {heading: text for heading, text in found.items() if text}
 
@@ -286,9 +289,10 @@ def arms(row: Row) -> Table:
 def _cells(row: Row, name: str, arms: Iterable[str]) -> list[str]:
     """Return a measure of every arm; the arm `CONTROL` is the untrained encoder."""
     found: dict[str, Mapping[Any, Record]] = {**row.records, CONTROL: row.control}
-    fewer = {arm.name for arm in row.experiment.arms if arm.seeds}
+    added = row.experiment.added.arms if row.experiment.added else ()
+    own_count = {arm.name for arm in row.experiment.arms if arm.seeds or arm.name in added}
     numbers = {arm: [record.result.numbers for record in found.get(arm, {}).values()] for arm in arms}
-    return [_cell(name, own, counted=arm in fewer) for arm, own in numbers.items()]
+    return [_cell(name, own, counted=arm in own_count) for arm, own in numbers.items()]
 
 
 def _predicted(row: Row, arms: Iterable[str], heading: str) -> Iterator[tuple[str, ...]]:

@@ -29,7 +29,7 @@ from stopgrad.lab.papers.raft2021.common import (
     spreads,
 )
 from stopgrad.lab.papers.raft2021.tbl1 import TABLE1
-from stopgrad.lab.papers.raft2021.tbl3 import TABLE3, WEAK_TO_STRONG, WEIGHTED, WITHOUT
+from stopgrad.lab.papers.raft2021.tbl3 import AT_BETA_1, TABLE3, WEAK_TO_STRONG, WEIGHTED, WITHOUT
 from stopgrad.theory.figures import style
 
 
@@ -112,6 +112,7 @@ FIG5 = Trained(
         All(*_panel_rules((1.0,), (1.0,)), _FURTHER),
     ),
     corrected=f"{CORRECTED_TWICE}; {NARROWED}; {WAITS}; {UNFAIR}",
+    added_seeds=AT_BETA_1,
     tried=f"{ALREADY_UNIFORM} With BYOL', the views agree only for beta 1. Not tried on digits: a ResNet.",
     compared="On CIFAR-10 the encoder is a ResNet, and RAFT with a linear predictor makes h more uniform for "
     "every beta, as in the paper. On both, BYOL' makes the views agree only for beta 1. With a larger beta "

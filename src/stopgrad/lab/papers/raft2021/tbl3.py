@@ -1,8 +1,9 @@
 """Table 3 of Shi et al. 2020: the weight beta of the cross-model loss."""
 
 from stopgrad.lab.ledger.rules import NARROWED, All, Greater
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.schema import AddedSeeds, Arm, Trained
 from stopgrad.lab.papers.raft2021.common import ADAM, ALIGNMENT, PROBE, TABLE, TAUGHT, paper_row, settings
+from stopgrad.lab.papers.tuning import CHOSEN_ON
 
 WEAK_TO_STRONG = (0.1, 1.0, 10.0)
 """Values of beta in Table 3 with a predictor."""
@@ -49,6 +50,8 @@ TABLE3 = {
 
 RESTRAINED = tuple(Greater(f"RAFT, none, beta {b:g}", f"BYOL', none, beta {b:g}", ALIGNMENT) for b in WITHOUT)
 """Rules: without a predictor, the views stay further apart with RAFT than with BYOL'."""
+AT_BETA_1 = AddedSeeds(6, ("RAFT, none, beta 1", "BYOL', none, beta 1"), CHOSEN_ON)
+"""Seeds for the first of these rules, which three left open on photographs. Fig. 5 shares them."""
 
 TBL3 = Trained(
     id="raft2021-tbl3",
@@ -62,6 +65,7 @@ TBL3 = Trained(
     paper_numbers=TABLE3,
     picture=TABLE,
     corrected=NARROWED,
+    added_seeds=AT_BETA_1,
     compared="On both, all checks with a predictor pass. On CIFAR-10, the alignment without a predictor "
     "varies too much between three seeds to decide at beta 1 (docs/papers/raft2021.md).",
     rule=All(

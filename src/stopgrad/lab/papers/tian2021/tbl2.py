@@ -1,10 +1,13 @@
 """Table 2 of Tian et al. 2021: training without weight decay, on `digits`."""
 
 from stopgrad.lab.ledger.rules import All, DecisionRule, Greater, HoldsIf
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.schema import AddedSeeds, Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import FOLLOWING, FORMS, PROBE, column_arm
+from stopgrad.lab.papers.tuning import CHOSEN_ON
 
 NO_DECAY = {"weight_decay": 0.0}
+LEFT_OPEN = ("EMA, bias", "EMA, bias, no decay", "no EMA, no bias", "no EMA, no bias, no decay")
+"""The arms of the two checks that three seeds did not decide on photographs."""
 
 
 def _without(column: str) -> Arm:
@@ -37,6 +40,7 @@ TBL2 = Trained(
     },
     rule=HoldsIf("the target is an EMA", All(*map(_helps, FORMS)), All(*map(_helps, FOLLOWING))),
     corrected="the arms with decay had 3e-3, and the paper's is 4e-4",
+    added_seeds=AddedSeeds(5, LEFT_OPEN, CHOSEN_ON),
     compared="On both, weight decay helps in all four forms on average. On CIFAR-10, three seeds tell the "
     "gain from noise in only two of them (docs/papers/tian2021.md).",
 )

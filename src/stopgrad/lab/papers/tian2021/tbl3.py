@@ -1,7 +1,7 @@
 """Table 3 of Tian et al. 2021: symmetric predictors with one layer and with two, trained on `digits`."""
 
 from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater
-from stopgrad.lab.ledger.schema import Trained
+from stopgrad.lab.ledger.schema import AddedSeeds, Trained
 from stopgrad.lab.papers.tian2021.arms import (
     CRASH,
     CRASH_AT,
@@ -12,6 +12,7 @@ from stopgrad.lab.papers.tian2021.arms import (
     WITHOUT,
     column_arm,
 )
+from stopgrad.lab.papers.tuning import CHOSEN_ON
 
 
 def _crashes(by: float) -> tuple[DecisionRule, ...]:
@@ -82,6 +83,7 @@ TBL3_MLP = Trained(
     corrected=NARROWED,
     rule=_two_layers(CRASH),
     rule_at={scale: _two_layers(crash) for scale, crash in CRASH_AT.items()},
+    added_seeds=AddedSeeds(6, ("no EMA, no bias", "no EMA, no bias, symmetric"), CHOSEN_ON),
     seeds_at=MORE_SEEDS,
     tried="Free and tied layers, each with and without EMA and with and without bias. With EMA, tied layers "
     "are better. Without EMA, the linear theory predicts their collapse, but the real networks learn about "

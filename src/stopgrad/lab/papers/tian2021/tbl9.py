@@ -5,9 +5,9 @@ from dataclasses import replace
 from typing import Any
 
 from stopgrad.lab.ledger.rules import NARROWED, All, DecisionRule, Greater, HoldsIf, Tuned, Unreachable
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.schema import AddedSeeds, Arm, Trained
 from stopgrad.lab.papers.tian2021.arms import DIRECTPRED, LEARNED, PROBE, SAME, TWO_LAYERS
-from stopgrad.lab.papers.tuning import candidate, validation_knn
+from stopgrad.lab.papers.tuning import CHOSEN_ON, candidate, validation_knn
 
 TOP5 = "linear_probe_top5"
 _AS_GOOD = Greater("directpred", "two layers", PROBE, by=-0.01)
@@ -72,6 +72,7 @@ TBL9 = Trained(
     # In the first three seeds, DirectPred minus two layers had a standard deviation of 1.2 points. If the
     # true gap is the paper's 0.1, 16 seeds show with a probability of 80 % that it is below 1.
     seeds_at={"photographs": 16},
+    added_seeds=AddedSeeds(8, ("learned, no EMA, rate x30",), CHOSEN_ON),
     arms_at={"photographs": tuple(arm for arms in CANDIDATES.values() for arm in arms)},
     rule_at={
         "imagenet": All(*_LEADS, _AS_GOOD),

@@ -3,7 +3,8 @@
 from functools import partial
 
 from stopgrad.lab.ledger.rules import NARROWED, All, Greater, Indistinguishable, Survives
-from stopgrad.lab.ledger.schema import Arm, Trained
+from stopgrad.lab.ledger.schema import AddedSeeds, Arm, Trained
+from stopgrad.lab.papers.tuning import CHOSEN_ON
 from stopgrad.lab.papers.zhang2022.common import PROBE, SIMSIAM, draw_training
 
 FIG3 = Trained(
@@ -19,6 +20,7 @@ FIG3 = Trained(
         see="In the paper, SimSiam still learns with a learned inverse, but is slightly less accurate.",
     ),
     corrected=NARROWED,
+    added_seeds=AddedSeeds(7, ("SimSiam", "inverse predictor"), CHOSEN_ON),
     compared="On both, SimSiam learns with the inverse predictor, and is less accurate on average. On "
     "CIFAR-10, three seeds do not tell this loss from noise (docs/papers/zhang2022.md).",
     rule=All(
