@@ -1,5 +1,6 @@
 """Who reads the files, and what happens to them when a job gets a signal."""
 
+import gc
 import multiprocessing
 import os
 import signal
@@ -7,6 +8,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from contextlib import closing
 
 import psutil
@@ -55,6 +57,27 @@ def test_only_a_long_pass_starts_processes(workers, many, by, monkeypatch):
     here = "this thread" if thread == threading.get_ident() else "threads"
     assert (here if process == os.getpid() else "processes") == by
     assert set(multiprocessing.active_children()) <= before
+
+
+@posix
+def test_a_forked_worker_does_not_free_the_garbage_of_its_parent():
+    """An AVIF decoder or a session of onnxruntime would wait for threads that the worker does not have."""
+
+    class Cycle:
+        def __init__(self):
+            self.itself = self
+
+    def work():
+        gc.collect()
+        sys.exit(0 if garbage() is not None and gc.isenabled() else 1)
+
+    worker, cycle = processes.context(fork=True).Process(target=work), Cycle()
+    gc.collect()  # it is now in the oldest generation, which is rarely collected
+    garbage = weakref.ref(cycle)
+    del cycle
+    worker.start()
+    worker.join()
+    assert (worker.exitcode, gc.isenabled()) == (0, True)
 
 
 def test_ranks_share_the_processors_of_their_machine(monkeypatch):

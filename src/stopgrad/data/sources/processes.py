@@ -4,6 +4,7 @@ Terminals, torchrun and SLURM send their signals to all processes of a job. The 
 workers until it has saved its work.
 """
 
+import gc
 import io
 import multiprocessing
 import os
@@ -113,7 +114,25 @@ class _Spawning(SpawnContext):
 if sys.platform != "win32":
 
     class _Forked(_Worker, multiprocessing.context.ForkProcess):
-        pass
+        """A copy of this process, which leaves the garbage that it inherits alone.
+
+        Such garbage can own threads, as an AVIF decoder or a session of onnxruntime does. A copy lacks these
+        threads, so it would hang or crash when it ends them.
+        """
+
+        def start(self) -> None:
+            was_enabled = gc.isenabled()
+            gc.disable()
+            try:
+                super().start()
+            finally:
+                if was_enabled:
+                    gc.enable()
+
+        def run(self) -> None:
+            gc.freeze()
+            gc.enable()
+            super().run()
 
     class _Forking(multiprocessing.context.ForkContext):
         Process = _Forked
