@@ -6,32 +6,66 @@ from stopgrad.config.facts import Facts, Machine, Weights
 from stopgrad.config.resolve import resolve
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.sources import Survey
+from stopgrad.data.views import preset
+from stopgrad.errors import UsageError
 from stopgrad.training.plan import Pace, Plan
 
-CELLS, SIGNS = Arrangement(centred=True, upright=False), Arrangement(handed=True)
-WHOLE, CUT = "timm/resnet18", "timm/resnet18(stages=2)"
+TILES, SIGNS = Arrangement(upright=False, varied=False), Arrangement(handed=True, varied=False)
+CELLS = TILES._replace(centred=True, empty_rim=True)
+CARS = Arrangement(centred=True, varied=True)
+WHOLE, CUT = "timm/resnet18", "timm/resnet18(linear=True,stages=2)"
 
 
-def chosen(arrangement, name=WHOLE, **changes):
+def chosen(arrangement, name=WHOLE, side=360, **changes):
     start = Weights(encoder={"name": name, "resize": {"crop": 0.95}}, size=224)
-    images = Survey(14_000, 3400, 360, 360, ("a", "b"))
+    images = Survey(14_000, 3400, side, side, ("a", "b"))
     facts = Facts(Machine("cpu", threads=2), images, start, start, 512, arrangement=arrangement)
     encoder = {"weights": "pretrained", **changes.pop("encoder", {})}
     return resolve({"data": {"name": "photos"}, "encoder": encoder, **changes}, facts)
 
 
-@pytest.mark.parametrize(("images", "views"), [(CELLS, "mild-turned"), (SIGNS, "mild-unflipped")])
+@pytest.mark.parametrize(("images", "views"), [(TILES, "mild-turned"), (SIGNS, "mild-unflipped")])
 def test_unusual_images_train_two_stages_with_isoloss(images, views):
     own = chosen(images)
     assert (own.encoder.name, own.method, own.views, own.view_size) == (CUT, "isoloss", views, 48)
     assert (own.optimizer.name, own.encoder.batch_norm, own.target.kind) == ("muon", "batch", "same")
-    assert own.any_teacher is None
+    assert (own.any_teacher, own.frozen_stages, own.encoder.last_layer) == (None, 1, "solved")
+
+
+def test_varied_scenes_are_cut_only_if_they_are_small():
+    assert chosen(CARS, side=48).encoder.name == CUT
+
+
+@pytest.mark.parametrize(
+    ("images", "changes", "views", "crop"),
+    [
+        (CELLS, {}, "middle-turned", 0.7),
+        (CELLS, {"ignore": "none"}, "middle", 0.7),
+        (CELLS, {"side": 64}, "mild-turned", 1),
+        (CELLS._replace(handed=True), {}, "mild-unflipped", 1),
+        (CELLS._replace(empty_rim=False), {}, "mild-turned", 1),
+        (CELLS, {"views": "mild"}, "mild", 1),
+        (CELLS, {"encoder": {"resize": {"crop": 1}}}, "mild-turned", 1),
+        (TILES, {"encoder": {"resize": {"crop": 0.7}}}, "middle-turned", 0.7),
+    ],
+)
+def test_training_and_embedding_see_the_same_part_of_an_image(images, changes, views, crop):
+    own = chosen(images, **changes)
+    assert (own.make_views(), own.encoder.resize.crop) == (preset(views, 48), crop)
+    assert chosen(None, **own.model_dump(mode="json")) == own
+
+
+def test_some_stage_must_be_left_to_train():
+    assert chosen(TILES, stages=1).frozen_stages == 0
+    with pytest.raises(UsageError, match="frozen_stages: needs a ResNet with more stages than 2"):
+        chosen(TILES, frozen_stages=2)
 
 
 @pytest.mark.parametrize(
     ("images", "changes"),
     [
         (Arrangement(), {}),
+        (CARS, {}),
         (None, {}),
         (CELLS, {"work": 2}),
         (CELLS, {"stages": 4}),
@@ -39,7 +73,7 @@ def test_unusual_images_train_two_stages_with_isoloss(images, views):
         (CELLS, {"method": "distil"}),
         (CELLS, {"data": {"name": "digits"}}),
     ],
-    ids=["everyday", "few", "ample", "all stages", "named network", "named method", "data set"],
+    ids=["everyday", "varied", "few", "ample", "all stages", "named network", "named method", "data set"],
 )
 def test_otherwise_the_whole_network_is_its_own_teacher(images, changes):
     own = chosen(images, **changes)
@@ -59,9 +93,12 @@ def test_stages_can_be_asked_for_with_any_method_and_repeat_from_the_stored_sett
 
 
 def test_a_short_time_gets_a_smaller_evaluation():
-    plan = Plan(chosen(CELLS), 14_000, 3400, 10**6, Pace(0.2, 1e-3), 10.0)
+    unsolved = {"last_layer": "trained"}
+    plan = Plan(chosen(CELLS, encoder=unsolved), 14_000, 3400, 10**6, Pace(0.2, 1e-3), 10.0)
     assert plan.lighter_evaluation(3600) == {}
     sizes = plan.lighter_evaluation(240)["evaluation"]
-    lighter = Plan(chosen(CELLS, evaluation=sizes), 14_000, 3400, 10**6, Pace(0.2, 1e-3), 10.0)
+    lighter = Plan(
+        chosen(CELLS, encoder=unsolved, evaluation=sizes), 14_000, 3400, 10**6, Pace(0.2, 1e-3), 10.0
+    )
     assert (lighter.searched, lighter.tested, lighter.validated) == (2000, 1000, 1000)
     assert lighter.evaluation < 0.5 * plan.evaluation

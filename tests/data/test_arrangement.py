@@ -6,7 +6,7 @@ from PIL import Image
 from torch.nn.functional import interpolate
 
 from stopgrad.config.resolve import resolve
-from stopgrad.data.arrangement import Arrangement
+from stopgrad.data.arrangement import Arrangement, rim_share
 
 COUNT, SIDE = 660, 32
 
@@ -40,7 +40,28 @@ def images(kind):
     ],
 )
 def test_arrangement(kind, centred, handed, upright):
-    assert Arrangement.of(images(kind)) == (centred, handed, upright)
+    assert Arrangement.of(images(kind))[:3] == (centred, handed, upright)
+
+
+def test_the_rim_is_empty_only_around_a_small_object():
+    small = images("cell")
+    large = interpolate(small[..., 8:-8, 8:-8], SIDE, mode="bilinear")
+    assert [Arrangement.of(one).empty_rim for one in (small, large, images("texture"))] == [
+        True,
+        False,
+        False,
+    ]
+
+
+def test_the_rim_share_is_that_of_the_squared_contrast():
+    grey = torch.full((1, 20, 20), 0.2)
+    grey[0, 10, 10], grey[0, 2, 10] = 0.8, 0.0
+    assert rim_share(grey) == pytest.approx(0.2**2 / (0.2**2 + 0.6**2))
+
+
+def test_scenes_are_varied_if_their_backgrounds_differ():
+    cells, light = images("cell") / 2, torch.linspace(0, 0.6, COUNT)[:, None, None, None]
+    assert (Arrangement.of(cells).varied, Arrangement.of(cells + light).varied) == (False, True)
 
 
 @pytest.mark.parametrize(

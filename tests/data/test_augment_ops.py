@@ -18,6 +18,7 @@ from stopgrad.data.augment import (
     HorizontalFlip,
     LogContrast,
     QuarterTurns,
+    RandomMiddleCrop,
     RandomResizedCrop,
     Rotation,
     Solarize,
@@ -29,6 +30,7 @@ DRAWS = Draws(5, 0, torch.arange(B), 0)
 
 EVERY = [
     RandomResizedCrop(size=12, flip=0.5),
+    RandomMiddleCrop(size=12, flip=0.5),
     HorizontalFlip(),
     QuarterTurns(),
     Rotation(degrees=20, p=0.5),
@@ -148,3 +150,9 @@ def test_noise_depends_on_the_image_only():
 def test_settings_that_make_no_sense_are_refused(make, says):
     with pytest.raises(ValidationError, match=says):
         make()
+
+
+def test_middle_crops_fill_the_middle_square_and_never_leave_it():
+    draws = Draws(0, 0, torch.arange(500), 0)
+    top, left, height, width = RandomMiddleCrop(size=8, scale=(0.4, 1)).sample(draws, 100, 140)["box"].T
+    assert (top.min(), (top + height).max(), left.min(), (left + width).max()) == (15, 85, 35, 105)

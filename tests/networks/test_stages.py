@@ -34,3 +34,23 @@ def test_they_give_the_mean_of_the_whole_networks_stage(count, width, prefix):
 def test_what_cannot_be_cut_is_refused(name, count, why):
     with pytest.raises(UsageError, match=why):
         stages.with_stages(name, count)
+
+
+@pytest.mark.parametrize(("network", "width"), [("resnet18", 128), ("resnet26", 512)])
+def test_an_added_layer_changes_nothing_unless_the_weights_have_one(network, width):
+    whole, images = timm.create_model(network, zero_init_last=False).eval(), torch.rand(2, 3, 32, 32)
+    name = stages.with_linear(stages.with_stages(f"timm/{network}", 2))
+    first, second = (build_encoder(EncoderSettings(name=name), 3, 32).eval() for _ in range(2))
+    fill_checked("file", first, whole.state_dict())
+    (expected,) = whole.forward_intermediates(images, [2], intermediates_only=True)
+    torch.testing.assert_close(first(images), expected.mean((2, 3)))
+
+    first.added_layer.reset_parameters()
+    fill_checked("file", second, first.body.state_dict())
+    assert torch.equal(second(images), first(images))
+    assert (second.width, stages.whole(name)) == (width, f"timm/{network}")
+
+
+def test_only_the_first_stages_can_have_an_added_layer():
+    with pytest.raises(UsageError, match="is for the first stages"):
+        build_encoder(EncoderSettings(name="timm/resnet18(linear=True)"), 3, 32)

@@ -8,6 +8,7 @@ from stopgrad.config.facts import Facts, Machine, Weights
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import OF_DATA, RECIPES
 from stopgrad.data.arrangement import Arrangement
+from stopgrad.data.augment.geometry import MIDDLE
 from stopgrad.data.sources import Survey
 from stopgrad.errors import UsageError, unknown
 from stopgrad.methods.catalog import lookup
@@ -58,13 +59,21 @@ def work_in(seconds: float | None, speed: float) -> float:
     return max(level for level in WORK if level <= speed * (seconds or USUAL_SECONDS) / 1e15)
 
 
-def stages(images: Arrangement | None) -> int | None:
+def stages(images: Arrangement | None, found: Survey | None) -> int | None:
     """Return how many stages of a published ResNet a short run keeps; None for all.
 
     The later stages know the objects in everyday photographs, and nothing that a short run learns could
-    replace that. Too few images to judge are also too few to learn from.
+    replace that. Large images of varied scenes count as such, however they are arranged. Too few images to
+    judge are also too few to learn from.
     """
-    return None if images is None or images.is_everyday else FIRST_STAGES
+    if images is None or found is None or images.is_everyday:
+        return None
+    return None if images.varied and _side(found) >= TEACHER_SIZE else FIRST_STAGES
+
+
+def _side(found: Survey) -> int:
+    """Return the shorter side in pixels of a typical image."""
+    return min(found.height or 224, found.width or 224)
 
 
 def method(data: str, facts: Facts, is_cut: bool = False) -> str:
@@ -165,7 +174,7 @@ def photographs(
         ignores: whether the user says what to ignore. Then neither turns nor greyscale are added unasked.
     """
     ample = work >= AMPLE
-    side = min(found.height or 224, found.width or 224)
+    side = _side(found)
     size = view_size or min(side, 96 if ample else 64)
     small_batches = arrangement is not None and not ample
     batch = batch_size or min(
@@ -238,11 +247,20 @@ def photographs(
 
 
 def first_stages(
-    found: Survey, work: float, arrangement: Arrangement | None, ignores: bool, **chosen: Any
+    found: Survey,
+    work: float,
+    arrangement: Arrangement | None,
+    ignores: bool,
+    kept: int = FIRST_STAGES,
+    crop: float | None = None,
+    **chosen: Any,
 ) -> dict[str, Any]:
-    """Return default settings for the first stages of a trained ResNet. See `photographs` for the arguments.
+    """Return default settings for the first stages of a trained ResNet.
 
-    They learn nearly as a new network does: with Muon at a high rate, in many small steps.
+    The first of the ``kept`` stages stays as it is. The others learn nearly as a new network does: with Muon
+    at a high rate, in many small steps. They have few pixels to spend, so they see only the middle of large
+    images whose rim is background. ``crop`` is that of `Resize`, if it is decided already. See `photographs`
+    for the other arguments.
     """
     ample = work >= AMPLE
     largest_batch = 2 ** int(math.log2(max(found.images // 2, 2)))
@@ -251,14 +269,22 @@ def first_stages(
         "batch_size": min(largest_batch, 128 if ample else 32),
     }
     recipe = photographs(found, work, **(sizes | chosen), started=True)
-    own = {
-        "views": views_for(arrangement or Arrangement(), ignores),
+    seen, size = arrangement or Arrangement(), recipe["view_size"]
+    own: dict[str, Any] = {
+        "views": views_for(seen, ignores),
+        "frozen_stages": 1 if kept > 1 else 0,
         "projector": {"out": 64},
         "predictor": {"spectral": {"rho": 0.9}},
-        "optimizer": {"name": "muon", "lr": 5e-3, "momentum": 0.95},
+        "optimizer": {"name": "muon", "lr": 7e-3, "momentum": 0.95},
         # a slow copy as the target would make each step a quarter slower
         "methods": {"isoloss": {"target": {"kind": "same"}}},
     }
+    if arrangement is not None:
+        own["methods"]["isoloss"]["encoder"] = {"last_layer": "solved"}
+    side = _side(found)
+    if crop == MIDDLE or (crop is None and seen.empty_rim and not seen.handed and side >= 2 * size):
+        own["views"] = "middle-turned" if own["views"] == "mild-turned" else "middle"
+        own |= {"encoder": {"resize": {"crop": MIDDLE}}, "data": {"image_size": min(side, 7 * size // 4)}}
     return merge({**recipe, "methods": {"distil": {"projector": {"hidden": ()}}}}, own)
 
 

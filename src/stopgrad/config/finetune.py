@@ -69,6 +69,8 @@ def settings_for(
     if "name" in section(own, "encoder"):  # `_small` has completed it
         own = merge(own, {"encoder": {"name": network["encoder"]["name"]}})
     settings = validate(merge(merge(common, network), own))
+    if "views" not in changes and (views := settings.make_views()) != views.for_middles():
+        settings = settings.but(views=views.for_middles())  # the images are loaded as the encoder frames them
     names = read_ignored(changes["ignore"]) if "ignore" in changes else ignored
     return settings.but(views=ignoring(settings.make_views(), names)) if names else settings
 

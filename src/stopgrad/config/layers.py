@@ -48,7 +48,7 @@ class Request:
             given["encoder"] = {key: value for key, value in encoder.items() if key != "name"}
         kept = changes.get("stages")
         if kept is None and _may_cut(changes, facts):
-            kept = auto.stages(facts.arrangement)
+            kept = auto.stages(facts.arrangement, facts.images)
         if facts.start is not None:
             is_cut = kept not in (None, stages.STAGES) or stages.stages_of(_name(changes)) is not None
             given = merge(auto.of_weights(facts.start, _work(changes), is_cut), given)
@@ -131,7 +131,11 @@ def layered(request: Request) -> RunSettings:
     merged: Nested = {}
     for layer in LAYERS:
         merged = merge(merged, layer(request, recipe, merged))
-    return validate(merged)
+    settings = validate(merged)
+    encoder = settings.encoder
+    if encoder.last_layer == "solved" and stages.stages_of(encoder.name) not in (None, stages.STAGES):
+        return settings.but(encoder=encoder.but(name=stages.with_linear(encoder.name)))
+    return settings
 
 
 def _of_catalogue(request: Request, recipe: Nested, below: Nested) -> Nested:
@@ -226,11 +230,21 @@ def _recipe(request: Request) -> Nested:
     found, ignores = replace(facts.images, images=count), bool(request.changes.get("ignore"))
     if request.is_cut:
         sizes_chosen = {key: chosen[key] for key in sizes if key in chosen}
-        return auto.first_stages(found, _work(given), facts.arrangement, ignores, **sizes_chosen)
+        kept, crop = stages.stages_of(checked.encoder.name) or stages.STAGES, _crop(request)
+        return auto.first_stages(found, _work(given), facts.arrangement, ignores, kept, crop, **sizes_chosen)
     if request.may_solve and (seen := facts.arrangement) is not None:
         chosen |= {"arrangement": seen, "ignores": ignores}
         chosen["channels"] = checked.data.but(**facts.images.decided).count
     return auto.photographs(found, _work(given), **chosen)
+
+
+def _crop(request: Request) -> float | None:
+    """Return the share of each image that the encoder sees, if the user or an earlier run has decided it."""
+    resize = section(section(request.given, "encoder"), "resize")
+    if not resize and "views" not in request.given:
+        return None
+    crop = resize.get("crop")
+    return crop if isinstance(crop, float) and resize.get("fit", "crop") == "crop" else 1.0
 
 
 def _with_teacher(settings: RunSettings, request: Request) -> RunSettings:

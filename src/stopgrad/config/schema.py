@@ -25,6 +25,7 @@ from stopgrad.methods.self_training import SelfTraining
 from stopgrad.methods.target import Ema, ExtraTeacher, Target, Teacher
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
+from stopgrad.networks.stages import STAGES, check_frozen
 from stopgrad.stored.formats import KEY, SETTINGS
 from stopgrad.stored.settings import migrate_settings
 
@@ -115,10 +116,10 @@ class RunSettings(StoredSettings):
     data: DataSettings = DataSettings()
     """Which images to learn from."""
     views: str | Views
-    """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, moderate,
-    simclr-32, simclr-96, simclr-96-strong, byol-224, or a full list of operations. The papers' recipes use
-    directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96, zhang2022-32, solo-learn-32 and
-    solo-learn-96."""
+    """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, middle,
+    middle-turned, moderate, simclr-32, simclr-96, simclr-96-strong, byol-224, or a full list of operations.
+    The papers' recipes use directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96, zhang2022-32,
+    solo-learn-32 and solo-learn-96."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
     encoder: EncoderSettings
@@ -162,6 +163,9 @@ class RunSettings(StoredSettings):
     """Longest time between two checkpoints, in minutes. A checkpoint is also saved after each epoch."""
     drop_registers: bool = False
     """Load weights with register tokens into a network without them, as releases up to 0.3 did."""
+    frozen_stages: int = Field(0, ge=0, lt=STAGES)
+    """Number of a ResNet's first stages whose weights are not trained, with the layers before them. Their
+    batch normalisation still adapts to the images. Steps are then faster, and trained weights forget less."""
 
     @model_validator(mode="after")
     def _whole(self) -> Self:
@@ -178,6 +182,8 @@ class RunSettings(StoredSettings):
             _ = self.full_method
         except ValidationError as error:  # parts that cannot be combined
             raise ValueError(describe(error, Method)) from None
+        if self.frozen_stages:
+            check_frozen(self.encoder.name, self.frozen_stages)
         if self.batch_size % self.accumulate:
             raise ValueError(
                 f"accumulate: batch_size {self.batch_size} is not a multiple of {self.accumulate}"

@@ -9,10 +9,16 @@ import torch
 from torch import Tensor
 from torch.nn.functional import adaptive_avg_pool2d, avg_pool2d, interpolate, normalize
 
+from stopgrad.data.augment.geometry import MIDDLE
+
 SIDE = 34
 """Side in pixels at which `Arrangement.of` looks at images."""
 ALIGNED, HANDED, UPRIGHT = 0.1, 0.007, 0.02
 """Thresholds for `alignment`, and for the asymmetries under a flip and under a quarter turn."""
+EMPTY = 0.05
+"""Largest `rim_share` of images whose rim is background."""
+VARIED = 0.14
+"""Standard deviation of the backgrounds' brightness, from 0 to 1, above which the scenes are varied."""
 
 
 class Arrangement(NamedTuple):
@@ -22,16 +28,20 @@ class Arrangement(NamedTuple):
         centred: the images have their edges in the same places, and most of them near the middle.
         handed: mirrored images would stand out in the set, as writing does.
         upright: so would images that are turned by 90 degrees.
+        empty_rim: the images are centred, and their rim shows only background.
+        varied: the background differs much from image to image, as it does outdoors.
     """
 
     centred: bool = False
     handed: bool = False
     upright: bool = True
+    empty_rim: bool = False
+    varied: bool = True
 
     @property
     def is_everyday(self) -> bool:
         """Whether the images are arranged as everyday photographs are."""
-        return self == Arrangement()
+        return self.upright and not self.centred and not self.handed
 
     @classmethod
     def of(cls, images: Tensor) -> "Arrangement":
@@ -43,11 +53,37 @@ class Arrangement(NamedTuple):
             before, after = (adaptive_avg_pool2d(x, cells).sqrt().flatten(1) for x in (edges, changed))
             return agreement(before - after)
 
+        centred = alignment(images) > ALIGNED and bool(edges[..., 8:-8, 8:-8].mean() > edges.mean())
         return cls(
-            centred=alignment(images) > ALIGNED and bool(edges[..., 8:-8, 8:-8].mean() > edges.mean()),
+            centred=centred,
             handed=asymmetry(flipped, 4) > HANDED,
             upright=max(asymmetry(turned, 1), asymmetry(turned, 4)) > UPRIGHT,
+            empty_rim=centred and rim_share(grey[:, 0]) < EMPTY,
+            varied=bool(backgrounds(grey[:, 0]).std() > VARIED),
         )
+
+
+def rim_share(grey: Tensor) -> float:
+    """Return how much of what stands out in images (N, S, S) lies outside their middle, from 0 to 1.
+
+    A place stands out as far as it differs more from the background than the outermost pixels do.
+    """
+    distance = _distances(grey.shape[-1])
+    contrast = (grey - backgrounds(grey)[:, None, None]).square().mean(0)
+    standing_out = (contrast - contrast[distance == distance.max()].mean()).clamp(min=0)
+    return float(standing_out[distance > MIDDLE].sum() / standing_out.sum())
+
+
+def backgrounds(grey: Tensor) -> Tensor:
+    """Return the median (N,) of the outermost pixels of images (N, S, S)."""
+    distance = _distances(grey.shape[-1])
+    return grey[:, distance == distance.max()].median(1).values
+
+
+def _distances(side: int) -> Tensor:
+    """Return for each pixel (S, S) the side of the centred square that reaches it, as a share of ``side``."""
+    offsets = (2 * torch.arange(side) + 1 - side).abs() / side
+    return torch.maximum(offsets[:, None], offsets)
 
 
 def alignment(images: Tensor) -> float:

@@ -3,6 +3,7 @@
 Legend: B images, V views, C channels, H W image, S view size.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import Literal, Self
@@ -28,6 +29,7 @@ from stopgrad.data.augment import (
     Op,
     Params,
     QuarterTurns,
+    RandomMiddleCrop,
     RandomResizedCrop,
     Solarize,
 )
@@ -125,6 +127,15 @@ class Views(Frozen):
             return tuple(op.but(saturation=0, hue=0) if isinstance(op, ColorJitter) else op for op in own)
 
         return self.but(first=kept(self.first), second=kept(self.second))
+
+    def for_middles(self) -> Self:
+        """Return these views for images of which only the middle is left, so that no rim is cut off twice."""
+
+        def whole(op: Op) -> Op:
+            is_middle = isinstance(op, RandomMiddleCrop)
+            return RandomResizedCrop(**op.model_dump(exclude={"op"})) if is_middle else op
+
+        return self.but(first=tuple(map(whole, self.first)), second=tuple(map(whole, self.second)))
 
     def _ops(self, view: int) -> tuple[Op, ...]:
         return self.second if view else self.first
@@ -278,9 +289,15 @@ def _digits(size: int) -> Views:
     return Views(first=ops, second=ops, size=size)
 
 
-def _mild(size: int, smallest: float = 0.5, flip: float = 0.5, more: tuple[AnyOp, ...] = ()) -> Views:
+def _mild(
+    size: int,
+    smallest: float = 0.5,
+    flip: float = 0.5,
+    more: tuple[AnyOp, ...] = (),
+    crop: type[RandomResizedCrop] = RandomResizedCrop,
+) -> Views:
     ops = (
-        RandomResizedCrop(size=size, scale=(smallest, 1.0), flip=flip),
+        crop(size=size, scale=(smallest, 1.0), flip=flip),
         ColorJitter(brightness=0.2, contrast=0.2, saturation=0.2, hue=0.05, p=0.8),
         *more,
     )
@@ -332,11 +349,14 @@ def _tenth(size: int) -> int:
     return max(3, 2 * round((size / 10 - 1) / 2) + 1)
 
 
+_ANY_TURN = (QuarterTurns(), Affine(rotation=math.pi / 4, p=0.5))
 _PRESETS: dict[str, tuple[Callable[[int], Views], int]] = {
     "digits": (_digits, 16),
     "mild": (_mild, 32),
     "mild-unflipped": (partial(_mild, smallest=0.7, flip=0.0), 32),
     "mild-turned": (partial(_mild, smallest=0.6, more=(QuarterTurns(),)), 32),
+    "middle": (partial(_mild, smallest=0.4, crop=RandomMiddleCrop), 32),
+    "middle-turned": (partial(_mild, smallest=0.4, more=_ANY_TURN, crop=RandomMiddleCrop), 32),
     "moderate": (_moderate, 32),
     "simclr-32": (partial(_simclr, blur=0.0), 32),
     "simclr-96": (_simclr, 96),
@@ -361,6 +381,9 @@ def preset(name: str, size: int | None = None) -> Views:
     - ``mild``, for learning from a teacher: crop of at least half the image, flip, weak colour jitter.
     - ``mild-unflipped``, for signs and writing: the same without the flip, and crops of at least 70 %.
     - ``mild-turned``, for cells and aerial images: ``mild`` with quarter turns, and crops of at least 60 %.
+    - ``middle``, for one object on a background: ``mild`` with crops of at least 40 % of the middle, which
+      is a square with 70 % of the shorter side.
+    - ``middle-turned``: the same with turns by any angle.
     - ``moderate``, for photographs: crop of at least 40 %, flip, colour jitter at half strength, greyscale.
     - ``simclr-32``: crop of at least a fifth, flip, colour jitter at half strength, greyscale. From Chen et
       al. 2020 (SimCLR), appendix B.9, with the crops of Chen and He 2021 (SimSiam), section 4.

@@ -77,7 +77,8 @@ class EncoderSettings(Frozen):
     of small patches, as in the patch teacher, and are not trained."""
     last_layer: Literal["trained", "solved"] = "trained"
     """The last linear layer of resnet-s, -p, -w or -m. solved: after the training, it is replaced by
-    the closed form of linear BYOL on its inputs, which keeps what an image shares with its views."""
+    the closed form of linear BYOL on its inputs, which keeps what an image shares with its views. The first
+    stages of a ResNet get such a layer for this purpose, and linear=True in their name."""
     batch_norm: Literal["batch", "fixed"] = "batch"
     """Which mean and standard deviation batch normalisation uses in training. batch: those of each batch.
     fixed: those stored with the weights you start from. Trained weights then forget less."""
@@ -120,8 +121,16 @@ class Encoder(nn.Module):
                     module.eval()
         return self
 
+    @property
+    def added_layer(self) -> nn.Linear | None:
+        """The linear layer after the first stages of a ResNet, if there is one. Published weights lack it."""
+        return cast(nn.Linear, self.body.fc) if stages.has_linear(self.settings.name) else None
+
     def adjust_initial_weights(self) -> None:
-        """Apply ``stem_init`` and ``zero_init_residual`` to weights that timm has just drawn."""
+        """Apply the settings to weights that timm has just drawn. An added layer changes nothing at first."""
+        if (added := self.added_layer) is not None:
+            nn.init.eye_(added.weight)
+            nn.init.zeros_(added.bias)
         if self.settings.name not in RESNETS:
             return
         if self.settings.stem in CIFAR_STEMS and self.settings.stem_init == "pytorch":
@@ -149,7 +158,7 @@ def build_encoder(
             images of this size.
         MissingExtra: if timm is needed and not installed.
     """
-    if settings.last_layer == "solved" and settings.name not in SMALL:
+    if settings.last_layer == "solved" and not (settings.name in SMALL or stages.has_linear(settings.name)):
         raise UsageError(
             f"encoder.last_layer: 'solved' is for {', '.join(SMALL)}, not {settings.name}; use 'trained'"
         )
@@ -195,6 +204,7 @@ def timm_call(encoder: str, channels: int, image_size: int) -> tuple[str, dict[s
         own = {**own, "channels": [64, *own["channels"][:-1]], "layers": [0, *own["layers"][:-1]]}
     arguments: dict[str, Any] = {"pretrained": False, "num_classes": 0, "in_chans": channels, **own}
     arguments.pop("bands", None)
+    arguments.pop("linear", None)
     if arguments.pop("stages", None):
         arguments |= stages.for_timm(encoder)
     if published_config(name).get("fixed_input_size"):

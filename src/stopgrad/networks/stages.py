@@ -2,7 +2,7 @@
 
 Later stages hold most of the weights and know ImageNet's objects. Without them, the network is small and
 learns other images quickly. timm builds it as a ResNet whose later stages have no blocks, so it also loads
-the exported model.
+the exported model. The stages can end in a square linear layer, which timm takes for a classifier.
 """
 
 from collections.abc import Mapping
@@ -10,6 +10,7 @@ from functools import cache
 from typing import Any
 
 import torch
+from torch import nn
 
 from stopgrad.errors import UsageError, require
 from stopgrad.networks.timm_names import STAGES, TIMM_PREFIX, arguments_of, split_name, with_arguments
@@ -48,9 +49,26 @@ def with_stages(name: str, stages: Any) -> str:
         return name
     model, arguments = split_name(name)
     arguments["stages"] = None if stages == STAGES else stages
+    if stages == STAGES:
+        arguments.pop("linear", None)
     named = with_arguments(f"{TIMM_PREFIX}{model}", arguments)
     split_name(named)  # checks the number
     return named
+
+
+def has_linear(name: str) -> bool:
+    """Whether an encoder is the first stages of a ResNet, with a linear layer after them."""
+    return "linear" in arguments_of(name)
+
+
+def with_linear(name: str, linear: bool = True) -> str:
+    """Return the name of some first stages with their linear layer, or without it.
+
+    >>> with_linear("timm/resnet18(stages=2)")
+    'timm/resnet18(linear=True,stages=2)'
+    """
+    model, arguments = split_name(name)
+    return with_arguments(f"{TIMM_PREFIX}{model}", {**arguments, "linear": linear or None})
 
 
 def encoder_with(encoder: Mapping[str, Any], stages: Any) -> dict[str, str]:
@@ -74,8 +92,24 @@ def left_out(name: str) -> tuple[str, ...]:
     return LAYERS[stages_of(name) or STAGES :]
 
 
+def check_frozen(name: str, frozen: int) -> None:
+    """Raise a `ValueError` unless an encoder has more stages than the ``frozen`` ones."""
+    if not has_stages(name) or frozen >= (stages_of(name) or STAGES):
+        raise ValueError(
+            f"frozen_stages: needs a ResNet with more stages than {frozen}, not {name}; set it to 0"
+        )
+
+
+def freeze(resnet: nn.Module, count: int) -> None:
+    """Stop the training of the weights of the first ``count`` stages, and of all before them."""
+    for name, child in resnet.named_children():
+        if name == LAYERS[count]:
+            return
+        child.requires_grad_(False)
+
+
 def for_timm(name: str) -> dict[str, Any]:
-    """Return timm's arguments in place of ``stages``; `UsageError` if the network is no ResNet.
+    """Return timm's arguments in place of ours for the first stages; `UsageError` if it is no ResNet.
 
     >>> for_timm("timm/resnet18(stages=2)")
     {'layers': [2, 2, 0, 0], 'channels': [64, 128, 128, 128]}
@@ -86,7 +120,10 @@ def for_timm(name: str) -> dict[str, Any]:
         raise _no_resnet(name)
     channels, empty = arguments_of(name).get("channels", CHANNELS)[:stages], STAGES - stages
     # timm takes the width of the vectors from the last stage, even if that is empty
-    return {"layers": [*blocks[:stages], *[0] * empty], "channels": [*channels, *[channels[-1]] * empty]}
+    cut = {"layers": [*blocks[:stages], *[0] * empty], "channels": [*channels, *[channels[-1]] * empty]}
+    if not has_linear(name):
+        return cut
+    return {**cut, "num_classes": channels[-1] * _skeleton(name).get_submodule("layer1.0").expansion}
 
 
 @cache
@@ -97,9 +134,14 @@ def _blocks(name: str) -> tuple[int, ...]:
         return ()
     if "layers" in arguments:
         return tuple(arguments["layers"])
+    return tuple(len(getattr(_skeleton(name), layer)) for layer in LAYERS)
+
+
+@cache
+def _skeleton(name: str) -> Any:
+    """Return the whole network, without memory for its weights."""
     with torch.device("meta"):
-        network = timm.create_model(model.partition(".")[0])
-    return tuple(len(getattr(network, layer)) for layer in LAYERS)
+        return require("timm", "vision").create_model(split_name(name)[0].partition(".")[0])
 
 
 def _no_resnet(name: str) -> UsageError:

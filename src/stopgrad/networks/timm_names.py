@@ -1,9 +1,10 @@
 """Names of timm's networks: ``timm/ARCHITECTURE[.TAG][(ARGUMENT=VALUE,...)]``.
 
 The arguments are those of ``timm.create_model``, as Python literals. They are part of the name, so that
-teachers, adapted encoders and exports build the same network again. Three arguments are not passed as they
+teachers, adapted encoders and exports build the same network again. Four arguments are not passed as they
 are: ``mlp_layer`` names a class of ``timm.layers``, ``bands`` says for each channel of the images which band
-of the weights it is, counted from 1, and ``stages`` keeps only the first stages of a ResNet.
+of the weights it is, counted from 1, ``stages`` keeps only the first stages of a ResNet, and ``linear`` ends
+these with a linear layer.
 """
 
 import ast
@@ -56,6 +57,11 @@ def split_name(name: str) -> tuple[str, dict[str, Any]]:
         )
     if type(stages := arguments.get("stages", STAGES)) is not int or not 1 <= stages <= STAGES:
         raise UsageError(f"stages: must be a number from 1 to {STAGES}, not {stages!r}")
+    if "linear" in arguments and (arguments["linear"] is not True or stages == STAGES):
+        raise UsageError(
+            f"encoder.name: linear in {name!r} is for the first stages of a ResNet, as in "
+            "timm/resnet18(linear=True,stages=2)"
+        )
     return model, arguments
 
 

@@ -6,6 +6,7 @@ weight and statistic of the encoder must be found with its shape, and the file m
 that encoder.
 """
 
+import copy
 import math
 import sys
 from collections import ChainMap, Counter
@@ -314,6 +315,8 @@ def fill_checked(
     Raises:
         UsageError: as in `find` and `load`.
     """
+    if (added := encoder.added_layer) is not None and not _holds(weights, added):
+        return fill_checked(source, _before_added_layer(encoder), weights, choose_bands)
     model, size = encoder.settings.name, "encoder.stem or view_size"
     weights, match, others = recognise(source, encoder, weights, model)
     own = needed(encoder)
@@ -340,6 +343,19 @@ def fill_checked(
     place = f" under '{match.prefix.rstrip('.')}'" if match.prefix else ""
     rest = f"; left out: {', '.join(left)}" if left else ""
     return f"{match.found} of {len(own)} weights of {model} taken from {source}{place}{rest}", tuple(doubts)
+
+
+def _holds(weights: Mapping[str, Tensor], added: nn.Linear) -> bool:
+    """Whether weights have a layer like the one after the first stages, and not just a classifier."""
+    return any(key.endswith("fc.weight") and w.shape == added.weight.shape for key, w in weights.items())
+
+
+def _before_added_layer(encoder: Encoder) -> Encoder:
+    """Return an encoder without the added layer, which shares all other weights with this one."""
+    body = copy.copy(encoder.body)
+    body._modules = {**body._modules, "fc": nn.Identity()}
+    settings = encoder.settings.but(name=stages.with_linear(encoder.settings.name, False))
+    return Encoder(body, settings, encoder.channels, encoder.image_size, encoder.width)
 
 
 def ignored(

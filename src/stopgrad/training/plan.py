@@ -11,12 +11,13 @@ from typing import Any
 
 from stopgrad._utils.progress import clock
 from stopgrad.config.schema import RunSettings, apply_changes
+from stopgrad.data.augment.geometry import MIDDLE
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
 from stopgrad.runs.time_limit import TARGET
-from stopgrad.training.solved_layers import PAIRS, TEACHER_PAIRS, sample_size
+from stopgrad.training.solved_layers import TEACHER_PAIRS, pairs_for, sample_size
 from stopgrad.training.teacher import LOOKED_AT
 
 REST, PROBES = 3.0, 5.0
@@ -133,7 +134,7 @@ class Plan:
         )
         return samples * min(LOOKED_AT, self.images) * self.pace.read + solving
 
-    def _solving(self, each: float, most: int = PAIRS) -> float:
+    def _solving(self, each: float, most: int) -> float:
         """Time to solve the last layer of a network that takes ``each`` for an image."""
         images, views = sample_size(self.images, most=most)
         return images * (self.pace.read + (1 + views) * each)
@@ -235,7 +236,7 @@ class Plan:
             + measured
             + held_out
             + calibrated * self.pace.image
-            + solved * self._solving(self.pace.image)
+            + solved * self._solving(self.pace.image, pairs_for(self.settings.encoder.name))
         )
 
     @property
@@ -325,6 +326,13 @@ class Plan:
         own, teacher = self.settings, self.settings.any_teacher
         if own.views == "mild-turned":
             yield "turned images count as the same; if direction matters, add --set views=mild"
+        if own.views == "middle-turned":
+            yield "turned images count as the same; if direction matters, add --ignore flip"
+        if own.encoder.resize.crop == MIDDLE:
+            yield (
+                f"only the middle {100 * MIDDLE:.0f} % of each image is used; if the rim matters, add "
+                "--set encoder.resize.crop=1"
+            )
         if own.views == "moderate" and own.data.count == 3:
             yield "colour counts less than shape; if colour matters, add --set views=mild"
         if teacher is not None and teacher.name == PATCHES and teacher.solved and teacher.centre:

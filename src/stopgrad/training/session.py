@@ -16,6 +16,8 @@ from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, Method
+from stopgrad.networks import stages
+from stopgrad.networks.encoders import Encoder
 from stopgrad.networks.patches import pattern_first_layer
 from stopgrad.networks.whitening import first_convolution, whiten_first_layer
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner, follow_online
@@ -92,8 +94,7 @@ class Session:
             few = materialise(dataset.train, looked_at(dataset.train), settings.view_size)
             FIRST_LAYERS[settings.encoder.first_layer](learner.encoder, embedder.pixels(few))
             follow_online(learner)
-        if settings.encoder.first_layer == "patches" and (first := first_convolution(learner.encoder)):
-            first.requires_grad_(False)
+        _freeze(learner.encoder, settings)
         views = settings.make_views()
         return cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
 
@@ -137,6 +138,16 @@ class Session:
         twin = build_learner(self.settings, self.facts, module=self.module).to(self.fabric.device)
         twin.load_state_dict(self.learner.state_dict())
         return twin
+
+
+def _freeze(encoder: Encoder, settings: RunSettings) -> None:
+    """Stop the training of the layers that are fixed, or solved afterwards."""
+    if settings.encoder.first_layer == "patches" and (first := first_convolution(encoder)):
+        first.requires_grad_(False)
+    if settings.frozen_stages:
+        stages.freeze(encoder.body, settings.frozen_stages)
+    if settings.encoder.last_layer == "solved" and encoder.added_layer is not None:
+        encoder.added_layer.requires_grad_(False)
 
 
 def _training_on_validation(dataset: Dataset) -> Dataset:

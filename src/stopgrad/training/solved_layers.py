@@ -16,6 +16,7 @@ from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.evaluation.modes import last_linear
 from stopgrad.methods.method import Learner
 from stopgrad.methods.predictors.fixed_point import PairMoments, leading_axes
+from stopgrad.networks.stages import has_linear
 
 log = logging.getLogger(__name__)
 
@@ -23,6 +24,8 @@ PAIRS, MOST_VIEWS = 4096, 3
 """Number of pairs of an image and a view that are wanted, and the largest number of views of one image."""
 TEACHER_PAIRS = 16_384
 """Largest number of pairs for a teacher, whose layer has many more inputs."""
+ADDED_PAIRS = 1536
+"""Their number for the layer after the first stages of a ResNet, which has few inputs."""
 RANK, SPANNED = 640, 1500
 """Wider inputs are reduced to `RANK` main components, those of `SPANNED` images and a view of each."""
 POWER = 1.0
@@ -32,7 +35,12 @@ POWER = 1.0
 def sample_size(images: int, channels: int = 3, most: int = PAIRS) -> tuple[int, int]:
     """Return how many of the images are used, and how many views of each. Many bands need more memory."""
     used = min(images, most, max(PAIRS, images // 2), most * 8 // channels)
-    return used, min(MOST_VIEWS, -(-PAIRS // used))
+    return used, min(MOST_VIEWS, -(-min(PAIRS, most) // used))
+
+
+def pairs_for(encoder: str) -> int:
+    """Return how many pairs are wanted for the last layer of an encoder, by its name."""
+    return ADDED_PAIRS if has_linear(encoder) else PAIRS
 
 
 class _Inputs(nn.Module):
@@ -103,7 +111,8 @@ def solve_encoder(learner: Learner, embedder: Embedder, train: Part, views: View
     The diagnosis reads these outputs, and a continued training needs them. They change only as far as they
     depend on directions that the solution drops.
     """
-    outputs = solve_last_layer(learner.encoder, embedder, train, views)
+    most = pairs_for(learner.encoder.settings.name)
+    outputs = solve_last_layer(learner.encoder, embedder, train, views, most=most)
     if outputs is None or not isinstance(learner.projector, nn.Sequential):
         return
     before, after = (x.double() for x in outputs)

@@ -8,11 +8,19 @@ from stopgrad.data.augment.blur import BoxBlur, GaussianBlur
 from stopgrad.data.augment.color import Brightness, ColorJitter, Grayscale, LogContrast, Solarize, Tint
 from stopgrad.data.augment.damage import Cutout, Erase, GaussianNoise
 from stopgrad.data.augment.draws import Draws
-from stopgrad.data.augment.geometry import Affine, HorizontalFlip, QuarterTurns, RandomResizedCrop, Rotation
+from stopgrad.data.augment.geometry import (
+    Affine,
+    HorizontalFlip,
+    QuarterTurns,
+    RandomMiddleCrop,
+    RandomResizedCrop,
+    Rotation,
+)
 from stopgrad.data.augment.op import Op, Params
 
 AnyOp = Annotated[
     RandomResizedCrop
+    | RandomMiddleCrop
     | HorizontalFlip
     | QuarterTurns
     | Rotation
@@ -49,6 +57,7 @@ __all__ = [
     "Op",
     "Params",
     "QuarterTurns",
+    "RandomMiddleCrop",
     "RandomResizedCrop",
     "Rotation",
     "Solarize",

@@ -18,6 +18,8 @@ from stopgrad.data.augment.draws import Draws
 from stopgrad.data.augment.op import Op, Params, PositiveRange, Probability, Range, Sometimes, between
 
 _TRIES = 10
+MIDDLE = 0.7
+"""Share of the shorter side of an image that counts as its middle."""
 
 
 class RandomResizedCrop(Op):
@@ -102,6 +104,19 @@ class RandomResizedCrop(Op):
         if width / height > self.ratio[1]:
             return height, round(height * self.ratio[1])
         return height, width
+
+
+class RandomMiddleCrop(RandomResizedCrop):
+    """A random_resized_crop of the square in the middle of the image, with 70 % of its shorter side."""
+
+    op: Literal["random_middle_crop"] = "random_middle_crop"  # type: ignore[assignment]
+
+    def sample(self, draws: Draws, height: int, width: int) -> Params:
+        """As for `RandomResizedCrop`."""
+        side = max(1, round(MIDDLE * min(height, width)))
+        params = super().sample(draws, side, side)
+        corner = torch.tensor([(height - side) // 2, (width - side) // 2, 0, 0], device=params["box"].device)
+        return {**params, "box": params["box"] + corner}
 
 
 class HorizontalFlip(Sometimes):
