@@ -124,7 +124,7 @@ def steps(network: nn.Module, rate: float, seconds: float) -> Iterator[Callable[
 
 def rival(way: str, work: Path, seconds: float, sample: list[Path]) -> Row:
     torch.manual_seed(0)
-    labels = {work / "photos" / row["file"]: row["label"] for row in rows_of(work / "labels.csv")}
+    labels = {work / "photos" / row["id"]: row["label"] for row in rows_of(work / "labels.csv")}
     labelled, others = list(labels), sorted(set((work / "photos").iterdir()) - set(labels))
     classes = sorted(set(labels.values()))
     network = timm.create_model(f"hf_hub:{RESNET}", pretrained=True, num_classes=len(classes))

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import timm
 import torch
 from torch import nn
 
@@ -158,7 +159,18 @@ def test_stages_are_those_of_the_run_that_is_continued(monkeypatch):
     monkeypatch.setattr("stopgrad.config.finetune.inspect_weights", lambda *_: start)
     first = resolve({"data": {"name": "digits"}})
     encoder = settings_for(first, Path("first"), (), first.data, 0.0, {"stages": 2}).encoder
-    assert (encoder.name, encoder.weights) == ("timm/resnet18(stages=2)", "first")
+    assert (encoder.name, encoder.weights) == ("timm/resnet18(linear=True,stages=2)", "first")
+
+
+def test_a_resnet_keeps_its_first_stage_and_ends_in_a_focused_layer(run):
+    start = timm.create_model("resnet10t", zero_init_last=False).state_dict()
+    torch.save(start, "start.pt")
+    network = {"model": "timm/resnet10t", "weights": "start.pt", "stages": 2, "epochs": 1}
+    sg.finetune(run, LABELS, "new", **TINY | network)
+    end = weights_of("new/small-network" if Path("new/small-network").exists() else "new")
+    names = ("layer1.0.conv1.weight", "layer2.0.conv1.weight")
+    assert [torch.equal(end[f"encoder.body.{name}"], start[name]) for name in names] == [True, False]
+    assert not torch.equal(end["encoder.body.fc.weight"], torch.eye(128))
 
 
 def test_a_time_limit_sets_the_steps_and_a_plan_writes_nothing(run, monkeypatch):

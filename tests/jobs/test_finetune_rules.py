@@ -19,6 +19,7 @@ from stopgrad.methods.self_training import SelfTraining
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.training.finetuning.comparison import Comparison
 from stopgrad.training.finetuning.curriculum import Curriculum
+from stopgrad.training.finetuning.focus import REST, focus
 from stopgrad.training.finetuning.material import Material
 
 COUNT = 300
@@ -177,3 +178,19 @@ def test_a_network_may_be_overruled_half_as_often_as_its_teacher_doubts(
     assert (compared.differing, compared.overruled) == (differing / 100, overruled / 100)
     assert compared.matches is matches
     assert (compared.labels, compared.teacher_right, compared.network_right) == (known, known, 0)
+
+
+def test_focused_vectors_have_the_inner_products_of_scores_and_rest_together():
+    torch.manual_seed(0)
+    encoder, images = nn.Linear(6, 5), torch.randn(40, 6)
+    encoder.width = 5
+    learner = SelfTraining().build(encoder, 3).eval()
+    norm, linear = learner.classifier
+    for values in (norm.weight, norm.bias, norm.running_mean, norm.running_var, linear.weight):
+        nn.init.uniform_(values, 0.5, 2)
+    standardised, scores = norm(encoder(images)), learner.online(images)
+    between = standardised @ (linear.weight - linear.weight.mean(0)).T
+    both = torch.cat([between / between.norm(), REST * standardised / standardised.norm()], 1) * 40**0.5
+    focus(learner, encoder, encoder(images))
+    torch.testing.assert_close(encoder(images) @ encoder(images).T, both @ both.T, atol=1e-4, rtol=0)
+    torch.testing.assert_close(learner.online(images), scores, atol=1e-4, rtol=0)

@@ -71,6 +71,11 @@ def stages(images: Arrangement | None, found: Survey | None) -> int | None:
     return None if images.varied and _side(found) >= TEACHER_SIZE else FIRST_STAGES
 
 
+def frozen_stages(kept: int) -> int:
+    """Return how many of the ``kept`` first stages of a trained ResNet stay as they are."""
+    return 1 if kept > 1 else 0
+
+
 def _side(found: Survey) -> int:
     """Return the shorter side in pixels of a typical image."""
     return min(found.height or 224, found.width or 224)
@@ -272,7 +277,7 @@ def first_stages(
     seen, size = arrangement or Arrangement(), recipe["view_size"]
     own: dict[str, Any] = {
         "views": views_for(seen, ignores),
-        "frozen_stages": 1 if kept > 1 else 0,
+        "frozen_stages": frozen_stages(kept),
         "projector": {"out": 64},
         "predictor": {"spectral": {"rho": 0.9}},
         "optimizer": {"name": "muon", "lr": 7e-3, "momentum": 0.95},

@@ -50,7 +50,7 @@ def settings_for(
         network = _continued(run, changes.get("stages"))
     else:
         network = _small(teacher, work, changes)
-    common = {
+    common: dict[str, Any] = {
         "method": "supervised",
         "self_training": {},
         "work": work,
@@ -65,6 +65,10 @@ def settings_for(
     }
     if is_transformer(network["encoder"]["name"]):  # it collapses at the rates of convolutional networks
         common["optimizer"] = {"name": "adamw", "lr": 2e-5, "weight_decay": 0.05}
+    name = network["encoder"]["name"]
+    if (kept := stages.stages_of(name)) not in (None, stages.STAGES):
+        network = merge(network, {"encoder": {"name": stages.with_linear(name)}})
+        common["frozen_stages"] = auto.frozen_stages(kept) if "weights" in network["encoder"] else 0
     own = {key: value for key, value in changes.items() if key not in ("ignore", "stages")}
     if "name" in section(own, "encoder"):  # `_small` has completed it
         own = merge(own, {"encoder": {"name": network["encoder"]["name"]}})

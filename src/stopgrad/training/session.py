@@ -146,7 +146,8 @@ def _freeze(encoder: Encoder, settings: RunSettings) -> None:
         first.requires_grad_(False)
     if settings.frozen_stages:
         stages.freeze(encoder.body, settings.frozen_stages)
-    if settings.encoder.last_layer == "solved" and encoder.added_layer is not None:
+    is_set_afterwards = settings.encoder.last_layer == "solved" or settings.self_training is not None
+    if is_set_afterwards and encoder.added_layer is not None:
         encoder.added_layer.requires_grad_(False)
 
 

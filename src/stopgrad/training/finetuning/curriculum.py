@@ -14,6 +14,10 @@ import torch
 from torch import Tensor
 
 from stopgrad.data.batches import Batch, Batches
+from stopgrad.data.sources.parts import fixed_permutation
+from stopgrad.methods.method import Learner
+from stopgrad.methods.self_training import SelfTrainingLearner
+from stopgrad.training.finetuning.focus import MEASURED, focus, last_layer
 from stopgrad.training.finetuning.material import Material
 from stopgrad.training.session import Session
 
@@ -60,3 +64,11 @@ class MaterialSession(Session):
             self.material, self.dataset.train, self.views, self.settings.batch_size, seed=self.settings.seed,
             rank=fabric.global_rank, world=fabric.world_size, device=fabric.device, map_views=each,
         )  # fmt: skip
+
+    def solve(self, learner: Learner) -> Learner:
+        """Focus the encoder's last layer on the classes. All processes must call it together."""
+        assert isinstance(learner, SelfTrainingLearner)
+        if (layer := last_layer(learner.encoder)) is not None:
+            some = self.material.part(fixed_permutation(len(self.material.ids))[:MEASURED])
+            focus(learner, layer, self.embedder.outputs(learner.encoder, some))
+        return learner
