@@ -3,12 +3,13 @@
 `whole_folder --trained` runs them. A way that has its row in WORK/trained.json is not run again.
 
 - finetune: the real commands `stopgrad finetune` and `classify`. Its time includes the teacher and the
-  report, and it withholds the random labels.
+  report, and it withholds the random labels. It has a head start: the run that was adapted while labelling.
 - timm: plain fine-tuning of the whole ResNet-18 at 112 pixels.
-- fixmatch: FixMatch (Sohn et al. 2020) on the network of `finetune`, since it needs many steps.
+- fixmatch: FixMatch (Sohn et al. 2020) on two stages of ResNet-18 at 64 pixels, since it needs many steps.
 
 The rivals learn all labels, and their time is that of the steps alone. They use AdamW with a cosine decay,
-and flip and turn images, which suits cells and aerial images. They are scored on the images of --sample.
+and flip and turn whole images, which suits cells and aerial images. A moving average of their weights is
+scored, on the images of --sample.
 """
 
 import argparse
@@ -29,6 +30,7 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 from torch.nn.functional import cross_entropy
+from torch.optim.swa_utils import AveragedModel, get_ema_multi_avg_fn
 from torchvision.transforms import v2
 
 from benchmarks import harness
@@ -41,6 +43,8 @@ WAYS = ("finetune", "timm", "fixmatch")
 BATCH = 32
 LABELLED, THRESHOLD = 16, 0.95
 """FixMatch's labelled images beside each batch of others, and the confidence from which a guess counts."""
+TAU = 0.98
+"""How much of the moving average each step keeps. The paper's 0.999 needs many more steps."""
 
 
 def rows_of(table: Path) -> list[Row]:
@@ -157,16 +161,19 @@ def rival(way: str, work: Path, seconds: float, sample: list[Path]) -> Row:
 
     loss, rate = (plain_loss, 1e-3) if way == "timm" else (fixmatch_loss, 3e-3)
     scored, count = [file for file in sample if file not in labels], 0
+    average = AveragedModel(network, multi_avg_fn=get_ema_multi_avg_fn(TAU), use_buffers=True).eval()
+    for file in labelled if way == "timm" else [*labelled, *others]:
+        views.read(file)
     with freed_memory_kept():
         for step in steps(network, rate, seconds):
             step(loss())
+            average.update_parameters(network)
             count += 1
-        network.eval()
         with torch.no_grad():
             batches = (
                 views.batch(views.plain, scored[at : at + BATCH]) for at in range(0, len(scored), BATCH)
             )
-            predicted = torch.cat([network(batch).argmax(1) for batch in batches])
+            predicted = torch.cat([average(batch).argmax(1) for batch in batches])
     scores = accuracies([class_of(file.name) for file in scored], [classes[at] for at in predicted])
     return scores | {"on the sample": scores["accuracy"], "seconds": seconds, "steps": count}
 
@@ -190,6 +197,8 @@ def compare(given: argparse.Namespace, flags: list[str], sample: list[Path]) -> 
             page.answer(given.labels, given.pause)
             while page.state_after(1)["task"] == "Adapting the encoder":
                 pass
+    if (count := len(rows_of(work / "labels.csv"))) != given.labels:
+        sys.exit(f"{work / 'labels.csv'} has {count} labels, not {given.labels}")
     runs = {way: partial(rival, way, work, seconds, sample) for way in given.trained if way != "finetune"}
     for seed in range(given.seeds) if "finetune" in given.trained else ():
         runs[f"finetune, seed {seed}"] = partial(finetuned, work, seconds, seed, sample)

@@ -4,6 +4,7 @@ import pytest
 
 from stopgrad.config.facts import Facts, Machine, Weights
 from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import apply_changes
 from stopgrad.data.arrangement import Arrangement
 from stopgrad.data.sources import Survey
 from stopgrad.data.views import preset
@@ -47,12 +48,44 @@ def test_varied_scenes_are_cut_only_if_they_are_small():
         (CELLS, {"views": "mild"}, "mild", 1),
         (CELLS, {"encoder": {"resize": {"crop": 1}}}, "mild-turned", 1),
         (TILES, {"encoder": {"resize": {"crop": 0.7}}}, "middle-turned", 0.7),
+        (SIGNS, {"encoder": {"resize": {"crop": 0.7}}}, "middle-unflipped", 0.7),
+        (CELLS, {"views": "middle"}, "middle", 0.7),
     ],
 )
 def test_training_and_embedding_see_the_same_part_of_an_image(images, changes, views, crop):
     own = chosen(images, **changes)
     assert (own.make_views(), own.encoder.resize.crop) == (preset(views, 48), crop)
     assert chosen(None, **own.model_dump(mode="json")) == own
+
+
+@pytest.mark.parametrize(
+    ("changes", "says"),
+    [
+        ({}, "is used; if the rim matters, add --set encoder.resize.crop=1 --set views=mild-turned"),
+        ({"views": "simclr-32"}, "is embedded; to embed all"),
+        ({"encoder": {"resize": {"crop": 1}}}, "is trained on, but more is embedded"),
+        ({"encoder": {"weights": None}}, "the frozen stages keep their random weights"),
+    ],
+)
+def test_the_plan_says_what_is_left_out(changes, says):
+    plan = Plan(apply_changes(chosen(CELLS), changes), 14_000, 3400, 10**6, Pace(0.2, 1e-3), 10.0)
+    assert says in " ".join(plan.lines())
+
+
+def test_the_first_layer_learns_to_tell_further_bands_apart():
+    assert [chosen(TILES, data={"name": "photos", "channels": n}).frozen_stages for n in (1, 3, 4)] == [
+        1,
+        1,
+        0,
+    ]
+
+
+def test_the_file_of_a_run_serves_other_stages_and_other_weights():
+    stored = chosen(TILES).model_dump(mode="json")
+    one, four = (chosen(None, **stored, stages=count) for count in (1, 4))
+    assert (one.frozen_stages, four.encoder.name, four.encoder.last_layer) == (0, WHOLE, "trained")
+    unsolved = chosen(TILES, stages=2, method="byol").model_dump(mode="json")
+    assert chosen(None, CUT, **unsolved).encoder.name == CUT
 
 
 def test_some_stage_must_be_left_to_train():

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 import timm
 import torch
+from PIL import Image
 from torch import nn
 
 import stopgrad as sg
@@ -53,10 +54,10 @@ def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad):
     tiny = "--epochs", 3, "--model", "convnet-s", "--set", "view_size=16"
     ended = stopgrad("finetune", run, "--labels", "labels.csv", "--out", "small", *tiny)
     assert ended.status == 0, ended.err
-    assert "has learned your classes" in ended.out
+    assert "was trained on your classes" in ended.out
     assert (files_of(run), Path("labels.csv").read_bytes()) == before
     report = Path("small/report.html").read_text(encoding="utf-8")
-    assert "has learned your classes" in report
+    assert "was trained on your classes" in report
     assert "the images have no labels" not in report
     assert not Path("small/material.pt").exists()
 
@@ -135,13 +136,13 @@ def test_a_folder_of_images_gets_its_run_first(photos, first_run, tmp_path, monk
     made = []
     monkeypatch.setattr(
         "stopgrad.jobs.finetuning.finetune.adapt",
-        lambda images, out, **_: made.append((images, shutil.copytree(first_run, out))),
+        lambda images, out, choose_by, **_: made.append((images, shutil.copytree(first_run, out), choose_by)),
     )
     with pytest.raises(UsageError, match="no image has a label"):
         sg.finetune(photos, None, tmp_path / "new", **TINY)
     monkeypatch.setattr(Comparison, "matches", False)
     summary = sg.finetune(photos, LABELS, tmp_path / "new", **TINY | {"epochs": 1})
-    assert made == [(photos, tmp_path / "new/teacher")]
+    assert made == [(photos, tmp_path / "new/teacher", "rule")]  # which reads no label
     assert summary["finetuned"]["labels"]["taught"] == 40
     assert Run(tmp_path / "new/teacher").summary == Run(first_run).summary
     assert sg.finetune(photos, None, tmp_path / "new", resume=True, quiet=True) == summary
@@ -162,15 +163,34 @@ def test_stages_are_those_of_the_run_that_is_continued(monkeypatch):
     assert (encoder.name, encoder.weights) == ("timm/resnet18(linear=True,stages=2)", "first")
 
 
-def test_a_resnet_keeps_its_first_stage_and_ends_in_a_focused_layer(run):
+def test_a_resnet_keeps_its_first_stage_and_ends_in_a_focused_layer(run, monkeypatch):
+    monkeypatch.setattr(Comparison, "matches", True)
     start = timm.create_model("resnet10t", zero_init_last=False).state_dict()
     torch.save(start, "start.pt")
     network = {"model": "timm/resnet10t", "weights": "start.pt", "stages": 2, "epochs": 1}
     sg.finetune(run, LABELS, "new", **TINY | network)
-    end = weights_of("new/small-network" if Path("new/small-network").exists() else "new")
+    end = weights_of("new")
     names = ("layer1.0.conv1.weight", "layer2.0.conv1.weight")
     assert [torch.equal(end[f"encoder.body.{name}"], start[name]) for name in names] == [True, False]
     assert not torch.equal(end["encoder.body.fc.weight"], torch.eye(128))
+
+    # a second fine-tuning begins without the first focus
+    monkeypatch.setattr("stopgrad.training.finetuning.curriculum.focus", lambda *_: None)
+    sg.finetune("new", LABELS, "again", epochs=1, quiet=True)
+    assert torch.equal(weights_of("again")["encoder.body.fc.weight"], torch.eye(128))
+
+
+def test_a_named_column_is_learned_and_a_copy_of_labels_says_that_it_is_one(run, stopgrad, monkeypatch):
+    monkeypatch.setattr(Comparison, "matches", True)
+    rows = ([name, "ab"[at % 2], label] for at, (name, label) in enumerate(LABELS.items()))
+    write_rows(Path("both.csv"), [["file", "label", "finding"], *rows])
+    tiny = "--epochs", 1, "--model", "convnet-s", "--set", "view_size=16", "--set", "data.label=finding"
+    ended = stopgrad("finetune", run, "--labels", "both.csv", "--out", "named", *tiny)
+    assert ended.status == 0, ended.err
+    assert weights_of("named")["classifier.1.bias"].shape == (3,)
+
+    sg.finetune(run, LABELS, "copied", **TINY | {"epochs": 1})
+    assert "as they were at the fine-tuning" in " ".join(sg.classify("copied", quiet=True)["notes"])
 
 
 def test_a_time_limit_sets_the_steps_and_a_plan_writes_nothing(run, monkeypatch):
@@ -204,3 +224,13 @@ def test_bad_input_gets_one_line_and_leaves_nothing(run, changes, why):
     with pytest.raises(UsageError, match=why):
         sg.finetune(**{"run": run, "labels": LABELS, "out": "new", **TINY, **changes})
     assert [path.name for path in Path().iterdir()] == ["run"]
+
+
+def test_large_jpegs_are_decoded_as_for_the_training(run, monkeypatch):
+    monkeypatch.setattr(Comparison, "matches", True)
+    sg.finetune(run, LABELS, "new", **TINY | {"epochs": 1})
+    Path("large").mkdir()
+    Image.effect_noise((256, 256), 80).convert("RGB").save("large/noise.jpg")
+    for name, are_same in ((run, False), ("new", True)):
+        usual, fast = (sg.embed(name, data="large", fast=fast, quiet=True).vectors for fast in (False, True))
+        assert np.array_equal(usual, fast) == are_same

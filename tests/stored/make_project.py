@@ -29,7 +29,7 @@ from stopgrad.collection.labelling import Labelling
 
 import stopgrad as sg
 
-archives = SimpleNamespace(**runpy.run_path(Path(__file__).with_name("make_archives.py")))
+archives = SimpleNamespace(**runpy.run_path(str(Path(__file__).with_name("make_archives.py"))))
 KINDS = ("red", "=grün", "0.5")
 COUNT = 135
 NETWORK = {"weights": "network.pt", "model": "timm/test_resnet", "size": 32}

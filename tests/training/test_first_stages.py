@@ -42,4 +42,4 @@ def test_the_first_stage_stays_the_second_learns_and_the_last_layer_is_solved(
     tuned = settings_for(settings, run, (), settings.data, 0.0, {})
     assert (tuned.encoder.name, tuned.encoder.resize.crop) == (settings.encoder.name, 0.7)
     assert settings.make_views().first[0].op == "random_middle_crop"
-    assert tuned.make_views().first[0] == RandomResizedCrop(size=16, scale=(0.4, 1.0), flip=0.5)
+    assert tuned.make_views().first[0] == RandomResizedCrop(size=16, scale=(0.7, 1.0), flip=0)

@@ -56,12 +56,16 @@ def finetune(
     """Train a small, fast network on all images, from few labels."""
     named = {"epochs": epochs, "seed": seed, "device": device, "stages": stages, "ignore": ignore}
     with at_work(quiet) as jobs:
+        from stopgrad.config.parse import merge
         from stopgrad.config.schema import RunSettings
 
-        known = [name for name in (*RunSettings.model_fields, *named) if name != "data"]
+        changes = with_assignments(named, sets, [*RunSettings.model_fields, *named])
+        place = {} if data is None else {"data": {"name": data}}
+        images = merge(place, changes).get("data") if "data" in changes else data
+        changes.pop("data", None)
         summary = jobs.finetune(
-            run, labels, out, data, data_labels=data_labels, time=time, model=model, weights=weights,
-            resume=resume, plan=plan, quiet=quiet, **with_assignments(named, sets, known),
+            run, labels, out, images, data_labels=data_labels, time=time, model=model, weights=weights,
+            resume=resume, plan=plan, quiet=quiet, **changes,
         )  # fmt: skip
     if summary:  # only the first process of a distributed run has one
         show(summary, as_json, summary["says"] if plan else summary_lines(summary))

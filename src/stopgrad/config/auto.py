@@ -23,6 +23,7 @@ from stopgrad.networks.encoders import (
     with_stem,
 )
 from stopgrad.networks.patches import PATCHES
+from stopgrad.networks.timm_names import STAGES
 
 Precision = Literal["fp32", "bf16", "fp16"]
 USUAL_METHOD = "directpred"
@@ -71,9 +72,12 @@ def stages(images: Arrangement | None, found: Survey | None) -> int | None:
     return None if images.varied and _side(found) >= TEACHER_SIZE else FIRST_STAGES
 
 
-def frozen_stages(kept: int) -> int:
-    """Return how many of the ``kept`` first stages of a trained ResNet stay as they are."""
-    return 1 if kept > 1 else 0
+def frozen_stages(kept: int, channels: int) -> int:
+    """Return how many of the ``kept`` first stages of a trained ResNet stay as they are.
+
+    Filters for colour images are repeated for further bands, so they must learn to tell these apart.
+    """
+    return 1 if kept > 1 and channels <= 3 else 0
 
 
 def _side(found: Survey) -> int:
@@ -258,6 +262,7 @@ def first_stages(
     ignores: bool,
     kept: int = FIRST_STAGES,
     crop: float | None = None,
+    channels: int = 3,
     **chosen: Any,
 ) -> dict[str, Any]:
     """Return default settings for the first stages of a trained ResNet.
@@ -277,18 +282,18 @@ def first_stages(
     seen, size = arrangement or Arrangement(), recipe["view_size"]
     own: dict[str, Any] = {
         "views": views_for(seen, ignores),
-        "frozen_stages": frozen_stages(kept),
+        "frozen_stages": frozen_stages(kept, channels),
         "projector": {"out": 64},
         "predictor": {"spectral": {"rho": 0.9}},
         "optimizer": {"name": "muon", "lr": 7e-3, "momentum": 0.95},
         # a slow copy as the target would make each step a quarter slower
         "methods": {"isoloss": {"target": {"kind": "same"}}},
     }
-    if arrangement is not None:
+    if arrangement is not None and kept < STAGES:
         own["methods"]["isoloss"]["encoder"] = {"last_layer": "solved"}
     side = _side(found)
     if crop == MIDDLE or (crop is None and seen.empty_rim and not seen.handed and side >= 2 * size):
-        own["views"] = "middle-turned" if own["views"] == "mild-turned" else "middle"
+        own["views"] = own["views"].replace("mild", "middle")
         own |= {"encoder": {"resize": {"crop": MIDDLE}}, "data": {"image_size": min(side, 7 * size // 4)}}
     return merge({**recipe, "methods": {"distil": {"projector": {"hidden": ()}}}}, own)
 

@@ -68,7 +68,9 @@ def settings_for(
     name = network["encoder"]["name"]
     if (kept := stages.stages_of(name)) not in (None, stages.STAGES):
         network = merge(network, {"encoder": {"name": stages.with_linear(name)}})
-        common["frozen_stages"] = auto.frozen_stages(kept) if "weights" in network["encoder"] else 0
+        common["frozen_stages"] = (
+            auto.frozen_stages(kept, data.count) if "weights" in network["encoder"] else 0
+        )
     own = {key: value for key, value in changes.items() if key not in ("ignore", "stages")}
     if "name" in section(own, "encoder"):  # `_small` has completed it
         own = merge(own, {"encoder": {"name": network["encoder"]["name"]}})

@@ -12,6 +12,7 @@ from stopgrad.config.messages import shortened
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import AS_PUBLISHED, OF_DATA, RECIPES, STL, recipe_on
 from stopgrad.config.schema import RunSettings, validate
+from stopgrad.data.augment.geometry import MIDDLE
 from stopgrad.data.invariances import ignoring, read_ignored
 from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG, lookup
@@ -60,8 +61,13 @@ class Request:
             if "name" in facts.start.encoder and not _complete(changes):  # and which arguments of timm
                 given = merge(given, {"encoder": {"name": facts.start.encoder["name"]}})
         if kept is not None:
-            given = merge(given, {"encoder": stages.encoder_with(section(given, "encoder"), kept)})
-        is_cut = stages.stages_of(_name(given)) is not None
+            given = _with_stages(given, kept)
+        name = _name(given) or ""
+        is_cut = stages.stages_of(name) is not None
+        if is_cut and facts.start is not None and stages.has_linear(facts.start.encoder.get("name", "")):
+            given = merge(
+                given, {"encoder": {"name": stages.with_linear(name)}}
+            )  # or its vectors would change
         method = changes.get("method", auto.method(_data(changes), facts, is_cut))
         if not isinstance(method, str):
             raise UsageError(
@@ -99,6 +105,17 @@ class Request:
     def chose_width(self) -> bool:
         """Whether the user has set the width of the projector."""
         return "out" in section(self.changes, "projector")
+
+
+def _with_stages(given: Nested, kept: Any) -> Nested:
+    """Return settings for ``kept`` stages. Those from the file of a run with another number must follow."""
+    encoder = section(given, "encoder")
+    changes: dict[str, Any] = {"encoder": stages.encoder_with(encoder, kept)}
+    if stages.stages_of(encoder["name"]) is not None and isinstance(given.get("frozen_stages"), int):
+        changes["frozen_stages"] = min(given["frozen_stages"], kept - 1)
+    if kept == stages.STAGES and stages.has_linear(encoder["name"]):
+        changes["encoder"]["last_layer"] = "trained"
+    return merge(given, changes)
 
 
 def _may_cut(changes: Nested, facts: Facts) -> bool:
@@ -228,13 +245,15 @@ def _recipe(request: Request) -> Nested:
         chosen["transformer"] = bool(facts.transformer)
     count = min(facts.images.images, checked.data.limit or facts.images.images)
     found, ignores = replace(facts.images, images=count), bool(request.changes.get("ignore"))
+    channels = checked.data.but(**facts.images.decided).count
     if request.is_cut:
         sizes_chosen = {key: chosen[key] for key in sizes if key in chosen}
         kept, crop = stages.stages_of(checked.encoder.name) or stages.STAGES, _crop(request)
-        return auto.first_stages(found, _work(given), facts.arrangement, ignores, kept, crop, **sizes_chosen)
+        return auto.first_stages(
+            found, _work(given), facts.arrangement, ignores, kept, crop, channels, **sizes_chosen
+        )
     if request.may_solve and (seen := facts.arrangement) is not None:
-        chosen |= {"arrangement": seen, "ignores": ignores}
-        chosen["channels"] = checked.data.but(**facts.images.decided).count
+        chosen |= {"arrangement": seen, "ignores": ignores, "channels": channels}
     return auto.photographs(found, _work(given), **chosen)
 
 
@@ -243,6 +262,8 @@ def _crop(request: Request) -> float | None:
     resize = section(section(request.given, "encoder"), "resize")
     if not resize and "views" not in request.given:
         return None
+    if not resize and str(request.given["views"]).startswith("middle"):
+        return MIDDLE
     crop = resize.get("crop")
     return crop if isinstance(crop, float) and resize.get("fit", "crop") == "crop" else 1.0
 

@@ -356,6 +356,7 @@ _PRESETS: dict[str, tuple[Callable[[int], Views], int]] = {
     "mild-unflipped": (partial(_mild, smallest=0.7, flip=0.0), 32),
     "mild-turned": (partial(_mild, smallest=0.6, more=(QuarterTurns(),)), 32),
     "middle": (partial(_mild, smallest=0.4, crop=RandomMiddleCrop), 32),
+    "middle-unflipped": (partial(_mild, smallest=0.7, flip=0.0, crop=RandomMiddleCrop), 32),
     "middle-turned": (partial(_mild, smallest=0.4, more=_ANY_TURN, crop=RandomMiddleCrop), 32),
     "moderate": (_moderate, 32),
     "simclr-32": (partial(_simclr, blur=0.0), 32),
@@ -383,7 +384,7 @@ def preset(name: str, size: int | None = None) -> Views:
     - ``mild-turned``, for cells and aerial images: ``mild`` with quarter turns, and crops of at least 60 %.
     - ``middle``, for one object on a background: ``mild`` with crops of at least 40 % of the middle, which
       is a square with 70 % of the shorter side.
-    - ``middle-turned``: the same with turns by any angle.
+    - ``middle-turned``: the same with turns by any angle. ``middle-unflipped``: like ``mild-unflipped``.
     - ``moderate``, for photographs: crop of at least 40 %, flip, colour jitter at half strength, greyscale.
     - ``simclr-32``: crop of at least a fifth, flip, colour jitter at half strength, greyscale. From Chen et
       al. 2020 (SimCLR), appendix B.9, with the crops of Chen and He 2021 (SimSiam), section 4.

@@ -469,6 +469,7 @@ def _stronger(settings: Settings) -> dict[str, Any]:
     return {"views": "simclr-32" if small else "simclr-96"}
 
 
+_MILD = ("mild", "middle", "digits")
 CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     STOP: _stop_gradient,
     DETACH: _stop_gradient,
@@ -486,7 +487,7 @@ CHANGES: dict[Fix, Callable[[Settings], dict[str, Any]]] = {
     CLIP: lambda own: {"optimizer": {"clip": 1.0}} if _part(own, "optimizer").get("clip") is None else {},
     FULL: lambda own: {"precision": "fp32"} if own.get("precision") != "fp32" else {},
     OTHER_VIEW: _other_view,
-    MILDER: lambda own: {} if str(own.get("views")).startswith(("mild", "digits")) else {"views": "mild"},
+    MILDER: lambda own: {} if str(own.get("views")).startswith(_MILD) else {"views": "mild"},
     STRONGER: _stronger,
     LONGER: lambda own: {"epochs": 2 * own["epochs"]} if own.get("epochs") else {},
 }

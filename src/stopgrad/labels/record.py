@@ -250,10 +250,22 @@ class Record:
                 self._loaded.whereabouts.check_table(self.settings)
             layers = self._finder.by_default()
             layers.notes += notes
+            if self._are_of_finetuning(layers):
+                layers.notes.append(
+                    "with the labels as they were at the fine-tuning; for later changes, add --labels FILE, "
+                    "or --labels none for subfolders"
+                )
             return layers
         if not is_in_memory(labels):
             return self._finder.named(str(labels))
         return self._finder.given(table_for(labels, self.ids, folder_of(self.settings)))
+
+    def _are_of_finetuning(self, layers: Layers) -> bool:
+        """Whether the lowest layer is the copy of the labels that `finetune` has stored in its run."""
+        loaded = self._loaded
+        if loaded is None or not loaded.is_finetuned:
+            return False
+        return bool(layers.tables) and layers.tables[0].is_at(loaded.folder.label_table)
 
     def _add_groups_of_run(self) -> None:
         """Keep the groups of the run's table, unless the user has named others."""

@@ -126,11 +126,15 @@ class Encoder(nn.Module):
         """The linear layer after the first stages of a ResNet, if there is one. Published weights lack it."""
         return cast(nn.Linear, self.body.fc) if stages.has_linear(self.settings.name) else None
 
-    def adjust_initial_weights(self) -> None:
-        """Apply the settings to weights that timm has just drawn. An added layer changes nothing at first."""
+    def reset_added_layer(self) -> None:
+        """Let the `added_layer`, if there is one, pass its inputs on unchanged."""
         if (added := self.added_layer) is not None:
             nn.init.eye_(added.weight)
             nn.init.zeros_(added.bias)
+
+    def adjust_initial_weights(self) -> None:
+        """Apply the settings to weights that timm has just drawn."""
+        self.reset_added_layer()
         if self.settings.name not in RESNETS:
             return
         if self.settings.stem in CIFAR_STEMS and self.settings.stem_init == "pytorch":
@@ -160,7 +164,8 @@ def build_encoder(
     """
     if settings.last_layer == "solved" and not (settings.name in SMALL or stages.has_linear(settings.name)):
         raise UsageError(
-            f"encoder.last_layer: 'solved' is for {', '.join(SMALL)}, not {settings.name}; use 'trained'"
+            f"encoder.last_layer: 'solved' is for {', '.join(SMALL)} and --stages, not {settings.name}; "
+            "use 'trained'"
         )
     if settings.name in RESNETS:
         settings = with_stem(settings, image_size)

@@ -87,9 +87,8 @@ class Step:
 def answer(run: Run) -> Answer:
     """Return how good the encoder of a run is. The run may still be training."""
     if about := run.summary.get("finetuned"):
-        tone: Tone = "good" if about["delivered"] == "network" else "open"
         verdict = "fine-tuned" if about["delivered"] == "network" else "teacher kept"
-        return Answer(tone, verdict, finetuned.headline(about), " ".join(finetuned.sentences(about)))
+        return Answer("open", verdict, finetuned.headline(about), " ".join(finetuned.sentences(about)))
     if run.diagnosis is None and run.adapted:
         return Answer("open", "adapting", "Nothing has been measured yet.", "The run has not ended.")
     if run.diagnosis is None:

@@ -10,7 +10,7 @@ NO_ACCURACY = "For the accuracy, run stopgrad classify. It tests the network on 
 def headline(about: JsonObject) -> str:
     """Say which encoder a fine-tuning has delivered. ``about`` is the summary's entry ``finetuned``."""
     if about["delivered"] == "network":
-        return f"A network of {about['megabytes']:.1f} MB has learned your classes."
+        return f"A network of {about['megabytes']:.1f} MB was trained on your classes."
     return "The fine-tuned network does not match its teacher, so the teacher's encoder was kept."
 
 

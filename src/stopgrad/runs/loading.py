@@ -50,6 +50,11 @@ class LoadedRun:
         """How the run has read its files, and reads all others."""
         return self.settings.data.reading.but(channels=self.facts.channels)
 
+    @property
+    def is_finetuned(self) -> bool:
+        """Whether `stopgrad finetune` has trained the encoder."""
+        return isinstance(self.settings, RunSettings) and self.settings.self_training is not None
+
     def network(self, layer: Layer) -> nn.Module:
         """Return the network that ends in a layer. Without a projector, z is the same as h."""
         if layer == "h" or self.learner is None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from stopgrad._utils.progress import clock
 from stopgrad.config.schema import RunSettings, apply_changes
-from stopgrad.data.augment.geometry import MIDDLE
+from stopgrad.data.augment.geometry import MIDDLE, RandomMiddleCrop
 from stopgrad.data.sources import Skipped
 from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.errors import UsageError
@@ -327,16 +327,27 @@ class Plan:
         if own.views == "mild-turned":
             yield "turned images count as the same; if direction matters, add --set views=mild"
         if own.views == "middle-turned":
-            yield "turned images count as the same; if direction matters, add --ignore flip"
-        if own.encoder.resize.crop == MIDDLE:
-            yield (
-                f"only the middle {100 * MIDDLE:.0f} % of each image is used; if the rim matters, add "
-                "--set encoder.resize.crop=1"
-            )
+            yield "turned images count as the same; if direction matters, add --set views=middle"
+        yield from self._about_the_rim()
+        if own.frozen_stages and not own.has_start:
+            yield "the frozen stages keep their random weights; to train them, add --set frozen_stages=0"
         if own.views == "moderate" and own.data.count == 3:
             yield "colour counts less than shape; if colour matters, add --set views=mild"
         if teacher is not None and teacher.name == PATCHES and teacher.solved and teacher.centre:
             yield f"the middle of images counts most; to change that, add --set {own.teacher_key}.centre=0"
+
+    def _about_the_rim(self) -> Iterator[str]:
+        """Say if the training or the vectors leave out the rim of the images."""
+        own, middle = self.settings, f"only the middle {100 * MIDDLE:.0f} % of each image"
+        is_trained = isinstance(next(iter(own.make_views().first), None), RandomMiddleCrop)
+        is_embedded = (own.encoder.resize.fit, own.encoder.resize.crop) == ("crop", MIDDLE)
+        views = own.views.replace("middle", "mild") if isinstance(own.views, str) else "mild"
+        if is_trained and is_embedded:
+            yield f"{middle} is used; if the rim matters, add --set encoder.resize.crop=1 --set views={views}"
+        elif is_trained:
+            yield f"{middle} is trained on, but more is embedded; to train on all, add --set views={views}"
+        elif is_embedded:
+            yield f"{middle} is embedded; to embed all, add --set encoder.resize.crop=1"
 
     def to_dict(self) -> dict[str, Any]:
         """Return the plan as a dictionary for JSON."""

@@ -127,7 +127,10 @@ def finetune(
         if is_new and is_images:
             on_first(fabric, lambda: _check_folder(given, source, labels))
             adapting = seconds and ADAPTING * seconds
-            made = adapt(given, source, time=adapting, device=device, resume=not plan, plan=plan, quiet=quiet)
+            made = adapt(
+                given, source, time=adapting, device=device, resume=not plan, plan=plan, quiet=quiet,
+                choose_by="rule",  # the teacher's encoder must not see labels, which may have to be withheld
+            )  # fmt: skip
             if plan:
                 return PlanSummary({"says": [*made["says"], "then a small network is trained for the rest"]})
         request = _Request(source, labels, data, data_labels, module, changes, work_of(fabric, seconds))

@@ -254,7 +254,8 @@ class Labelling:
         """Return the labels and the images, as arguments of the command that makes a new run."""
         given = "none" if self.inputs.labels is None else self.inputs.labels
         table = next((str(table) for table in reversed(self.record.tables) if table.exists()), given)
-        return table, {"name": self.source.settings.name, "dir": self.source.settings.dir}
+        given_settings = {name: value for name, value in self.inputs.data.items() if name != "labels"}
+        return table, {**given_settings, "name": self.source.settings.name, "dir": self.source.settings.dir}
 
     def next_task(self, known: Known) -> Task | None:
         """Do `Supply.next_task`. Last come the images that the accuracy of a cascade depends on."""

@@ -21,6 +21,7 @@ from stopgrad.evaluation.measures import materialise, measure_learner
 from stopgrad.evaluation.probes import ACCURACIES
 from stopgrad.evaluation.published import Prepared
 from stopgrad.methods.self_training import SelfTrainingLearner
+from stopgrad.networks.encoders import Encoder
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.results import save_embedding, save_export, write_summary
 from stopgrad.runs.time_limit import TARGET
@@ -63,6 +64,9 @@ def open_session(
     session.material = material
     session.embedder = replace(session.embedder, resize=PLAIN)  # its images are framed already
     assert isinstance(session.learner, SelfTrainingLearner)
+    # a second focus on top of the first would leave little but the classes
+    for encoder in (part for part in session.learner.modules() if isinstance(part, Encoder)):
+        encoder.reset_added_layer()
     session.learner.teach(material.opinions)
     return session
 
