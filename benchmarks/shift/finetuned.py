@@ -64,7 +64,7 @@ def main() -> None:
     parser.add_argument("--work", type=Path, required=True, help="a folder for the copies and the runs")
     parser.add_argument("--time", default="3m", help="passed on to stopgrad finetune")
     given = parser.parse_args()
-    folder = Path(Run(given.run).settings["data"]["dir"])
+    folder = Path(Run(given.run).settings["data"]["name"])
     home = {file.relative_to(folder).as_posix(): file.parent.name for file in shuffled(folder)[:AT_HOME]}
     lines = [list(HEAD)]
     for lab in given.labs:

@@ -107,7 +107,7 @@ class Request:
         return "out" in section(self.changes, "projector")
 
 
-def _with_stages(given: Nested, kept: Any) -> Nested:
+def _with_stages(given: Nested, kept: Any) -> dict[str, Any]:
     """Return settings for ``kept`` stages. Those from the file of a run with another number must follow."""
     encoder = section(given, "encoder")
     changes: dict[str, Any] = {"encoder": stages.encoder_with(encoder, kept)}
