@@ -9,7 +9,9 @@ from sklearn.linear_model import Ridge
 from sklearn.model_selection import cross_val_predict
 from torch import nn
 
+from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.labels import Labels, lots_of
+from stopgrad.classifiers.space import Space
 from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views
 from stopgrad.jobs.finetuning.window import best_window, held_out_error
@@ -194,3 +196,15 @@ def test_focused_vectors_have_the_inner_products_of_scores_and_rest_together():
     focus(learner, encoder, encoder(images))
     torch.testing.assert_close(encoder(images) @ encoder(images).T, both @ both.T, atol=1e-4, rtol=0)
     torch.testing.assert_close(learner.online(images), scores, atol=1e-4, rtol=0)
+
+
+def test_images_are_not_unfamiliar_for_lying_less_close_than_learned_ones():
+    torch.manual_seed(0)
+    is_labelled = ROWS < 30
+    noise = torch.randn(COUNT, 16) * torch.where(torch.from_numpy(is_labelled), 0.02, 0.1)[:, None]
+    vectors, foreign = torch.eye(16)[ROWS % 3] + noise, torch.eye(16)[3:]
+    labels = known_of(np.where(is_labelled, ROWS % 3, -1)).labels
+    model = fit_classes(Space(vectors), labels, unseen=~is_labelled).model
+    assert model.predict(vectors)["unfamiliar"].float().mean() < 0.1
+    assert model.predict(foreign)["unfamiliar"].all()
+    assert fit_classes(Space(vectors), labels).model.predict(vectors)["unfamiliar"].float().mean() > 0.8

@@ -91,8 +91,11 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
     doubt, against = _doubts(labels, witnesses)
     testable = _testable(torch.from_numpy(labels.index)[tested.rows], fair)
+    are_learned = held.unstretched is None and 2 * int(held.fair.sum()) < len(rows)
     return Fit(
-        model=Model.of(held.space, held.solution, labels.classes, curve.tolist(), int(testable.sum())),
+        model=Model.of(
+            held.space, held.solution, labels.classes, curve.tolist(), int(testable.sum()), are_learned
+        ),
         left_out=_of_all(labels, rows, held.scores.argmax(1), -1),
         doubt=_of_all(labels, rows, doubt, 0.0),
         against=_of_all(labels, rows, against, 0.0),

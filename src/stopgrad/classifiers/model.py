@@ -59,15 +59,15 @@ class Model(nn.Module):
     @classmethod
     def of(
         cls, space: Space, solution: Solution, classes: Sequence[str], calibration: Sequence[float],
-        tested: int | None = None,
+        tested: int | None = None, are_learned: bool = False,
     ) -> "Model":  # fmt: skip
-        """Keep what a solution needs of its space."""
+        """Keep what a solution needs of its space. For ``are_learned``, see `_familiar`."""
         support, anchors = (
             space.vectors[rows] - space.index.mean for rows in (solution.support, space.anchors)
         )
         limits = [
-            _familiar(support, anchors, 1.5),
-            _familiar(normalize(support), normalize(anchors), 1),
+            _familiar(support, anchors, 1.5, are_learned),
+            _familiar(normalize(support), normalize(anchors), 1, are_learned),
             _shortest(anchors, support),
         ]
         weights = solution.weights
@@ -154,17 +154,18 @@ def _shortest(anchors: Tensor, support: Tensor) -> Tensor:
     return 0.9 * torch.minimum(anchors.norm(dim=1).quantile(0.1), support.norm(dim=1).min())
 
 
-def _familiar(support: Tensor, anchors: Tensor, margin: float) -> Tensor:
+def _familiar(support: Tensor, anchors: Tensor, margin: float, are_learned: bool) -> Tensor:
     """Return the largest usual distance to the nearest other labelled image. ``margin`` is in IQRs.
 
     It is measured twice, and the lower counts: chosen labels lie far apart on purpose, while the folder may
-    be full of a kind that has no label.
+    be full of a kind that has no label. If the labels ``are_learned``, a network has drawn their images
+    together, so only the folder counts.
     """
     fences = []
-    for images in (anchors, support):
+    for images in (anchors,) if are_learned else (anchors, support):
         distances = torch.cdist(images.double(), support.double())
         largest = distances.max()
         others = distances.where(distances > 1e-4 * largest, largest)  # not the image itself, nor a copy
         low, high = others.amin(1).float().quantile(torch.tensor([0.25, 0.75]))
         fences.append(high + torch.maximum(margin * (high - low), 0.1 * high))  # Tukey's fence
-    return torch.minimum(*fences)
+    return torch.stack(fences).min()
