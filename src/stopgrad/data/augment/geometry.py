@@ -109,6 +109,7 @@ class RandomResizedCrop(Op):
 class RandomMiddleCrop(RandomResizedCrop):
     """A random_resized_crop of the square in the middle of the image, with 70 % of its shorter side."""
 
+    # a subclass needs its own name in settings files, which mypy takes for a change of type
     op: Literal["random_middle_crop"] = "random_middle_crop"  # type: ignore[assignment]
 
     def sample(self, draws: Draws, height: int, width: int) -> Params:
