@@ -1,0 +1,158 @@
+"""Fixtures that save time: work that is done once for all tests, and cheaper forms of slow steps."""
+
+import hashlib
+import os
+from collections.abc import Iterator
+from functools import cache, partial, wraps
+from typing import Any
+
+import pytest
+
+
+@pytest.fixture(scope="session", autouse=True)
+def memory_kept() -> Iterator[None]:
+    """New pages of memory can cost more than the small computation that fills them."""
+    from stopgrad.runs.memory import freed_memory_kept
+
+    with freed_memory_kept():
+        yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def memory_not_returned(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Each job would end `memory_kept`."""
+    with pytest.MonkeyPatch.context() as patch:
+        if request.path.name != "test_memory.py":
+            patch.setattr("stopgrad.runs.memory._LIBRARY", None)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def digits_made_once() -> Iterator[None]:
+    """Making the bundled digits takes longer than many of the hundreds of small runs that load them."""
+    from stopgrad.data import sources
+
+    made = cache(sources.load_digits)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(sources.DATASETS, "digits", lambda settings: made())
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def plugins_found_once() -> Iterator[None]:
+    """Each new Fabric would read the metadata of all installed packages."""
+    from lightning_fabric.utilities import registry
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(registry, "entry_points", cache(registry.entry_points))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def gpus_counted_once() -> Iterator[None]:
+    """Without a GPU, torch would look for NVIDIA's library again whenever settings are resolved."""
+    import torch
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(torch.cuda, "device_count", cache(torch.cuda.device_count))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def commands_built_once() -> Iterator[None]:
+    """Each call of the command line would read the signatures of all commands."""
+    import typer.main
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(typer.main, "get_command", cache(typer.main.get_command))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def patches_clustered_once() -> Iterator[None]:
+    """The same images and state of the generator give the same filters, and leave it in the same state."""
+    import torch
+
+    from stopgrad.networks import patches
+
+    patterns, known = patches._patterns, {}
+
+    def digest(values: torch.Tensor) -> bytes:
+        return hashlib.sha256(values.detach().contiguous().view(torch.uint8).numpy()).digest()
+
+    def remembering(images: torch.Tensor, layer: torch.nn.Conv2d) -> tuple[torch.Tensor, ...]:
+        if not images.is_cpu or torch.is_autocast_enabled("cpu"):
+            return patterns(images, layer)
+        constants = (patches.DRAWN, patches.ROUNDS, patches.SOFT, patches.SPECTRA)
+        key = (digest(images), images.shape, layer.weight.shape, constants, digest(torch.get_rng_state()))
+        if key not in known:
+            known[key] = (patterns(images, layer), torch.get_rng_state())
+        found, state = known[key]
+        torch.set_rng_state(state)
+        return tuple(values.clone() for values in found)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(patches, "_patterns", remembering)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def no_waiting_for_the_disk() -> Iterator[None]:
+    """`fsync` guards against a power cut, which no test causes. `fstat` also fails for a closed file."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", os.fstat)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def quick_unused_guesses() -> Iterator[None]:
+    """With ``ignore``, the symmetries that patch features find are only reported, and change no vector."""
+    from stopgrad.adaptation.inputs import Inputs
+
+    traits = Inputs.traits
+
+    @wraps(traits)
+    def quickly(inputs: Inputs, *arguments: Any) -> Any:
+        with pytest.MonkeyPatch.context() as patch:
+            if inputs.given.ignore is not None and all(source.is_patches for source in inputs.found):
+                patch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+                patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+            return traits(inputs, *arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Inputs, "traits", quickly)
+        yield
+
+
+@pytest.fixture
+def small_encoder(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`convnet-s` with one layer of each kind, for tests that do not ask how well it learns."""
+    from torch import nn
+
+    def build(channels: int, size: int) -> nn.Module:
+        return nn.Sequential(
+            nn.Conv2d(channels, 8, 4, stride=4, bias=False), nn.BatchNorm2d(8), nn.ReLU(inplace=True),
+            nn.Flatten(), nn.Linear(8 * (size // 4) ** 2, 128, bias=False), nn.BatchNorm1d(128),
+        )  # fmt: skip
+
+    monkeypatch.setattr("stopgrad.networks.encoders._convnet_s", build)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def small_maps(request: pytest.FixtureRequest) -> Iterator[None]:
+    """t-SNE takes seconds for each report. Only the tests of pages need all of its points."""
+    from stopgrad.evaluation import neighbours
+
+    with pytest.MonkeyPatch.context() as patch:
+        if request.path.parent.name not in ("browser", "evaluation", "explorer", "report"):
+            patch.setattr(neighbours, "embedding_map", partial(neighbours.embedding_map, limit=32))
+        yield
+
+
+@pytest.fixture(scope="module")
+def quick_probes() -> Iterator[None]:
+    """Linear probes of a few iterations, for tests that do not ask how good they are: the rest takes less."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
+        patch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 5)
+        yield
