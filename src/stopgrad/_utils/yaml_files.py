@@ -1,7 +1,9 @@
 """Read YAML as people write and save it, within limits, and refuse what YAML would misread silently."""
 
 import codecs
+import copy
 import re
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -55,11 +57,7 @@ def read_mapping(path: Path, called: str) -> dict[str, Any]:
 def parse_yaml(text: str, called: str) -> Any:
     """Return the value of a YAML text. The message of a `UsageError` begins with ``called``."""
     try:
-        loader = _Loader(text)
-        if (root := loader.get_single_node()) is None:
-            return None
-        _check(root)
-        return loader.construct_document(root)
+        return copy.deepcopy(_parsed(text))
     except _Refused as error:
         raise UsageError(f"{called} {error.problem}") from None
     except (yaml.YAMLError, ValueError, LookupError) as error:  # the last two: a tag that does not fit
@@ -70,6 +68,16 @@ def parse_yaml(text: str, called: str) -> Any:
         if not hint and "\xa0" in text:
             hint = "; replace its no-break spaces by plain ones"
         raise UsageError(f"{called} not YAML{line}{hint}") from None
+
+
+@lru_cache(maxsize=16)
+def _parsed(text: str) -> Any:
+    """The parser is slow, and a command reads the settings of its run many times."""
+    loader = _Loader(text)
+    if (root := loader.get_single_node()) is None:
+        return None
+    _check(root)
+    return loader.construct_document(root)
 
 
 _BACKSLASH = "; put a path with backslashes in single quotes"

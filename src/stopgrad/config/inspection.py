@@ -18,8 +18,9 @@ from stopgrad.data.arrangement import SIDE, Arrangement
 from stopgrad.data.batches import evaluation_batches
 from stopgrad.data.sources import DataSettings, Survey, load_dataset, survey
 from stopgrad.errors import names_checked
+from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.descriptions import input_of, network_of, unreadable
-from stopgrad.networks.encoders import RESNETS, EncoderSettings, build_encoder, with_stem
+from stopgrad.networks.encoders import RESNETS, EncoderSettings, with_stem
 from stopgrad.networks.patches import PATCHES
 from stopgrad.networks.structure import is_transformer
 from stopgrad.networks.timm_names import arguments_of, completed
@@ -135,5 +136,5 @@ def _with_teacher(request: Request, module: nn.Module | None) -> Facts:
     whole = settings_from(request.changes, facts).any_teacher
     assert whole is not None
     network = EncoderSettings(**whole.encoder)
-    built = build_encoder(network, settings.data.channels or 3, whole.size or settings.view_size, module)
+    built = unset_encoder(network, settings.data.channels or 3, whole.size or settings.view_size, module)
     return replace(facts, teacher_width=built.width)

@@ -188,7 +188,10 @@ def build_encoder(
         body = Adapted([_source(name, channels) for name in sources], modes)
     else:
         raise unknown("encoder.name", settings.name, KNOWN)
-    width = _measure_width(body, settings.name, channels, image_size)
+    if isinstance(body, Adapted):  # it has tried its sources
+        width = body.head.out_features
+    else:
+        width = _measure_width(body, settings.name, channels, image_size)
     encoder = Encoder(body, settings, channels, image_size, width)
     encoder.adjust_initial_weights()
     return encoder
