@@ -7,6 +7,8 @@ from PIL import Image
 
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
+from stopgrad.data.augment import RandomResizedCrop
+from stopgrad.data.views import Views
 from stopgrad.training import validation
 
 # two epochs of eight steps on the bundled digits, nothing measured that a test does not ask for
@@ -14,14 +16,35 @@ TINY = {
     "recipe": "digits-smoke",
     "data": {"limit": 512},
     "epochs": 2,
-    "evaluation": {"images": 64, "control": False},
+    "evaluation": {"images": 64, "scored": 256, "control": False, "raw": False},
 }
+CROP = RandomResizedCrop(size=16, scale=(0.5, 1.0), flip=0)
+# two epochs of three steps, on just enough images for the doctor to judge
+BRIEF = {
+    "data": {"limit": 72},
+    "batch_size": 24,
+    "views": Views(first=(CROP,), second=(CROP,), size=16).model_dump(),
+    "projector": {"hidden": (32,), "out": 16},
+    "evaluation": {"images": 24, "scored": 64},
+}
+
+
+@pytest.fixture(autouse=True)
+def _few_patches(monkeypatch):
+    """A tenth of the patches shows the patterns of such small images too."""
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
 
 
 @pytest.fixture(scope="session")
 def tiny():
     """Settings of a run of two epochs, with changes."""
     return lambda **changes: resolve(merge(TINY, changes))
+
+
+@pytest.fixture
+def brief(tiny, small_encoder):
+    """As `tiny`, with small networks and six steps, for tests that do not ask how well a run learns."""
+    return lambda **changes: tiny(**merge(BRIEF, changes))
 
 
 @pytest.fixture
@@ -43,6 +66,12 @@ def two_folders(tmp_path, draw):
 def quick(monkeypatch):
     """Leave out the evaluation at the end."""
     monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
+
+
+@pytest.fixture
+def unmeasured(quick, monkeypatch):
+    """Leave out the evaluations of the epochs too."""
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
 
 
 @pytest.fixture

@@ -1,5 +1,7 @@
 """A run that does not fit the memory equals one with accumulated parts."""
 
+from functools import partial
+
 import torch
 from lightning_fabric.plugins import MixedPrecision
 
@@ -28,20 +30,23 @@ def at_most(images, monkeypatch):
     monkeypatch.setattr(Encoder, "forward", limited)
 
 
-def test_a_run_goes_on_in_smaller_parts(tiny, tmp_path, quick, monkeypatch, capsys):
-    run(tiny(**SHORT, accumulate=4), tmp_path / "a", show_progress=False)
+def test_a_run_goes_on_in_smaller_parts(brief, tmp_path, quick, monkeypatch, capsys):
+    short = partial(brief, **SHORT, batch_size=64)
+    run(short(accumulate=4), tmp_path / "a", show_progress=False)
     at_most(20, monkeypatch)
-    run(tiny(**SHORT), tmp_path / "b", show_progress=False)
+    run(short(), tmp_path / "b", show_progress=False)
     a, b = (load_checkpoint(RunFolder(tmp_path / name).checkpoint) for name in "ab")
     torch.testing.assert_close(a["learner"], b["learner"], rtol=0, atol=0)
     assert b["parts"] == 4
     assert "4 parts of 16 images" in capsys.readouterr().err
-    run(tiny(**SHORT, accumulate=8), tmp_path / "b", resume=True, show_progress=False)
+    run(short(accumulate=8), tmp_path / "b", resume=True, show_progress=False)
 
 
-def test_the_gradients_of_a_failed_step_are_dropped(tiny, monkeypatch):
+def test_the_gradients_of_a_failed_step_are_dropped(brief, monkeypatch):
     def trained(parts):
-        session = Session.open(complete(tiny(**SHORT, accumulate=parts)), make_fabric("cpu", "fp32"))
+        session = Session.open(
+            complete(brief(**SHORT, batch_size=32, accumulate=parts)), make_fabric("cpu", "fp32")
+        )
         list(build_trainer(session, None, None).steps(1))
         return list(session.learner.parameters())
 
@@ -75,11 +80,11 @@ def test_the_parts_follow_from_the_activations(tiny, monkeypatch):
         assert batch_parts.fitting_parts(session) == parts
 
 
-def test_the_scale_of_the_loss_is_resumed(tiny, tmp_path):
+def test_the_scale_of_the_loss_is_resumed(brief, tmp_path):
     def trainer(checkpoint):
         scaler = torch.amp.GradScaler("cpu", init_scale=2.0, growth_interval=1)
         fabric = Fabric(accelerator="cpu", plugins=MixedPrecision("16-mixed", "cpu", scaler))
-        settings = complete(tiny(**SHORT, batch_size=4, threads=2))
+        settings = complete(brief(**SHORT, batch_size=4, threads=2))
         return build_trainer(Session.open(settings, fabric), RunFolder(tmp_path), checkpoint), scaler
 
     first, scaler = trainer(None)

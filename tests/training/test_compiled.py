@@ -73,7 +73,9 @@ def compiled(net):
     ("method", "backend"),
     [("simsiam", "aot_eager"), pytest.param("byol", "inductor", marks=pytest.mark.slow)],
 )
-def test_a_compiled_step_is_the_eager_one(method, backend, compiler):
+def test_a_compiled_step_is_the_eager_one(method, backend, compiler, request):
+    if backend != "inductor":  # which writes code of its own for each layer
+        request.getfixturevalue("small_encoder")
     compiler(backend)
     net = learner(method)
     twin = copy.deepcopy(net)
@@ -96,13 +98,12 @@ def test_a_compiled_step_is_the_eager_one(method, backend, compiler):
 
 
 @pytest.mark.parametrize("backend", ["eager", pytest.param("inductor", marks=pytest.mark.slow)])
-@pytest.mark.usefixtures("small_encoder")
 def test_a_compiled_run_goes_on_with_the_same_bits(
-    backend, compiler, tiny, tmp_path, quick, same_state, copied_at
+    backend, compiler, brief, tmp_path, unmeasured, same_state, copied_at
 ):
     compiler(backend)
-    few = {"checkpoint_minutes": 1e-9, "data": {"limit": 128}}  # two steps an epoch
-    settings = tiny(method="byol", compile="default", threads=1, **few)
+    few = {"checkpoint_minutes": 1e-9, "data": {"limit": 48}}  # two steps an epoch
+    settings = brief(method="byol", compile="default", threads=1, **few)
     with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         whole = run(settings, tmp_path / "whole", show_progress=False)
     assert whole["compiled"] == "default"
@@ -113,9 +114,8 @@ def test_a_compiled_run_goes_on_with_the_same_bits(
 
 
 @pytest.mark.parametrize("method", ["directpred", "supervised"])
-@pytest.mark.usefixtures("small_encoder")
 def test_only_the_passes_of_training_are_compiled_and_once(
-    method, tiny, tmp_path, compiler, quick, monkeypatch
+    method, brief, tmp_path, compiler, quick, monkeypatch
 ):
     backend, seen = Counting(), []
     compiler(backend)
@@ -127,7 +127,7 @@ def test_only_the_passes_of_training_are_compiled_and_once(
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", watching)
-    settings = tiny(method=method, compile="default", threads=1, accumulate=2, data={"limit": 128})
+    settings = brief(method=method, compile="default", threads=1, accumulate=2, data={"limit": 48})
     run(settings, tmp_path, show_progress=False)
     assert backend.calls == 1
     assert all(side_by_side is None and "branch" not in vars(net) for side_by_side, net in seen)
@@ -136,31 +136,29 @@ def test_only_the_passes_of_training_are_compiled_and_once(
     assert checkpoint["step"] == len(seen) == 4
 
 
-@pytest.mark.usefixtures("small_encoder")
-def test_views_without_a_gradient(tiny, tmp_path, compiler, quick):
+def test_views_without_a_gradient(brief, tmp_path, compiler, unmeasured):
     backend = Counting()
     compiler(backend)
-    settings = tiny(
+    settings = brief(
         method="simsiam",
         target={"kind": "expectation", "views": 3},
         compile="default",
         epochs=1,
-        data={"limit": 128},
+        data={"limit": 48},
     )
     assert run(settings, tmp_path, show_progress=False)["compiled"] == "default"
     assert backend.calls == 2
 
 
 @pytest.mark.parametrize("direction", ["forth", "back"])
-@pytest.mark.usefixtures("small_encoder")
 def test_where_compiling_fails_the_run_is_the_eager_one(
-    direction, tiny, tmp_path, compiler, quick, capsys, monkeypatch
+    direction, brief, tmp_path, compiler, unmeasured, capsys, monkeypatch
 ):
     compiler(refuse if direction == "forth" else aot_autograd(fw_compiler=as_it_is, bw_compiler=refuse))
     monkeypatch.setattr(
         "stopgrad.training.setup.runs_side_by_side", lambda *_: False
     )  # which sums in another order
-    settings = tiny(method="byol", epochs=1, threads=1, data={"limit": 128})
+    settings = brief(method="byol", epochs=1, threads=1, data={"limit": 48})
     run(settings, tmp_path / "eager", show_progress=False)
     before = capsys.readouterr().err
     summary = run(settings.but(compile="default"), tmp_path / "failed", show_progress=False)

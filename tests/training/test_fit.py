@@ -11,6 +11,11 @@ from stopgrad.data.sources import DataSettings, assemble, load_dataset
 from stopgrad.stored.run import Run
 
 
+@pytest.fixture
+def plain_runs(small_encoder, quick_probes, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+
+
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory, draw):
     folder = tmp_path_factory.mktemp("pages")
@@ -32,7 +37,7 @@ def test_images_are_loaded_as_the_encoder_makes_them_square(size, memory, pages,
         assert dataset.train.take(torch.tensor([3]))[0].equal(wanted)
 
 
-def test_the_training_embed_and_the_export_agree(pages, stopgrad, quick_probes, tmp_path):
+def test_the_training_embed_and_the_export_agree(pages, stopgrad, plain_runs, tmp_path):
     flags = "--fit squeeze --recipe digits-smoke --epochs 1 --batch-size 4 --set data.image_size=16 --quiet"
     assert stopgrad("pretrain", "--data", pages, "--out", tmp_path, *flags.split()).status == 0
     shown, encoder = Run(tmp_path).evaluation, sg.load_encoder(tmp_path / "exported")
@@ -47,7 +52,7 @@ def test_the_training_embed_and_the_export_agree(pages, stopgrad, quick_probes, 
 
 
 @pytest.mark.parametrize("fit", ["crop", "pad"])
-def test_content_at_the_edge(fit, pages, quick_probes, tmp_path):
+def test_content_at_the_edge(fit, pages, plain_runs, tmp_path):
     """The pages differ only in their heads. A crop says that it loses them, and its advice works."""
     summary = sg.pretrain(
         pages, out=tmp_path, fit=fit, recipe="digits-smoke", epochs=1, batch_size=4, quiet=True

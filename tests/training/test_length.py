@@ -85,20 +85,19 @@ def test_a_machine_that_becomes_slower_or_faster_takes_the_requested_time(first,
 
 
 @pytest.mark.parametrize(
-    ("epochs", "batch_size", "cut", "rows"),
-    [(6, 32, 13, [0, 1, 2, 2.25]), (1, 4, 25, [0, 0.5])],
+    ("epochs", "images", "cut", "rows"),
+    [(6, 32, 15, [0, 1, 2, 2.25]), (1, 256, 29, [0, 0.5])],
     ids=["after an epoch of 8 steps", "within the only epoch of 64 steps"],
 )
-@pytest.mark.usefixtures("small_encoder")
 def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
-    epochs, batch_size, cut, rows, tiny, tmp_path, monkeypatch, quick, same_state, copied_at
+    epochs, images, cut, rows, brief, tmp_path, monkeypatch, quick, same_state, copied_at
 ):
     """The plan is wrong: there is no time left at the first check. A few more steps end the schedules."""
     monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
     monkeypatch.setattr(Plan, "limit", lambda plan, seconds, started: TimeLimit(0, 0))
     monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
-    few = {"data": {"limit": 256}, "batch_size": batch_size, "checkpoint_minutes": 1e-9}
-    settings = tiny(method="byol", epochs=epochs, schedule={"warmup_epochs": 0}, **few)
+    few = {"data": {"limit": images}, "batch_size": 4, "checkpoint_minutes": 1e-9}
+    settings = brief(method="byol", epochs=epochs, schedule={"warmup_epochs": 0}, **few)
     with copied_at(tmp_path / "whole", {cut: tmp_path / "cut"}):
         run(settings, tmp_path / "whole", show_progress=False, seconds=100)
     whole = Run(tmp_path / "whole")
@@ -109,26 +108,25 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
     same_state(whole.folder.checkpoint, RunFolder(tmp_path / "cut").checkpoint)
 
 
-@pytest.mark.usefixtures("small_encoder")
 def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(
-    tiny, tmp_path, monkeypatch, quick
+    brief, tmp_path, monkeypatch, unmeasured
 ):
-    fitting = iter([25, 30, 12])  # the steps that fit after 20, 40 and 64
+    fitting = iter([15, 16, 6])  # the steps that fit after 10, 20 and 32
+    monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 10)
     monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
     monkeypatch.setattr(TimeLimit, "steps", lambda *_: next(fitting))
     monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
-    settings = tiny(method="byol", epochs=1, batch_size=4, data={"limit": 256})
+    settings = brief(method="byol", epochs=1, batch_size=4, data={"limit": 128})
     run(settings, tmp_path / "run", show_progress=False, seconds=100)
-    assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 64, 76]
+    assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 32, 38]
 
 
-@pytest.mark.usefixtures("small_encoder")
 def test_a_run_that_ends_early_resumes_to_the_same_bits(
-    tiny, tmp_path, monkeypatch, quick, same_state, copied_at
+    brief, tmp_path, monkeypatch, quick, same_state, copied_at
 ):
     monkeypatch.setattr("stopgrad.training.plateau.PATIENCE", 0)  # flat at the first evaluation
-    few = {"data": {"limit": 256}, "batch_size": 32, "checkpoint_minutes": 1e-9}
-    settings = tiny(method="byol", epochs=6, schedule={"warmup_epochs": 0}, stop_when_flat=True, **few)
+    few = {"data": {"limit": 64}, "batch_size": 8, "checkpoint_minutes": 1e-9}
+    settings = brief(method="byol", epochs=6, schedule={"warmup_epochs": 0}, stop_when_flat=True, **few)
     cuts = {step: tmp_path / f"cut-{step}" for step in (3, 13)}
     with copied_at(tmp_path / "whole", cuts):
         run(settings, tmp_path / "whole", show_progress=False)

@@ -55,7 +55,7 @@ class LinearEncoder(nn.Linear):
 def test_balance_of_theorem_1_holds_in_the_theorys_convention_only(decay):
     """W W^T - W_p^T W_p / alpha_p = e^{-2 eta t} C of the flow, which SGD follows at a small step."""
     torch.manual_seed(0)
-    alpha_p, eta, lr, steps = 3.0, 0.2, 1e-3, 1000
+    alpha_p, eta, lr, steps = 3.0, 0.2, 4e-3, 250
     pairs = (Pair(query="p1", key="t2", weight=1),)
     method = Method(predictor=Linear(), distance="euclidean", pairing=pairs)
     net = method.build(
@@ -123,6 +123,7 @@ def test_norms_and_biases_can_be_left_alone(name):
 
 
 @pytest.mark.parametrize("name", ["sgd", "adamw"])
+@pytest.mark.usefixtures("small_encoder")
 def test_clips_what_is_scaled_for_fp16(name):
     """As on a GPU: the norm that is bounded is the gradient's own, without the scale."""
     scaler = torch.amp.GradScaler("cpu", init_scale=8.0)

@@ -12,6 +12,7 @@ from stopgrad.training.trainer import Trainer
 
 
 @pytest.mark.parametrize(("memory", "expected"), [(2**30, (0.25, 1, 0)), (0, (8.25, 0, 1))])
+@pytest.mark.usefixtures("small_encoder")
 def test_files_cost_time_once_or_in_every_step(memory, expected, two_folders, monkeypatch):
     read, decoded = parts.read_image, []
     monkeypatch.setattr(parts, "read_image", lambda *given: decoded.append(1) or read(*given))

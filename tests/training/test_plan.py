@@ -21,7 +21,27 @@ from stopgrad.stored.run import RunFolder
 from stopgrad.training import pretrain
 from stopgrad.training.plan import PAIR, Pace, Plan
 
-TINY = {"recipe": "digits-smoke", "data": {"name": "digits", "limit": 256}, "evaluation": {"images": 64}}
+pytestmark = pytest.mark.usefixtures("small_encoder")
+TINY = {
+    "recipe": "digits-smoke", "data": {"name": "digits", "limit": 256}, "projector": {"hidden": (16,)},
+    "evaluation": {"images": 16, "control": False},
+}  # fmt: skip
+
+
+@pytest.fixture(autouse=True)
+def _few_steps_timed(monkeypatch):
+    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+
+
+@pytest.fixture(scope="module")
+def noise(tmp_path_factory):
+    """Two folders of 400 images, by whether they have labels."""
+    root = tmp_path_factory.mktemp("noise")
+    for i, pixels in enumerate(np.random.default_rng(0).integers(256, size=(400, 8, 8, 3), dtype=np.uint8)):
+        for folder in (root / "labelled" / str(i % 2), root / "plain"):
+            folder.mkdir(parents=True, exist_ok=True)
+            Image.fromarray(pixels).save(folder / f"{i}.png")
+    return {True: root / "labelled", False: root / "plain"}
 
 
 def plan(images=50_000, step=0.3, image=1e-3, spent=20.0, teacher=0.0, **changes):
@@ -39,19 +59,18 @@ def test_a_teacher_looks_at_every_image_once():
 
 @pytest.mark.parametrize("labelled", [True, False], ids=["labels", "no labels"])
 @pytest.mark.parametrize("started", [True, False], ids=["weights", "random"])
-@pytest.mark.usefixtures("small_encoder", "quick_probes")
-def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, tmp_path, monkeypatch):
+@pytest.mark.usefixtures("quick_probes")
+def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, noise, tmp_path, monkeypatch):
     """For a large pretrained network, these take more time than a short training."""
-    for i, pixels in enumerate(np.random.default_rng(0).integers(256, size=(400, 8, 8, 3), dtype=np.uint8)):
-        (folder := tmp_path / "photos" / str(i % 2 * labelled)).mkdir(parents=True, exist_ok=True)
-        Image.fromarray(pixels).save(folder / f"{i}.png")
     encoder = {"name": "convnet-s", "first_layer": "random"}
     if started:
         torch.save(build_encoder(EncoderSettings(), 3, 8).body.state_dict(), tmp_path / "weights.pth")
         encoder["weights"] = str(tmp_path / "weights.pth")
-    data = {"name": str(tmp_path / "photos")}
-    settings = resolve({"method": "simclr", "data": data, "encoder": encoder, "epochs": 1})
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+    settings = resolve({
+        "method": "simclr", "data": {"name": str(noise[labelled])}, "encoder": encoder, "epochs": 1,
+        "view_size": 8, "views": "digits", "projector": {"hidden": (16,), "out": 8},
+        "optimizer": {"name": "sgd", "lr": 0.1},
+    })  # fmt: skip
     planned = pretrain.plan(settings)
     counted, forward = [], Encoder.forward
 
@@ -140,7 +159,7 @@ def test_time_and_epochs_are_one_choice():
 
 
 def test_a_plan_times_the_patterns_without_searching_for_them(tmp_path, monkeypatch):
-    for number, pixels in enumerate(np.random.default_rng(0).integers(0, 256, (24, 32, 32, 3), np.uint8)):
+    for number, pixels in enumerate(np.random.default_rng(0).integers(0, 256, (24, 16, 16, 3), np.uint8)):
         Image.fromarray(pixels).save(tmp_path / f"{number}.png")
     monkeypatch.setattr(PatchEncoder, "fit", lambda *_: pytest.fail("a plan does not need the patterns"))
     settings = resolve({"data": {"name": str(tmp_path)}, "device": "cpu"})

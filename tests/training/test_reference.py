@@ -12,6 +12,8 @@ from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
 
 ALL = [(group, setting) for group in groups() for setting in group.settings]
+EXPLAINED = {setting.path for _, setting in ALL} | {f"{group.path}.kind" for group, _ in ALL}
+EXPLAINED |= {f"{group.path}.kind" for group in groups() if group.kind}
 
 
 def paths(value, path=""):
@@ -27,10 +29,8 @@ def paths(value, path=""):
 
 @pytest.mark.parametrize("method", CATALOG)
 def test_every_setting_of_a_run_is_explained(method):
-    explained = {setting.path for _, setting in ALL} | {f"{group.path}.kind" for group, _ in ALL}
-    explained |= {f"{group.path}.kind" for group in groups() if group.kind}
     settings = resolve({"method": method, "recipe": "digits"}).model_dump(mode="json")
-    assert set(paths(settings)) <= explained | {"gradient", "pairing", "distance", "target", "predictor"}
+    assert set(paths(settings)) <= EXPLAINED | {"gradient", "pairing", "distance", "target", "predictor"}
 
 
 def test_every_sentence_is_one():

@@ -27,10 +27,10 @@ from stopgrad.training.pretrain import run
 from stopgrad.training.rescue import first_fix, read_rescues, transplant
 from stopgrad.training.state import TrainState
 
-# without its stop-gradient BYOL collapses within an epoch of this length
+# without its stop-gradient BYOL collapses within a few epochs
 COLLAPSING = {
     "method": "byol-nosg", "optimizer": {"lr": 0.3}, "schedule": {"warmup_epochs": 0}, "epochs": 6,
-    "on_collapse": "rescue",
+    "views": "digits", "on_collapse": "rescue",
 }  # fmt: skip
 
 
@@ -80,12 +80,12 @@ def test_the_first_remedy_that_the_settings_can_take(verdict, changes, expected)
 def test_the_flags_of_every_remedy_can_be_pasted(method):
     settings = resolve({"method": method})
     config = yaml.safe_load(settings.to_yaml())
-    for verdict in FIXES:
-        for fix in fixes_for(verdict, None, {**facts_of(settings), "settings": config}):
-            words = shlex.split(fix.flags)
-            assert set(words[::2]) <= {"--set"}
-            changes = reduce(merge, map(assignment, words[1::2]), {})
-            assert (resolve(merge(config, changes)) != settings) == bool(fix.flags)
+    facts = {**facts_of(settings), "settings": config}
+    for flags in {fix.flags for verdict in FIXES for fix in fixes_for(verdict, None, facts)}:
+        words = shlex.split(flags)
+        assert set(words[::2]) <= {"--set"}
+        changes = reduce(merge, map(assignment, words[1::2]), {})
+        assert (resolve(merge(config, changes)) != settings) == bool(flags), flags
 
 
 def test_no_remedy_is_what_the_run_does_already():
@@ -185,15 +185,15 @@ def test_weights_that_are_still_there_go_on_and_a_new_target_starts_as_a_copy():
 
 
 def test_a_collapsing_run_is_rescued_and_resumes_to_the_same_bits_under_its_first_settings(
-    tiny, tmp_path, monkeypatch, quick, same_state
+    brief, tmp_path, monkeypatch, unmeasured, same_state
 ):
-    settings, whole, cut = tiny(**COLLAPSING), tmp_path / "whole", tmp_path / "cut"
+    settings, whole, cut = brief(**COLLAPSING), tmp_path / "whole", tmp_path / "cut"
     record = TrainState.record
 
     def copying(self, loss):
         """As if the run were killed at this step."""
         record(self, loss)
-        if self.step == 44 and self.bare_learner.method.stops_gradient and not cut.exists():
+        if self.step == 16 and self.bare_learner.method.stops_gradient and not cut.exists():
             shutil.copytree(whole, cut)
 
     with monkeypatch.context() as patch:
@@ -203,26 +203,26 @@ def test_a_collapsing_run_is_rescued_and_resumes_to_the_same_bits_under_its_firs
     assert all(rescue.verdict.endswith("collapse") for rescue in rescues)
     assert rescues[0].changes == {"target": {"stop_gradient": True}}
     rows = Run(whole).rows
-    assert [row["std"] for row in rows if row["kind"] == "step"][-1] > 0.05
+    assert [row["std"] for row in rows if row["kind"] == "step"][-1] > 0.08  # 0.074 without a rescue
     epochs = [row["epoch"] for row in rows if row["kind"] == "epoch"]
     assert epochs == sorted(set(epochs))  # what came after the healthy checkpoint is written once
     assert epochs[-1] == 6
     assert "rescue: training continues from step" in (whole / "train.log").read_text()
     assert Run(whole).facts["stops_gradient"]  # as the changed settings have it
 
-    assert load_checkpoint(RunFolder(cut).checkpoint)["step"] == 40
+    assert load_checkpoint(RunFolder(cut).checkpoint)["step"] == 15
     run(settings, cut, resume=True, show_progress=False)
     assert rescues_of(cut) == rescues
     same_state(*(RunFolder(path).checkpoint for path in (whole, cut)))
 
 
-def test_a_run_that_diverges_goes_back_and_on_more_slowly(tiny, tmp_path, monkeypatch, quick):
-    settings = tiny(method="byol", on_collapse="rescue", optimizer={"lr": 0.9})
+def test_a_run_that_diverges_goes_back_and_on_more_slowly(brief, tmp_path, monkeypatch, unmeasured):
+    settings = brief(method="byol", on_collapse="rescue", optimizer={"lr": 0.9})
     join = SiameseLearner.join
 
     def exploding(self, branches, labels=None, indices=None):
         nodes = join(self, branches, labels, indices)
-        hot = state and state[-1].optimizer.param_groups[0]["peak"] > 0.5 and state[-1].step == 10
+        hot = state and state[-1].optimizer.param_groups[0]["peak"] > 0.5 and state[-1].step == 4
         return nodes._replace(loss=nodes.loss * math.nan) if hot else nodes
 
     state = []
@@ -231,22 +231,22 @@ def test_a_run_that_diverges_goes_back_and_on_more_slowly(tiny, tmp_path, monkey
     monkeypatch.setattr(SiameseLearner, "join", exploding)
     summary = run(settings, tmp_path, show_progress=False)
     (rescue,) = rescues_of(tmp_path)
-    assert (rescue.verdict, rescue.first_bad_step, rescue.back_to) == ("diverged", 11, 8)
+    assert (rescue.verdict, rescue.first_bad_step, rescue.back_to) == ("diverged", 5, 3)
     assert rescue.changes == {"optimizer": {"lr": pytest.approx(0.3)}}
     assert math.isfinite(summary["loss"])
     assert summary["diverged_at"] is None
 
 
-def test_a_run_that_learns_nothing_begins_again_more_slowly(tiny, tmp_path, quick, qualities):
+def test_a_run_that_learns_nothing_begins_again_more_slowly(brief, tmp_path, quick, qualities):
     qualities(3.0, 2.0, 3.0)
-    run(tiny(on_collapse="rescue"), tmp_path, show_progress=False)
+    run(brief(on_collapse="rescue"), tmp_path, show_progress=False)
     (rescue,) = rescues_of(tmp_path)
-    assert (rescue.verdict, rescue.first_bad_step, rescue.back_to) == ("nothing-learned", 8, 0)
+    assert (rescue.verdict, rescue.first_bad_step, rescue.back_to) == ("nothing-learned", 3, 0)
     assert rescue.changes == {"optimizer": {"lr": pytest.approx(0.1)}}
 
 
 @pytest.fixture
-def in_colour(tiny, two_folders, monkeypatch):
+def in_colour(brief, two_folders, monkeypatch):
     """Settings of a run with mild views on a few colour images, whose colour share is high in epoch 2."""
     shares = chain((0.5, 0.6, 0.8), repeat(0.5))
     monkeypatch.setattr(validation, "colour_share", lambda *_: next(shares))
@@ -254,7 +254,7 @@ def in_colour(tiny, two_folders, monkeypatch):
     monkeypatch.setattr("stopgrad.diagnostics.doctor.RULES", RULES[-2:])  # so few images have a low rank
     monkeypatch.setattr("stopgrad.diagnostics.doctor.OF_FEW_IMAGES", ())
     data = {"name": str(two_folders(16)), "limit": None}
-    return partial(tiny, method="byol", data=data, views="mild", view_size=16, batch_size=4)
+    return partial(brief, method="byol", data=data, views="mild", view_size=16, batch_size=4)
 
 
 def test_a_run_that_learns_only_colours_begins_again_with_other_views(in_colour, tmp_path, quick, qualities):
@@ -279,18 +279,18 @@ def test_a_colour_shortcut_is_named_after_a_resume_as_it_is_later(
     assert found.advice() in (out / "train.log").read_text()
 
 
-def test_what_no_setting_mends_trains_on_with_a_warning(tiny, tmp_path, monkeypatch, quick):
+def test_what_no_setting_mends_trains_on_with_a_warning(brief, tmp_path, monkeypatch, unmeasured):
     monkeypatch.setattr(recovery, "first_fix", lambda *_: None)
-    run(tiny(**COLLAPSING), tmp_path, show_progress=False)
+    run(brief(**COLLAPSING), tmp_path, show_progress=False)
     assert rescues_of(tmp_path) == []
     assert "complete-collapse since step" in (tmp_path / "train.log").read_text()
     assert max(row["epoch"] for row in Run(tmp_path).rows) == 6
 
 
-def test_rescues_of_a_run_have_an_end(tiny, tmp_path, monkeypatch, quick):
+def test_rescues_of_a_run_have_an_end(brief, tmp_path, monkeypatch, unmeasured):
     monkeypatch.setattr(recovery, "MOST", 1)
     useless = found("complete-collapse").fixes[0], {"checkpoint_minutes": 7.0}
     monkeypatch.setattr(recovery, "first_fix", lambda *_: useless)
-    run(tiny(**COLLAPSING), tmp_path, show_progress=False)
+    run(brief(**COLLAPSING), tmp_path, show_progress=False)
     assert len(rescues_of(tmp_path)) == 1
     assert "complete-collapse since step" in (tmp_path / "train.log").read_text()

@@ -28,7 +28,8 @@ from stopgrad.training.state import TrainState
 @pytest.mark.usefixtures("quick_probes")
 def test_all_files_and_keys_of_a_run(tiny, tmp_path):
     out = tmp_path / "run"
-    summary = run(tiny(method="directpred", evaluation={"control": True}), out, show_progress=False)
+    settings = tiny(method="directpred", evaluation={"control": True, "raw": True})
+    summary = run(settings, out, show_progress=False)
     folder = RunFolder(out)
     assert json.loads(folder.summary.read_text()).keys() == summary.keys()
     for key in ("knn", "linear_probe", "linear_probe_raw", "linear_probe_20", "linear_probe_20_raw"):
@@ -51,23 +52,17 @@ def test_all_files_and_keys_of_a_run(tiny, tmp_path):
         folder.exported / "config.json",
     ):
         assert path.stat().st_size > 0
-    complete = tiny(method="directpred", evaluation={"control": True}, threads=1)
-    assert resolve(read_yaml(folder.config)) == complete
+    assert resolve(read_yaml(folder.config)) == settings.but(threads=1)
     loaded = load_run(out)
     assert loaded.step == 16
     assert not loaded.learner.training
 
 
-FEWER = {"data": {"limit": 256}, "batch_size": 32}
-"""As many steps as `tiny` has, of half as many images: enough where only the same bits are asked for."""
-
-
 @pytest.mark.parametrize("method", ["directpred", "byol", "simsiam", "supervised"])
-@pytest.mark.usefixtures("small_encoder")
-def test_a_killed_run_ends_with_the_same_bits(method, tiny, tmp_path, quick, same_state, copied_at):
+def test_a_killed_run_ends_with_the_same_bits(method, brief, tmp_path, quick, same_state, copied_at):
     """Killed in the first epoch, at its end and in the second."""
-    settings = tiny(method=method, checkpoint_minutes=1e-9, **FEWER)
-    whole, cuts = RunFolder(tmp_path / "whole"), {at: tmp_path / str(at) for at in (3, 8, 13)}
+    settings = brief(method=method, views="digits", checkpoint_minutes=1e-9)
+    whole, cuts = RunFolder(tmp_path / "whole"), {at: tmp_path / str(at) for at in (2, 3, 5)}
     with copied_at(whole.path, cuts):
         run(settings, whole.path, show_progress=False)
 
@@ -83,11 +78,10 @@ def test_a_killed_run_ends_with_the_same_bits(method, tiny, tmp_path, quick, sam
 
 
 @pytest.mark.parametrize("minutes", [1e-9, 10.0])
-@pytest.mark.usefixtures("small_encoder")
 def test_death_between_an_epochs_last_step_and_its_row(
-    minutes, tiny, tmp_path, monkeypatch, quick, same_state
+    minutes, brief, tmp_path, monkeypatch, quick, same_state
 ):
-    settings = tiny(method="byol", checkpoint_minutes=minutes, **FEWER)
+    settings = brief(method="byol", checkpoint_minutes=minutes, data={"limit": 48}, evaluation={"every": 2})
     whole, write = RunFolder(tmp_path / "whole"), MetricsLog.write
 
     def copying(self, row):
@@ -107,14 +101,12 @@ def test_death_between_an_epochs_last_step_and_its_row(
         assert whole_rows == cut_rows
 
 
-@pytest.mark.usefixtures("small_encoder")
-def test_a_signal_stops_with_a_checkpoint_of_that_step(tiny, tmp_path, monkeypatch, quick, same_state):
-    """8 and 16 are the last steps of their epochs."""
-    settings, whole = tiny(method="directpred", **FEWER), RunFolder(tmp_path / "whole")
+def test_a_signal_stops_with_a_checkpoint_of_that_step(brief, tmp_path, monkeypatch, unmeasured, same_state):
+    """One run is stopped three times. 3 and 6 are the last steps of their epochs."""
+    settings, whole = brief(method="directpred"), RunFolder(tmp_path / "whole")
     run(settings, whole.path, show_progress=False)
-    record = TrainState.record
-    for step in (3, 8, 16):
-        cut = RunFolder(tmp_path / str(step))
+    cut, record = RunFolder(tmp_path / "cut"), TrainState.record
+    for step in (2, 3, 6):
 
         def interrupting(self, loss, step=step):
             record(self, loss)
@@ -124,19 +116,19 @@ def test_a_signal_stops_with_a_checkpoint_of_that_step(tiny, tmp_path, monkeypat
         with monkeypatch.context() as patch:
             patch.setattr(TrainState, "record", interrupting)
             with pytest.raises(trainer.Interrupted) as stopped:
-                run(settings, cut.path, show_progress=False)
+                run(settings, cut.path, resume=True, show_progress=False)
         assert stopped.value.signal_number == signal.SIGTERM
         assert load_run(cut.path).step == step
-        run(settings, cut.path, resume=True, show_progress=False)
-        same_state(whole.checkpoint, cut.checkpoint)
+    run(settings, cut.path, resume=True, show_progress=False)
+    same_state(whole.checkpoint, cut.checkpoint)
 
 
 def test_readings_come_back_from_the_log_and_not_from_the_checkpoint(
-    tiny, tmp_path, monkeypatch, quick, dying_at
+    brief, tmp_path, monkeypatch, unmeasured, dying_at
 ):
-    settings = tiny(checkpoint_minutes=1e-9, **FEWER)
+    settings = brief(checkpoint_minutes=1e-9)
     monkeypatch.setattr(trainer, "LOG_EVERY", 1)
-    with dying_at(13):
+    with dying_at(5):
         run(settings, tmp_path, show_progress=False)
     folder = RunFolder(tmp_path)
     checkpoint = load_checkpoint(folder.checkpoint)
@@ -148,11 +140,11 @@ def test_readings_come_back_from_the_log_and_not_from_the_checkpoint(
 
 
 def test_a_run_that_learns_nothing_is_named_while_it_trains_as_it_is_later(
-    tiny, tmp_path, quick, dying_at, qualities
+    brief, tmp_path, quick, dying_at, qualities
 ):
     qualities(3.0, 2.9, 2.0)
-    settings, folder = complete(tiny()), RunFolder(tmp_path)
-    with dying_at(13):
+    settings, folder = complete(brief()), RunFolder(tmp_path)
+    with dying_at(5):
         run(settings, tmp_path, show_progress=False)
     assert Run(tmp_path).diagnosis.verdict == "healthy"
     resumed = build_trainer(
@@ -160,11 +152,11 @@ def test_a_run_that_learns_nothing_is_named_while_it_trains_as_it_is_later(
     )
     resumed.fit()
     live, later = resumed.monitor.verdict(), Run(tmp_path).diagnosis
-    assert (live.verdict, live.first_bad_step) == ("nothing-learned", 16)
+    assert (live.verdict, live.first_bad_step) == ("nothing-learned", 6)
     assert resumed.monitor.readings == [*Run(tmp_path).monitored]
     assert replace(live, unjudged=()) == later
     log = folder.log.read_text()
-    assert "nothing-learned since step 16; first to change: divide the learning rate by 3 (--set" in log
+    assert "nothing-learned since step 6; first to change: divide the learning rate by 3 (--set" in log
 
 
 @pytest.mark.parametrize("calibrated", [True, False])
@@ -181,7 +173,7 @@ def test_the_calibrated_control_is_the_encoder_as_the_first_step_sees_it(tiny, c
 def test_the_first_evaluation_is_of_the_calibrated_control_and_the_training_stays_the_same(tiny, tmp_path):
     runs = []
     for calibrated in (True, False):
-        settings = complete(tiny(evaluation={"calibrated": calibrated}))
+        settings = complete(tiny(evaluation={"calibrated": calibrated}, epochs=1, data={"limit": 128}))
         session = Session.open(settings, make_fabric("cpu", settings.precision))
         val = materialise(session.dataset.val, settings.evaluation.images, settings.view_size)
         control = view_quality(session.untrained().encoder, session.embedder, val, session.views)
@@ -193,19 +185,21 @@ def test_the_first_evaluation_is_of_the_calibrated_control_and_the_training_stay
     assert with_it[-1]["loss"] == without[-1]["loss"]
 
 
-def test_a_run_whose_weights_do_not_change_is_told_to_raise_its_rate(tiny, tmp_path, quick, monkeypatch):
+def test_a_run_whose_weights_do_not_change_is_told_to_raise_its_rate(
+    brief, tmp_path, unmeasured, monkeypatch
+):
     monkeypatch.setattr("stopgrad.diagnostics.rules.SETTLED_AFTER", 0)  # this run has few steps
-    run(tiny(method="simclr", epochs=3, optimizer={"lr": 1e-8}), tmp_path, show_progress=False)
+    run(brief(method="simclr", epochs=4, optimizer={"lr": 1e-8}), tmp_path, show_progress=False)
     found = Run(tmp_path).diagnosis
     assert (found.verdict, found.fixes[0].flags) == ("unchanged-weights", "--set optimizer.lr=1e-07")
     assert [series.measure for series in Run(tmp_path).series] == ["moved"]
 
 
-def test_tensorboard_reads_what_the_log_holds(tiny, tmp_path, quick):
+def test_tensorboard_reads_what_the_log_holds(brief, tmp_path, unmeasured):
     from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
     folder = RunFolder(tmp_path / "run")
-    run(tiny(method="byol", **FEWER), folder.path, show_progress=False)
+    run(brief(method="byol"), folder.path, show_progress=False)
     board = EventAccumulator(str(folder.tensorboard), size_guidance={"scalars": 0}).Reload()
     steps = [row for row in Run(folder.path).rows if row["kind"] == "step"]
     for tag, value in (
@@ -216,72 +210,72 @@ def test_tensorboard_reads_what_the_log_holds(tiny, tmp_path, quick):
         assert found == [(row["step"], pytest.approx(value(row), rel=1e-6)) for row in steps]
 
 
-def test_resuming_a_finished_run_changes_nothing(tiny, tmp_path, quick):
-    first = run(tiny(**FEWER), tmp_path / "a", show_progress=False)
+def test_resuming_a_finished_run_changes_nothing(brief, tmp_path, unmeasured):
+    first = run(brief(), tmp_path / "a", show_progress=False)
     before = (tmp_path / "a" / "checkpoints" / "last.ckpt").read_bytes()
-    second = run(tiny(**FEWER), tmp_path / "a", resume=True, show_progress=False)
+    second = run(brief(), tmp_path / "a", resume=True, show_progress=False)
     assert (tmp_path / "a" / "checkpoints" / "last.ckpt").read_bytes() == before
     assert second["loss"] == first["loss"]
 
 
-def test_two_runs_do_not_share_a_folder(tiny, tmp_path, quick):
-    run(tiny(**FEWER), tmp_path, show_progress=False)
+def test_two_runs_do_not_share_a_folder(brief, tmp_path, unmeasured):
+    run(brief(), tmp_path, show_progress=False)
     with pytest.raises(UsageError, match="add --resume"):
-        run(tiny(**FEWER), tmp_path, show_progress=False)
+        run(brief(), tmp_path, show_progress=False)
     with pytest.raises(UsageError, match=r"optimizer\.lr \(0\.3 then, 0\.1 now\)"):
-        run(tiny(optimizer={"lr": 0.1}, **FEWER), tmp_path, resume=True, show_progress=False)
+        run(brief(optimizer={"lr": 0.1}), tmp_path, resume=True, show_progress=False)
 
 
-def test_nan_stops_and_keeps_the_last_good_checkpoint(tiny, tmp_path, monkeypatch, quick):
+def test_nan_stops_and_keeps_the_last_good_checkpoint(brief, tmp_path, monkeypatch, unmeasured):
     steps = trainer.Trainer.steps
 
     def poisoned(own):
         for nodes in steps(own):
             yield nodes
-            if own.state.step == 10:
+            if own.state.step == 4:
                 with torch.no_grad():
                     own.state.bare_learner.encoder.body[0].weight.fill_(math.nan)
 
     monkeypatch.setattr(trainer.Trainer, "steps", poisoned)
-    result = run(tiny(method="byol"), tmp_path, show_progress=False)
-    assert result["diverged_at"] == 11
+    result = run(brief(method="byol"), tmp_path, show_progress=False)
+    assert result["diverged_at"] == 5
     assert math.isnan(result["loss"])
     log = (tmp_path / "train.log").read_text()
-    assert "not finite at step 11" in log
+    assert "not finite at step 5" in log
     loaded = load_run(tmp_path)
-    assert loaded.step == 8
+    assert loaded.step == 3
     assert all(torch.isfinite(w).all() for w in loaded.learner.parameters())
 
 
-def test_divergence_reaches_the_summary(tiny, tmp_path):
+@pytest.mark.usefixtures("quick_probes")
+def test_divergence_reaches_the_summary(brief, tmp_path):
     summary = run(
-        tiny(method="byol", distance="euclidean", optimizer={"lr": 1e6}), tmp_path, show_progress=False
+        brief(method="byol", distance="euclidean", optimizer={"lr": 1e6}), tmp_path, show_progress=False
     )
     assert summary["verdict"] == "diverged"
     assert summary["diverged_at_step"] >= 1
     assert json.loads((tmp_path / "summary.json").read_text())["loss"] is None
 
 
-def test_the_same_seed_gives_the_same_run_and_another_another(tiny, tmp_path, quick, same_state):
+def test_the_same_seed_gives_the_same_run_and_another_another(brief, tmp_path, quick, same_state):
     for name, seed in (("a", 1), ("b", 1), ("c", 2)):
-        run(tiny(seed=seed, **FEWER), tmp_path / name, show_progress=False)
+        run(brief(seed=seed, epochs=1, views="digits"), tmp_path / name, show_progress=False)
     paths = [RunFolder(tmp_path / n).checkpoint for n in "abc"]
     same_state(paths[0], paths[1])
     with pytest.raises(AssertionError):
         same_state(paths[0], paths[2])
 
 
-def test_accumulated_parts_give_the_gradient_of_the_batch(tiny, tmp_path, quick):
+def test_accumulated_parts_give_the_gradient_of_the_batch(tiny, tmp_path, unmeasured):
     """Without batch normalisation, whose statistics are those of the part, two halves are the whole."""
     plain = {
         "method": "byol",
         "predictor": {"kind": "linear"},
-        "encoder": {"name": "timm/test_vit"},
+        "encoder": {"name": "timm/test_vit(depth=1)"},
         "projector": {"hidden": []},
         "epochs": 1,
         "data": {"limit": 64},
         "view_size": 16,
-        "evaluation": {"every": 9, "images": 8},
     }
     weights = []
     for parts in (1, 2):
@@ -306,28 +300,28 @@ def test_bad_input_writes_nothing(changes, words, tiny, tmp_path):
     assert not (tmp_path / "run").exists()
 
 
-def test_bfloat16_trains(tiny, tmp_path, quick):
-    settings = tiny(method="directpred", precision="bf16", data={"limit": 128})
+def test_bfloat16_trains(brief, tmp_path, quick):
+    settings = brief(method="directpred", precision="bf16")
     result = run(settings, tmp_path, show_progress=False)
     assert -1 <= result["loss"] < 0
     assert load_run(tmp_path).learner.predictor.correlation.dtype == torch.float32
 
 
-def test_a_preflight_stops_at_a_fault_and_changes_nothing_else(tiny, tmp_path, quick, same_state):
+def test_a_preflight_stops_at_a_fault_and_changes_nothing_else(brief, tmp_path, unmeasured, same_state):
     with pytest.raises(UsageError, match=r"preflight: weight-decay: weight decay 0\.9 is above"):
-        run(tiny(optimizer={"weight_decay": 0.9}), tmp_path / "fault", show_progress=False, check=True)
+        run(brief(optimizer={"weight_decay": 0.9}), tmp_path / "fault", show_progress=False, check=True)
     assert not (tmp_path / "fault").exists()
     for name, check in (("with", True), ("without", False)):
-        run(tiny(method="byol", **FEWER), tmp_path / name, show_progress=False, check=check)
+        run(brief(method="byol"), tmp_path / name, show_progress=False, check=check)
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("with", "without")))
     log = (tmp_path / "with" / "train.log").read_text()
     assert "frozen" not in log
 
 
 @pytest.mark.parametrize("on_collapse", ["warn", "stop"])
-def test_a_collapse_is_named_while_it_trains(on_collapse, tiny, tmp_path, quick):
-    collapsing = tiny(
-        method="byol-nosg", optimizer={"lr": 0.3}, epochs=8, schedule={"warmup_epochs": 0},
+def test_a_collapse_is_named_while_it_trains(on_collapse, brief, tmp_path, unmeasured):
+    collapsing = brief(
+        method="byol-nosg", views="digits", optimizer={"lr": 1.0}, epochs=6, schedule={"warmup_epochs": 0},
         on_collapse=on_collapse,
     )  # fmt: skip
     result = run(collapsing, tmp_path, show_progress=False)
@@ -337,5 +331,5 @@ def test_a_collapse_is_named_while_it_trains(on_collapse, tiny, tmp_path, quick)
     assert "no stop-gradient" in log
     assert "first to change: stop the gradient" in log
     epochs = [row["epoch"] for row in Run(tmp_path).rows if row["kind"] == "epoch"]
-    assert (epochs[-1] == 8) is (on_collapse == "warn")
+    assert (epochs[-1] == 6) is (on_collapse == "warn")
     assert ("stopped after step" in log) is (on_collapse == "stop")

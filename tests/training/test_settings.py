@@ -14,11 +14,16 @@ from stopgrad.errors import UsageError
 from stopgrad.methods.catalog import CATALOG
 
 
+def as_stored(settings):
+    """What another program reads in `config.yaml`."""
+    return yaml.load(settings.to_yaml(), yaml.CSafeLoader)
+
+
 @pytest.mark.parametrize("method", CATALOG)
 @pytest.mark.parametrize("recipe", ["auto", "paper", "digits-smoke", "photographs"])
 def test_yaml_round_trip(method, recipe):
     settings = resolve({"method": method, "recipe": recipe})
-    stored = yaml.safe_load(settings.to_yaml())
+    stored = as_stored(settings)
     assert validate(stored) == settings
     # complete settings resolve to themselves: config.yaml runs the same run again
     assert resolve(stored) == settings
@@ -201,7 +206,7 @@ def mutated(seed, complete):
 
 @pytest.mark.parametrize("seeds", [range(400), pytest.param(range(400, 10_400), marks=pytest.mark.slow)])
 def test_mutated_settings_are_settings_or_one_line_with_the_path(seeds):
-    complete = [yaml.safe_load(resolve({"method": m, "recipe": "digits"}).to_yaml()) for m in CATALOG]
+    complete = [as_stored(resolve({"method": m, "recipe": "digits"})) for m in CATALOG]
     refused = 0
     for seed in seeds:
         names, changed = mutated(seed, complete)
@@ -210,7 +215,7 @@ def test_mutated_settings_are_settings_or_one_line_with_the_path(seeds):
         except UsageError as error:
             said = str(error)
         else:
-            assert resolve(yaml.safe_load(settings.to_yaml())) == settings, seed
+            assert resolve(as_stored(settings)) == settings, seed
             continue
         refused += 1
         assert len(said.splitlines()) == 1, (seed, said)

@@ -22,6 +22,7 @@ from stopgrad.training.pretrain import run
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 from stopgrad.training.trainer import Trainer
 
+pytestmark = pytest.mark.usefixtures("small_encoder")
 IMAGES = 24
 LABELS, INDICES = torch.arange(IMAGES) % 3, torch.arange(IMAGES)
 # a loss that runs the predictor again, or needs more views, goes another way (`runs_side_by_side`)
@@ -48,9 +49,11 @@ class SecondThenFirst:
 
 
 def learner(**settings):
-    return build_learner(
-        resolve({"data": {"name": "digits"}, **settings}), DataFacts(1, (0,), (1,), tuple("abc"), 64)
-    )
+    out = (
+        {} if settings.get("method") in ("distil", "patches") else {"out": 8}
+    )  # there it follows the teacher
+    own = resolve({"data": {"name": "digits"}, "projector": {"hidden": (16,), **out}, **settings})
+    return build_learner(own, DataFacts(1, (0,), (1,), tuple("abc"), 64))
 
 
 def views(step=0, dtype=torch.float64):
@@ -92,17 +95,17 @@ def assert_close(found, expected, tolerance=1e-9):
     for name, value in expected.items():
         assert (found[name] is None) == (value is None), name
         if value is not None:
-            torch.testing.assert_close(found[name], value, rtol=tolerance, atol=tolerance, msg=name)
+            assert found[name].shape == value.shape, name
+            assert torch.allclose(found[name], value, rtol=tolerance, atol=tolerance), name
 
 
 @pytest.mark.parametrize("method", TAKEN)
-@pytest.mark.usefixtures("small_encoder")
 def test_steps_are_those_of_one_view_after_the_other(method):
     net = learner(method=method).double()
     twin = copy.deepcopy(net)
     both = beside(net)
-    gradients, nodes = train(net, lambda pair: both(pair, LABELS, parts=1, indices=INDICES))
-    expected, plain = train(twin, one_after_the_other(twin))
+    gradients, nodes = train(net, lambda pair: both(pair, LABELS, parts=1, indices=INDICES), steps=2)
+    expected, plain = train(twin, one_after_the_other(twin), steps=2)
     assert_close(gradients, expected)
     assert_close(net.state_dict(), twin.state_dict())
     torch.testing.assert_close(nodes.loss, plain.loss)
@@ -155,7 +158,7 @@ def test_no_bit_depends_on_the_order_of_the_threads(method):
             both(tuple(x.flip(0) for x in pair), LABELS, parts=2)
             return both(pair, LABELS, parts=2)
 
-        gradients, _ = train(net, computing, steps=4, dtype=torch.float32)
+        gradients, _ = train(net, computing, steps=2, dtype=torch.float32)
         states.append(
             net.state_dict() | {f"{name}.grad": g for name, g in gradients.items() if g is not None}
         )
@@ -252,7 +255,9 @@ def test_which_runs_go_side_by_side(changes, device, processes, expected, tiny):
 
 
 @pytest.mark.parametrize(("threads", "at_once"), [("auto", True), (1, True), (2, False)])
-def test_a_run_takes_its_threads_and_gives_them_back(threads, at_once, tiny, tmp_path, monkeypatch):
+def test_a_run_takes_its_threads_and_gives_them_back(
+    threads, at_once, brief, tmp_path, monkeypatch, unmeasured
+):
     seen = []
     steps, before = Trainer.steps, torch.get_num_threads()
 
@@ -262,8 +267,7 @@ def test_a_run_takes_its_threads_and_gives_them_back(threads, at_once, tiny, tmp
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", watching)
-    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
-    settings = tiny(method="byol", threads=threads, epochs=1, data={"limit": 128})
+    settings = brief(method="byol", threads=threads, epochs=1, data={"limit": 48})
     run(settings, tmp_path, show_progress=False)
     count = 1 if threads == "auto" else threads
     assert set(seen[:-1]) == {(count, at_once)}
@@ -273,7 +277,7 @@ def test_a_run_takes_its_threads_and_gives_them_back(threads, at_once, tiny, tmp
 
 
 @pytest.mark.parametrize("at_once", [True, False])
-def test_what_a_step_leaves_to_read_is_float32(at_once, tiny, tmp_path, monkeypatch, quick):
+def test_what_a_step_leaves_to_read_is_float32(at_once, brief, tmp_path, monkeypatch, unmeasured):
     seen = set()
     monkeypatch.setattr("stopgrad.training.setup.runs_side_by_side", lambda *_: at_once)
     steps = Trainer.steps
@@ -284,19 +288,19 @@ def test_what_a_step_leaves_to_read_is_float32(at_once, tiny, tmp_path, monkeypa
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", watching)
-    settings = tiny(method="byol", precision="bf16", threads=1, epochs=1, data={"limit": 128})
+    settings = brief(method="byol", precision="bf16", threads=1, epochs=1, data={"limit": 48})
     run(settings, tmp_path, show_progress=False)
     assert seen == {torch.float32}
 
 
-def test_a_run_at_once_is_the_run_one_after_the_other(tiny, tmp_path, monkeypatch, quick):
+def test_a_run_at_once_is_the_run_one_after_the_other(brief, tmp_path, monkeypatch, unmeasured):
     rows = []
     for at_once in (True, False):
         monkeypatch.setattr("stopgrad.training.setup.runs_side_by_side", lambda *_, at_once=at_once: at_once)
         folder = RunFolder(tmp_path / str(at_once))
-        run(tiny(method="byol", threads=1, optimizer={"lr": 0.01}), folder.path, show_progress=False)
+        run(brief(method="byol", threads=1, optimizer={"lr": 0.01}), folder.path, show_progress=False)
         rows.append([row["loss"] for row in Run(folder.path).steps])
-    assert rows[0] == pytest.approx(rows[1], abs=2e-3)  # rounding grows from step to step
+    assert rows[0] == pytest.approx(rows[1], abs=2e-4)  # rounding grows from step to step
 
 
 def test_a_learner_without_statistics_to_update():

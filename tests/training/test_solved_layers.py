@@ -118,9 +118,10 @@ def test_the_projections_stay_the_same(tiny, hidden):
 
 @pytest.mark.usefixtures("quick_probes")
 def test_a_run_keeps_its_first_layer_exports_its_last_and_resumes_exactly(
-    tiny, tmp_path, monkeypatch, same_state, copied_at
+    brief, tmp_path, monkeypatch, same_state, copied_at
 ):
-    settings, whole = tiny(**SOLVED, checkpoint_minutes=1e-9), tmp_path / "whole"
+    few = {"data": {"limit": 32}, "batch_size": 16, "evaluation": {"every": 2, "images": 8, "scored": 16}}
+    settings, whole = brief(**SOLVED, **few, checkpoint_minutes=1e-9), tmp_path / "whole"
     with copied_at(whole, {3: tmp_path / "cut"}):
         run(settings, whole, show_progress=False)
     session, learner = Session.open(settings, make_fabric("cpu", "fp32")), load_run(whole, "cpu").learner
@@ -137,7 +138,7 @@ def test_a_run_keeps_its_first_layer_exports_its_last_and_resumes_exactly(
 
 
 def test_a_continued_encoder_meets_its_teacher_from_the_first_step(tiny):
-    settings, fabric = tiny(**SOLVED), make_fabric("cpu", "fp32")
+    settings, fabric = tiny(**SOLVED, data={"limit": 128}), make_fabric("cpu", "fp32")
     first = Session.open(settings, fabric)
     start = Start("a run", first.solve(first.calibrate(first.learner)).encoder.body.state_dict(), {})
     session = Session.open(settings, fabric, start)

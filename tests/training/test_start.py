@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from functools import partial
 
 import numpy as np
 import pytest
@@ -9,6 +10,7 @@ import timm
 import torch
 import torchvision
 from PIL import Image
+from torchvision.models.resnet import BasicBlock, ResNet
 
 from stopgrad._utils.progress import Phase
 from stopgrad.config.resolve import resolve
@@ -24,8 +26,8 @@ from stopgrad.training.trainer import Trainer
 pytestmark = pytest.mark.usefixtures("quick_probes")
 STILL = {"lr": 1e-12, "weight_decay": 0}
 """An optimiser that moves nothing."""
-SHORT = {"data": {"limit": 128}}
-"""Two steps an epoch."""
+SHORT = {"data": {"limit": 48}, "batch_size": 24, "epochs": 1, "evaluation": {"images": 16, "control": False}}
+"""Two steps. Unlike `brief`, it leaves the projector to the weights."""
 
 
 @pytest.fixture
@@ -42,7 +44,8 @@ def trained(tiny, quick_probes, tmp_path_factory):
     return out
 
 
-def test_a_run_goes_on_from_the_encoder_and_projector_of_another(tiny, tmp_path, quick):
+@pytest.mark.usefixtures("small_encoder")
+def test_a_run_goes_on_from_the_encoder_and_projector_of_another(tiny, tmp_path, unmeasured):
     run(tiny(method="byol", projector={"out": 48}, **SHORT), tmp_path / "a", show_progress=False)
     for source in (tmp_path / "a", tmp_path / "a" / "checkpoints" / "last.ckpt"):
         weights = {"encoder": {"weights": str(source)}}
@@ -58,7 +61,8 @@ def test_a_run_goes_on_from_the_encoder_and_projector_of_another(tiny, tmp_path,
     assert not (tmp_path / "c").exists()
 
 
-def test_isoloss_goes_on_from_a_run_without_a_projector(tiny, tmp_path, quick):
+@pytest.mark.usefixtures("small_encoder")
+def test_isoloss_goes_on_from_a_run_without_a_projector(tiny, tmp_path, unmeasured):
     """The loss of `patches` compared the encoder's own vectors; IsoLoss gets a projector of its own."""
     patches = tiny(method="patches", projector={"kind": "none", "out": 128}, **SHORT)
     run(patches, tmp_path / "a", show_progress=False)
@@ -70,23 +74,26 @@ def test_isoloss_goes_on_from_a_run_without_a_projector(tiny, tmp_path, quick):
         torch.testing.assert_close(after.get_parameter(name), w)
 
 
-def published(library):
+def published(library, monkeypatch):
     """The name of a network, the network, and what its library does to a picture, by the size."""
     if library == "timm":
         net = timm.create_model("test_resnet", num_classes=0)
         config = timm.data.resolve_model_data_config(net)
         return "timm/test_resnet", net, lambda s: timm.data.create_transform(**{**config, "input_size": s})
-    net, preset = torchvision.models.resnet18(), torchvision.models.ResNet18_Weights.DEFAULT.transforms
+    blocks = (1, 1, 1, 1)  # tests/networks compares the whole ResNet-18 with torchvision's
+    monkeypatch.setattr(timm, "create_model", partial(timm.create_model, layers=blocks))
+    net, preset = ResNet(BasicBlock, blocks), torchvision.models.ResNet18_Weights.DEFAULT.transforms
     net.fc = torch.nn.Identity()
     return "resnet18", net, lambda s: preset(crop_size=s, resize_size=s * 256 // 224)
 
 
 @pytest.mark.parametrize("library", ["timm", "torchvision"])
 def test_a_photograph_has_the_features_that_the_library_of_the_weights_gives_it(
-    library, tmp_path, photographs, quick
+    library, tmp_path, photographs, monkeypatch, unmeasured
 ):
     """Resizing, crop and normalisation included: in the run, in its export, and for its teacher."""
-    name, net, transform = published(library)
+    monkeypatch.setattr("stopgrad.training.pretrain.finish", lambda *a, **k: {})
+    name, net, transform = published(library, monkeypatch)
     torch.save(net.eval().state_dict(), tmp_path / "a.pth")
     settings = resolve({
         "data": {"name": str(photographs)}, "encoder": {"name": name, "weights": str(tmp_path / "a.pth")},
@@ -155,7 +162,7 @@ def test_a_plan_refuses_the_weights_that_a_run_would_refuse(tmp_path):
 
 
 def test_wrong_weights_are_refused_before_anything_is_loaded(tiny, tmp_path, monkeypatch):
-    torch.save(timm.create_model("resnet10t").state_dict(), tmp_path / "a.pth")
+    torch.save(timm.create_model("test_resnet").state_dict(), tmp_path / "a.pth")
     monkeypatch.setattr("stopgrad.training.session.load_dataset", lambda *a: pytest.fail("images loaded"))
     for name, says in (("a.pth", "keys of convnet-s found"), ("b.pth", "no such file")):
         with pytest.raises(UsageError, match=says):
@@ -163,10 +170,10 @@ def test_wrong_weights_are_refused_before_anything_is_loaded(tiny, tmp_path, mon
     assert not (tmp_path / "run").exists()
 
 
-def test_a_run_resumes_without_the_file_it_started_from(tiny, tmp_path, quick, same_state, copied_at):
-    run(tiny(method="byol", **SHORT), tmp_path / "a", show_progress=False)
+def test_a_run_resumes_without_the_file_it_started_from(brief, tmp_path, unmeasured, same_state, copied_at):
+    run(brief(method="byol", **SHORT), tmp_path / "a", show_progress=False)
     weights = {"encoder": {"weights": str(tmp_path / "a")}}
-    settings = tiny(method="byol", checkpoint_minutes=1e-9, **weights, **SHORT)
+    settings = brief(method="byol", checkpoint_minutes=1e-9, **weights, data={"limit": 48})
     with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         run(settings, tmp_path / "whole", show_progress=False)
     shutil.rmtree(tmp_path / "a")
@@ -203,7 +210,8 @@ def test_where_nothing_beats_the_start_it_is_exported(tiny, trained, tmp_path):
 def test_the_progress_shows_the_start_beside_each_later_accuracy(tiny, trained, tmp_path, monkeypatch, quick):
     shown = []
     monkeypatch.setattr(Phase, "show", lambda _, figures: shown.append(figures))
-    run(tiny(method="simclr", encoder={"weights": str(trained)}, **SHORT), tmp_path, show_progress=False)
+    settings = tiny(method="simclr", encoder={"weights": str(trained)}, **SHORT | {"epochs": 2})
+    run(settings, tmp_path, show_progress=False)
     start, *later = Run(tmp_path).epochs
     assert later
     for row in later:
@@ -226,7 +234,9 @@ def test_of_all_epochs_the_best_is_exported(tiny, trained, tmp_path, monkeypatch
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", good_after_the_first)
-    settings = tiny(method="simclr", encoder={"weights": str(tmp_path / "bad.pth")}, optimizer=STILL)
+    monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
+    encoder = {"weights": str(tmp_path / "bad.pth")}
+    settings = tiny(method="simclr", encoder=encoder, optimizer=STILL, data={"limit": 256})
     assert run(settings, tmp_path / "b", show_progress=False)["exported"] == "best"
     for path in (tmp_path / "b", tmp_path / "b" / "exported"):
         for key, w in load_encoder(path).body.named_parameters():

@@ -22,19 +22,25 @@ from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 from stopgrad.training.teacher import SHRINKAGE, fit_projector
 
-pytestmark = pytest.mark.usefixtures("quick_probes")
+pytestmark = pytest.mark.usefixtures("quick_probes", "small_encoder")
 SIZE = 32
 
 
-@pytest.fixture
-def teacher(tmp_path):
-    """A network of timm with statistics of its own, and its file."""
+@pytest.fixture(scope="module")
+def network():
+    """A network of timm with statistics of its own."""
     torch.manual_seed(1)
     net = timm.create_model("test_resnet", num_classes=0)
     for _ in range(3):
         net(2 * torch.randn(16, 3, SIZE, SIZE) + 1)
-    torch.save(net.state_dict(), tmp_path / "teacher.pth")
     return net.eval()
+
+
+@pytest.fixture
+def teacher(network, tmp_path):
+    """That network, and its file."""
+    torch.save(network.state_dict(), tmp_path / "teacher.pth")
+    return network
 
 
 @pytest.fixture
@@ -50,6 +56,7 @@ def distil(tmp_path, photographs):
         return resolve({
             "method": "distil", "data": {"name": str(photographs)}, "target": own, "epochs": 2,
             "batch_size": 4, "encoder": {"name": "convnet-s"}, "evaluation": {"images": 8}, "device": "cpu",
+            "view_size": 16, "optimizer": {"name": "sgd", "lr": 0.1},
             "threads": 1, "precision": "fp32", "checkpoint_minutes": 1e-9,
         })  # fmt: skip
 
@@ -88,7 +95,7 @@ def test_targets_are_the_teachers_standardised_features_of_the_clean_images(dist
 
 @pytest.mark.parametrize("sees", ["image", "views"])
 def test_the_teacher_stays_as_it_is_and_a_resumed_run_needs_no_file(
-    sees, distil, tmp_path, teacher, quick, same_state, copied_at
+    sees, distil, tmp_path, teacher, unmeasured, same_state, copied_at
 ):
     settings = distil(sees=sees)
     with copied_at(tmp_path / "whole", {4: tmp_path / "cut"}):
@@ -103,11 +110,12 @@ def test_the_teacher_stays_as_it_is_and_a_resumed_run_needs_no_file(
 
 
 @pytest.mark.parametrize("method", ["distil", "byol"])
-def test_a_teacher_that_does_not_change_is_no_fault(method, tmp_path, photographs, teacher, quick):
+def test_a_teacher_that_does_not_change_is_no_fault(method, tmp_path, photographs, teacher, unmeasured):
     settings = resolve({
         "method": method, "data": {"name": str(photographs)}, "view_size": SIZE, "device": "cpu",
         "encoder": {"name": "timm/test_resnet", "weights": str(tmp_path / "teacher.pth")},
-        "batch_size": 4, "epochs": 2, "evaluation": {"images": 8}, "precision": "fp32",
+        "batch_size": 8, "epochs": 2, "evaluation": {"control": False}, "precision": "fp32",
+        "target" if method == "distil" else "teacher": {"size": SIZE},
     })  # fmt: skip
     session = Session.open(settings, make_fabric("cpu", "fp32"), read_start(settings))
     assert check_first_batch(session) == []
@@ -149,15 +157,15 @@ def test_the_summary_has_the_teacher_as_the_start_and_exports_the_student(distil
     "method",
     [
         {"method": "patches", "projector": {"out": 128}},
-        {"method": "isoloss", "teacher": {"name": "patches", "alone": 0.1}},
+        {"method": "isoloss", "projector": {"out": 16}, "teacher": {"name": "patches", "alone": 0.1}},
     ],
     ids=["alone", "with isoloss"],
 )
 def test_patterns_of_the_images_teach_an_encoder_to_tell_them_apart(
     method, tiny, tmp_path, monkeypatch, same_state, copied_at
 ):
-    settings = tiny(**method, checkpoint_minutes=1e-9)
-    with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
+    settings = tiny(**method, epochs=1, batch_size=128, checkpoint_minutes=1e-9)
+    with copied_at(tmp_path / "whole", {2: tmp_path / "cut"}):
         summary = run(settings, tmp_path / "whole", show_progress=False)
     assert summary["start"]["knn"] > 0.5  # of ten classes
     monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
@@ -240,7 +248,7 @@ def test_an_encoder_that_starts_from_weights_is_its_own_teacher(tmp_path, photog
     other = {"name": "timm/test_vit", "weights": weights, "size": SIZE}
     assert not resolve({**given, "target": other, "projector": {"out": 64}}).is_own_teacher
     assert resolve({**given, "recipe": "photographs"}).optimizer.name == "muon"
-    summary = run(settings, tmp_path / "run", show_progress=False)
+    summary = run(resolve({**given, "target": {"size": SIZE}}), tmp_path / "run", show_progress=False)
     assert summary["start"]["knn"] is not None
     assert summary["teacher"] is None  # the start stands for it
     assert summary["loss"] < -0.5  # of -1..1, with random weights about 0
