@@ -1,6 +1,7 @@
 """Each check fails for the fault that it is for. `contracts/test_apple.py` sees them pass."""
 
 import json
+from functools import partialmethod
 from itertools import count
 
 import pytest
@@ -46,6 +47,10 @@ def test_vectors_that_embed_cannot_reuse_are_a_fault(monkeypatch, quick_probes):
 def test_faults_are_found(stopgrad, monkeypatch, quick_probes):
     order, epochs, load = Batches.order, count(), jobs.load_encoder
     monkeypatch.setattr(selftest, "SIDE", 16)
+    monkeypatch.setattr(selftest, "IMAGES", 32)
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+    small = {"batch_size": 8, "projector": {"hidden": (32,), "out": 16}, "evaluation": {"control": False}}
+    monkeypatch.setattr(selftest._Trial, "_settings", partialmethod(selftest._Trial._settings, **small))
     only(monkeypatch, "steps", "resume", "export")
     # other images on the first device, a lost momentum, and an export in the wrong mode
     monkeypatch.setattr(Batches, "order", lambda self, epoch: order(self, epoch + (next(epochs) == 0)))
@@ -62,6 +67,7 @@ def test_an_error_of_the_device_is_part_of_the_result(stopgrad, monkeypatch):
     def fails(*_):
         raise RuntimeError("no kernel image is available")
 
+    monkeypatch.setattr(selftest, "IMAGES", 32)
     monkeypatch.setattr(selftest.Session, "open", fails)
     monkeypatch.setattr(selftest.adaptation, "run", fails)
     ended = stopgrad("selftest")

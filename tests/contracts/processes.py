@@ -116,12 +116,7 @@ def gradients_twice(fabric: Fabric) -> tuple[list[Tensor], list[Tensor]]:
 
 def main(out: Path, *names: str) -> None:
     fabric = launch(settings(names[0]))
-    shares = Shares(fabric.global_rank, fabric.world_size, fabric.device)
-    results: dict[str, Any] = {
-        "evaluation": evaluate(shares),
-        "gradients": gradients_twice(fabric),
-        "entries": {},
-    }
+    results: dict[str, Any] = {"gradients": gradients_twice(fabric), "entries": {}}
     for name in names:
         try:
             results["entries"][name] = train(name, fabric)

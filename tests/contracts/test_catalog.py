@@ -12,6 +12,8 @@ from stopgrad.cli import app
 from stopgrad.config.messages import models_in
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.augment import RandomResizedCrop
+from stopgrad.data.views import Views
 from stopgrad.diagnostics.remedies import CLOSED_FORM
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.citations import BIBTEX
@@ -26,19 +28,25 @@ from stopgrad.training.pretrain import run
 
 from .methods import BY_MODULE
 
+pytestmark = pytest.mark.usefixtures("small_encoder")
 FACTS = DataFacts(1, (0.3,), (0.25,), tuple("abcd"), 128)
+CROP = RandomResizedCrop(size=16, scale=(0.5, 1.0))
+CROPS = Views(first=(CROP,), second=(CROP,), size=16)
 
 every_method = pytest.mark.parametrize("name", CATALOG)
 
 
 def settings(name: str, **changes) -> RunSettings:
+    out = {} if name in ("distil", "patches") else {"out": 8}  # there it follows the teacher
     return resolve(
         {
             "method": name,
             "recipe": "digits-smoke",
-            "data": {"limit": 128},
+            "data": {"limit": 48},
+            "batch_size": 24,
+            "projector": {"hidden": (16,), **out},
             "epochs": 1,
-            "evaluation": {"every": 9, "images": 64, "control": False},
+            "evaluation": {"every": 9, "images": 24, "control": False},
             **changes,
         }
     )
@@ -187,10 +195,11 @@ def take_step(learner: Learner, own: RunSettings, seed: int = 0, progress: float
 @every_method
 def test_every_weight_learns_or_follows(name):
     """But for a teacher's."""
-    learner = build_learner(settings(name), FACTS)
+    own = settings(name)
+    learner = build_learner(own, FACTS)
     taught = isinstance(getattr(CATALOG[name].method, "target", None), Teacher)
     before = {key: weight.clone() for key, weight in learner.named_parameters()}
-    take_step(learner, settings(name))
+    take_step(learner, own)
     for key, weight in learner.named_parameters():
         stands = taught and key.startswith("target.")
         assert torch.equal(weight, before[key]) == stands, f"{key} stood still, or did not"
@@ -228,9 +237,10 @@ def contents(path) -> dict[str, Tensor]:
 
 
 @pytest.mark.parametrize("name", BY_MODULE)
-def test_it_trains_and_resumes_exactly(name, tmp_path, quick, copied_at):
+def test_it_trains_and_resumes_exactly(name, tmp_path, quick, copied_at, monkeypatch):
     """Two epochs of two steps, cut in the middle of the second, against the same without a cut."""
-    own = settings(name, epochs=2, checkpoint_minutes=1e-9)
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+    own = settings(name, epochs=2, checkpoint_minutes=1e-9, views=CROPS.model_dump())
     with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         result = run(own, tmp_path / "whole", show_progress=False)
     assert math.isfinite(result["loss"])

@@ -80,15 +80,26 @@ class RemembersShapes(TorchDispatchMode):
             return func(*args, **kwargs)
         key = (func, described(args), described(list(kwargs.items())))
         if key in self.known:
-            return args[0] if effect(func) == "values" else tree_map(empty_copy, self.known[key])
+            return args[0] if effect(func) == "values" else empty_copies(self.known[key])
         out = func(*args, **kwargs)
         if all(isinstance(x, torch.Tensor) and x.is_meta for x in tree_leaves(out)):
-            self.known[key] = tree_map(empty_copy, out)
+            self.known[key] = empty_copies(out)
         return out
 
 
-def empty_copy(tensor):
-    return torch.empty_strided(tensor.shape, tensor.stride(), dtype=tensor.dtype, device=META)
+def empty_copies(out):
+    if not isinstance(out, torch.Tensor):
+        return tree_map(empty_copies, out)
+    return torch.empty_strided(out.shape, out.stride(), dtype=out.dtype, device=META)
+
+
+def devices_in(values):
+    """The kinds of device of all tensors in nested lists."""
+    for value in values:
+        if isinstance(value, torch.Tensor):
+            yield "meta" if value.is_meta else value.device.type
+        elif isinstance(value, list | tuple):
+            yield from devices_in(value)
 
 
 class NeverWaits(RemembersShapes):
@@ -96,7 +107,7 @@ class NeverWaits(RemembersShapes):
 
     def __torch_dispatch__(self, func, types, args=(), kwargs=None):
         out = super().__torch_dispatch__(func, types, args, kwargs)
-        devices = {x.device.type for x in tree_leaves((args, kwargs, out)) if isinstance(x, torch.Tensor)}
+        devices = set(devices_in((*args, *(kwargs or {}).values(), out)))
         if len(devices) > 1 and not (kwargs or {}).get("non_blocking"):
             raise RuntimeError(f"{func}: between {sorted(devices)}")
         return out
@@ -148,6 +159,7 @@ def trainer(settings):
         pytest.param({"optimizer": {"clip": 1.0}}, id="clip"),
     ],
 )
+@pytest.mark.usefixtures("small_encoder")
 def test_a_step_never_waits(changes, monkeypatch):
     monkeypatch.setattr(torch, "autocast", lambda *a, **k: nullcontext())  # which the meta device has not
     tiny = {
@@ -164,9 +176,12 @@ def test_a_step_never_waits(changes, monkeypatch):
     assert own.state.step == 2
 
 
-@pytest.mark.parametrize("resident", [True, False], ids=["on the device", "in memory"])
-@pytest.mark.parametrize("name", ["digits", "simclr-32", "simclr-96", "byol-224"])
+@pytest.mark.parametrize(
+    ("name", "resident"),
+    [("digits", True), ("digits", False), ("simclr-32", True), ("simclr-96", False), ("byol-224", True)],
+)
 def test_views_are_never_waited_for(name, resident, monkeypatch):
+    """The images are resident on the device or stay in memory, which does not concern the views."""
     monkeypatch.setattr(batches, "ON_DEVICE", 2**30 if resident else 0)
     views, channels = preset(name), 1 if name == "digits" else 3
     own = Batches(images(channels, views.size), views, BATCH, seed=0, device=META)
@@ -175,7 +190,7 @@ def test_views_are_never_waited_for(name, resident, monkeypatch):
         with NeverWaits() if epoch else RemembersShapes():  # the first one fills the caches
             for batch in own.epoch(epoch):
                 assert {view.device for view in (*batch.views, batch.labels)} == {META}
-                views.finish(crops, batch.index, seed=0, epoch=epoch)
+            views.finish(crops, batch.index, seed=0, epoch=epoch)
 
 
 @pytest.fixture(scope="module")

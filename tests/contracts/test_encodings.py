@@ -4,6 +4,7 @@ ruff has a rule for this, but it misses every path that is in a variable.
 """
 
 import ast
+import re
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,10 @@ ARCHIVES = ("tarfile", "archive", "rasterio")
 """What they open is bytes in any mode."""
 POSITION = {"read_text": 0, "write_text": 1, "FileHandler": 2, "TextIOWrapper": 1}
 """Functions that always handle text, and which of their arguments is the encoding."""
+OPENING = ("open", "fdopen", "NamedTemporaryFile", "TemporaryFile")
+"""Functions that handle text in some modes."""
+CANDIDATE = re.compile(rf"(\b({'|'.join([*POSITION, *OPENING])})|\bsubprocess\.\w+)\(")
+"""Code without this has no such call, and need not be parsed."""
 
 
 def lacks_encoding(call):
@@ -24,7 +29,7 @@ def lacks_encoding(call):
         return len(call.args) <= POSITION[name]
     if owner == "subprocess":
         return "text" in given
-    if name not in ("open", "fdopen", "NamedTemporaryFile", "TemporaryFile"):
+    if name not in OPENING:
         return False
     words = [node.value for node in (*call.args[:2], given.get("mode")) if isinstance(node, ast.Constant)]
     if modes := [word for word in words if isinstance(word, str) and set(word) <= set("rwaxbt+")]:
@@ -33,6 +38,8 @@ def lacks_encoding(call):
 
 
 def faults(source):
+    if not CANDIDATE.search(source):
+        return []
     return [
         node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call) and lacks_encoding(node)
     ]
@@ -49,6 +56,6 @@ def test_the_check_tells_text_from_bytes():
 @pytest.mark.parametrize("folder", ["src", "examples", "benchmarks", "docs"])
 def test_text_has_a_named_encoding(folder):
     files = list((ROOT / folder).rglob("*.py"))
-    found = [f"{file}:{call.lineno}" for file in files for call in faults(file.read_bytes())]
+    found = [f"{file}:{call.lineno}" for file in files for call in faults(file.read_text("utf-8"))]
     assert files
     assert not found, 'add encoding="utf-8"'

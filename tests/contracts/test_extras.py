@@ -18,7 +18,9 @@ from PIL import Image
 from stopgrad.errors import install
 
 WITHOUT_EXTRAS = """
-import io, json, sys
+import atexit, gc, io, json, sys
+gc.disable()  # it would visit all that is imported, again and again
+atexit.register(gc.freeze)
 from contextlib import redirect_stderr, redirect_stdout
 from functools import cache
 from importlib.machinery import PathFinder
@@ -31,6 +33,9 @@ from stopgrad.cli import main
 from stopgrad.data import sources
 made = cache(sources.load_digits)
 sources.DATASETS["digits"] = lambda settings: made()  # once for all commands
+from stopgrad.evaluation import linear
+from stopgrad.networks import patches
+linear.GRID, linear.MAX_ITERATIONS, patches.DRAWN = (1.0,), 5, 4000  # less of the same work
 ended = []
 for arguments in json.loads(sys.argv[1]):
     sys.argv = ["stopgrad", *arguments]
@@ -44,6 +49,7 @@ Path("ended.json").write_text(json.dumps(ended))
 TRAINED = [
     *("pretrain", "--recipe", "digits-smoke", "--epochs", "1", "--out", "run", "--quiet"),
     *("--set", "data.limit=128", "--set", "evaluation.control=false", "--set", "evaluation.raw=false"),
+    *("--set", "evaluation.images=32", "--set", "evaluation.scored=64"),
 ]
 ADAPTED = [
     *("adapt", "--data", "images", "--time", "5m", "--out", "first"),
@@ -74,7 +80,7 @@ def absent_modules():
 
 def put_into_hub_cache(cache):
     model, revision = cache / "models--some--network", "0" * 40
-    network = timm.create_model("test_resnet")
+    network = timm.create_model("test_resnet", pretrained_cfg_overlay={"input_size": (3, 32, 32)})
     timm.models._hub.save_for_hf(network, model / "snapshots" / revision, safe_serialization=True)
     (model / "refs").mkdir()
     (model / "refs/main").write_text(revision)

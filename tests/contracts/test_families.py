@@ -32,7 +32,7 @@ def trained(request, tmp_path_factory):
         sg.pretrain(
             folder / "photos", "simclr", folder / RUN, model=FAMILIES[request.param], view_size=32, epochs=1,
             batch_size=8, projector={"hidden": (16,), "out": 8}, evaluation={"control": False},
-            device="cpu", precision="fp32", quiet=True,
+            optimizer={"name": "sgd", "lr": 0.01}, device="cpu", precision="fp32", quiet=True,
         )  # fmt: skip
     sg.embed(folder / RUN, folder / "vectors.npz", folder / "photos", device="cpu")
     for place in ("query.jpg", f"{RUN}/exported/photo.jpg"):

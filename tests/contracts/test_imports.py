@@ -4,6 +4,8 @@ import ast
 import json
 import subprocess
 import sys
+from collections.abc import Iterator
+from functools import cache
 from graphlib import TopologicalSorter
 from importlib.util import find_spec
 from pathlib import Path
@@ -49,16 +51,29 @@ LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}
 UNITS = {path.stem for path in PACKAGE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()}
 
 
+def statements(node: ast.AST) -> Iterator[ast.AST]:
+    """As `ast.walk`, but without expressions: they are most of the nodes, and hold no import statement."""
+    yield node
+    for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for inner in getattr(node, block, ()):
+            yield from statements(inner)
+
+
+@cache
+def imports_in(source: str) -> list[ast.Import | ast.ImportFrom]:
+    return [node for node in statements(ast.parse(source)) if isinstance(node, ast.Import | ast.ImportFrom)]
+
+
 def imported_units(source: str, module: tuple[str, ...]) -> set[str]:
     """Top-level units of ours that a module imports, anywhere in it: lazily or for type checkers too.
 
     ``module`` is its package's path, such as ("stopgrad", "data"), which relative imports start from.
     """
     names: set[tuple[str, ...]] = set()
-    for node in ast.walk(ast.parse(source)):
+    for node in imports_in(source):
         if isinstance(node, ast.Import):
             names |= {tuple(alias.name.split(".")) for alias in node.names}
-        elif isinstance(node, ast.ImportFrom):
+        else:
             base = module[: len(module) - node.level + 1] if node.level else ()
             base += tuple(node.module.split(".")) if node.module else ()
             names |= {(*base, alias.name) for alias in node.names}
@@ -86,6 +101,8 @@ def edges() -> list[tuple[str, str, str]]:
         ("from stopgrad import pretrain", (), {"__init__"}),
         ("import stopgrad", (), {"__init__"}),
         ("def f():\n    from stopgrad.cli import app", (), {"cli"}),
+        ("try: pass\nexcept OSError: import stopgrad.cli\nfinally: import stopgrad.lab", (), {"cli", "lab"}),
+        ("if a: pass\nelse:\n match a:\n  case 1: import stopgrad.cli", (), {"cli"}),
         ("from . import views", ("stopgrad", "data"), {"data"}),
         ("from ..methods.method import Method", ("stopgrad", "data"), {"methods"}),
         ("from ...errors import require", ("stopgrad", "data", "sources"), {"errors"}),
@@ -133,7 +150,7 @@ def test_no_modules_import_each_other():
     }
     imported: dict[str, set[str]] = {}
     for name, path in names.items():
-        found = [node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.ImportFrom)]
+        found = [node for node in imports_in(path.read_text()) if isinstance(node, ast.ImportFrom)]
         pairs = [(node.module, f"{node.module}.{alias.name}") for node in found for alias in node.names]
         imported[name] = {whole if whole in names else module for module, whole in pairs} & names.keys() - {
             name
@@ -143,7 +160,8 @@ def test_no_modules_import_each_other():
 
 
 def python(script: str) -> str:
-    run = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
+    quick = "import atexit, gc; gc.disable(); atexit.register(gc.freeze)\n"  # it would visit all imports
+    run = subprocess.run([sys.executable, "-c", quick + script], capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stderr
     return run.stdout.strip()
 
@@ -201,7 +219,7 @@ def test_help_is_quick():
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
-    assert min(seconds() for _ in range(3)) < 0.5
+    assert any(seconds() < 0.5 for _ in range(3))
 
 
 def test_diagnostics_need_torch_alone():

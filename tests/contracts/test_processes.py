@@ -1,15 +1,19 @@
 """Methods of the catalogue: several processes under DDP do what one does on the joint batch."""
 
 import importlib.util
+import multiprocessing
+import os
 from pathlib import Path
 
 import pytest
 import torch
 
-from stopgrad.evaluation.shares import ALONE
+from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.methods.catalog import CATALOG
+from stopgrad.methods.precision import threads_of_an_operation
 from stopgrad.runs.processes import launch
 
+from ..ranks import WAIT, free_port, variables
 from .families import FAMILIES, RELATIVES
 from .methods import NEW
 
@@ -108,16 +112,44 @@ def test_four_processes_do_what_one_does_on_the_joint_batch(name, four_of_all):
     assert_as_one(name, four_of_all)
 
 
-@pytest.mark.parametrize("world", [2, 4])
-def test_evaluation_in_shares_gives_every_process_the_numbers_of_one(world, request):
-    found = request.getfixturevalue({2: "two", 4: "four"}[world])
-    alone = script.evaluate(ALONE)
+def evaluate_as(told, file):
+    os.environ.update({name: str(value) for name, value in told.items()})
+    fabric = launch(script.settings("byol"))
+    torch.save(script.evaluate(Shares(fabric.global_rank, fabric.world_size, fabric.device)), file)
+    fabric.barrier()
+
+
+def evaluated_in_shares(launcher, world, folder):
+    """What each process finds. They are forked from this one, which has imported all that they need."""
+    context, port = multiprocessing.get_context("fork"), free_port()
+    files = [folder / f"{rank}.pt" for rank in range(world)]
+    processes = [
+        context.Process(target=evaluate_as, args=(variables(launcher, rank, world, port), file))
+        for rank, file in enumerate(files)
+    ]
+    for process in processes:
+        process.start()
+    try:
+        for process in processes:
+            process.join(WAIT)
+            assert process.exitcode == 0
+    finally:
+        for process in processes:
+            process.kill()
+    return [torch.load(file, weights_only=True) for file in files]
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="this system cannot fork")
+@pytest.mark.parametrize(("launcher", "world"), [("torchrun", 2), ("srun", 4)])
+def test_evaluation_in_shares_gives_every_process_the_numbers_of_one(launcher, world, tmp_path):
+    with threads_of_an_operation(1):  # a forked process would wait for threads that it does not have
+        alone = script.evaluate(ALONE)
+        found = evaluated_in_shares(launcher, world, tmp_path)
     for rank in found:
         for name in ("h", "few", "quality"):
-            assert torch.equal(rank["evaluation"][name], alone[name]), name
-        assert rank["evaluation"]["nodes"] == alone["nodes"]
-        assert rank["evaluation"]["modes"] == alone["modes"]
-        assert rank["evaluation"]["knn"] == alone["knn"]
+            assert torch.equal(rank[name], alone[name]), name
+        for name in ("nodes", "modes", "knn"):
+            assert rank[name] == alone[name], name
     assert alone["nodes"]["z"] != alone["nodes"]["z_train"]
     assert len(alone["modes"]["p"]) > 1
 
