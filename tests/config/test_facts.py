@@ -15,8 +15,8 @@ from stopgrad.runs.build import build_teacher
 from stopgrad.starting_weights import read_into
 
 
-@pytest.fixture
-def solo(tmp_path):
+@pytest.fixture(scope="module")
+def solo(tmp_path_factory):
     """A ResNet as solo-learn builds it for CIFAR, and the settings that name its checkpoint."""
     net = torchvision.models.resnet18().eval()
     net.conv1, net.maxpool, net.fc = (
@@ -25,14 +25,15 @@ def solo(tmp_path):
     )
     weights = {f"backbone.{key}": w for key, w in net.state_dict().items()}
     heads = {f"{name}.weight": torch.zeros(3, 512) for name in ("classifier", "projector")}
-    torch.save({"state_dict": weights | heads}, tmp_path / "a.ckpt")
-    return net, {"name": "resnet18", "weights": str(tmp_path / "a.ckpt")}
+    torch.save({"state_dict": weights | heads}, file := tmp_path_factory.mktemp("solo") / "a.ckpt")
+    return net, {"name": "resnet18", "weights": str(file)}
 
 
 def test_with_the_facts_nothing_is_read_or_built(solo, tmp_path, draw, monkeypatch):
     for i in range(40):
         Image.fromarray(draw(20, 20, i)).save(tmp_path / f"{i}.png")
-    given = {"data": {"name": str(tmp_path)}, "encoder": solo[1]}
+    weights = str(shutil.copy(solo[1]["weights"], tmp_path))
+    given = {"data": {"name": str(tmp_path)}, "encoder": solo[1] | {"weights": weights}}
     shorter = merge(given, {"epochs": 3, "data": {"limit": 16}})
     facts, expected = inspect(given), resolve(shorter)
     shutil.rmtree(tmp_path)
@@ -45,8 +46,9 @@ def test_with_the_facts_nothing_is_read_or_built(solo, tmp_path, draw, monkeypat
 @pytest.mark.parametrize("stem", [{}, {"stem": "cifar"}])
 def test_encoder_and_teacher_compute_what_solo_learn_does(solo, stem):
     net, named = solo
-    settings = resolve({"encoder": named | stem, "target": {"size": 32}})
-    x = torch.randn(2, 3, 32, 32)
-    for own in (build_encoder(settings.encoder, 3, 32), build_teacher(settings.target, 3)):
+    settings = resolve({"encoder": named | stem, "target": {"size": 16}})
+    x = torch.randn(2, 3, 16, 16)
+    expected = net(x)
+    for own in (build_encoder(settings.encoder, 3, 16), build_teacher(settings.target, 3)):
         read_into(own, named["weights"])
-        torch.testing.assert_close(own.eval()(x), net(x))
+        torch.testing.assert_close(own.eval()(x), expected)

@@ -56,11 +56,12 @@ def test_time_and_speed_count_alike():
 
 def test_a_run_keeps_its_work_on_a_slower_machine(tmp_path, draw, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: {})
+    monkeypatch.setattr("stopgrad.training.pretrain.finish", lambda *a, **k: {})
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     (tmp_path / "photos").mkdir()
     for i in range(30):
         Image.fromarray(draw(16, 16, i)).save(f"photos/{i}.png")
-    (tmp_path / "a.yaml").write_bytes(b"data: photos\nepochs: 1")
+    (tmp_path / "a.yaml").write_bytes(b"data: photos\nepochs: 1\noptimizer: {name: sgd, lr: 0.01}")
     for speed in (1e13, 1e9):
         monkeypatch.setattr("stopgrad.training.pace.speed", lambda _, speed=speed: speed)
         sg.pretrain(config="a.yaml", out="run", resume=True, quiet=True)

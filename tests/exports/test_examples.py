@@ -66,6 +66,11 @@ def channels(stem, i):
         exposed(f"{stem}_w{k}", i + k)
 
 
+SHORT = {
+    "encoder": {"name": "resnet-s"}, "projector": {"hidden": (16,), "out": 8}, "view_size": 16, "epochs": 1,
+    "batch_size": 4, "optimizer": {"name": "sgd", "lr": 0.01}, "schedule": {"warmup_epochs": 0},
+    "evaluation": {"control": False},
+}  # fmt: skip
 READ_BY_US = ("mixed", "channel files", "slices last")
 KINDS = {
     "a range for each image": (exposed, {"range": "image"}),
@@ -97,19 +102,20 @@ def written(kind, folder):
     return {"name": str(folder), **settings}
 
 
-@pytest.mark.parametrize("library", ["onnx", "timm"])
 @pytest.mark.parametrize("kind", KINDS)
-def test_the_example_gives_the_pixels_of_the_decoder_for_all_files(kind, library, tmp_path):
+def test_the_example_gives_the_pixels_of_the_decoder_for_all_files(kind, tmp_path):
     part = load_dataset(DataSettings(**written(kind, tmp_path / "data")), in_memory=False).train
     transform = Transform(8, (0.0,) * part.channels, (1.0,) * part.channels, reading=part.reading)
-    example = example_for(library, transform, sample_files(part))
-    assert example.needs_stopgrad == ("stopgrad" in example.text) == (kind in READ_BY_US)
-    raw = RawInput.of(part.reading) if library == "onnx" else None
-    for i, name in enumerate(part.ids):
-        exec(example.reader.code, names := {"np": np, "path": tmp_path / "data" / name})
-        pixels = torch.from_numpy(names["pixels"])
-        differences = (raw(pixels[None])[0] if raw else pixels.float()) - part[i]
-        assert differences.abs().mean() < 0.002  # a mean of slices may be rounded the other way
+    files, decoded = sample_files(part), {name: part[i] for i, name in enumerate(part.ids)}
+    for library, raw in (("onnx", RawInput.of(part.reading)), ("timm", None)):
+        example = example_for(library, transform, files)
+        assert example.needs_stopgrad == ("stopgrad" in example.text) == (kind in READ_BY_US), library
+        reader = compile(example.reader.code, library, "exec")
+        for name, expected in decoded.items():
+            exec(reader, names := {"np": np, "path": tmp_path / "data" / name})
+            pixels = torch.from_numpy(names["pixels"])
+            differences = (raw(pixels[None])[0] if raw else pixels.float()) - expected
+            assert differences.abs().mean() < 0.002, library  # a mean of slices may be rounded the other way
 
 
 def test_the_example_joins_one_file_a_channel(tmp_path):
@@ -171,8 +177,7 @@ def test_a_training_writes_the_example_for_its_files_and_is_exported_without_the
 ):
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     run, data = tmp_path / "run", tmp_path / "data"
-    small = {"view_size": 16, "epochs": 1, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
-    sg.pretrain(written("dicom", data), "simclr", run, encoder={"name": "resnet-s"}, quiet=True, **small)
+    sg.pretrain(written("dicom", data), "simclr", run, quiet=True, **SHORT)
     assert "pydicom" in (run / "exported/config.json").read_text()
     moved = shutil.move(data, tmp_path / "moved")
     assert "--data" in stopgrad("export", run).out
@@ -185,9 +190,8 @@ def test_a_training_writes_the_example_for_its_files_and_is_exported_without_the
 def test_the_folder_of_a_run_may_have_any_spelling_or_be_forbidden(tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     run, data, stat = tmp_path / "run", tmp_path / "data", os.stat
-    small = {"view_size": 16, "epochs": 1, "batch_size": 4, "schedule": {"warmup_epochs": 0}}
     named = written("dicom", data) | {"name": "folder", "dir": str(data)}
-    sg.pretrain(named, "simclr", run, encoder={"name": "resnet-s"}, quiet=True, **small)
+    sg.pretrain(named, "simclr", run, quiet=True, **SHORT)
     assert "pydicom" in (run / "exported/config.json").read_text()
     assert sg.export(run)["notes"] == []
 

@@ -228,14 +228,14 @@ def test_safetensors_gives_the_encoder_back(encoder, images, features, tmp_path)
 
 
 def test_a_cifar_stem_survives(tmp_path):
-    encoder = trained("resnet18", channels=3, image_size=32)
+    encoder = trained("resnet18", channels=3, image_size=8)
     assert encoder.settings.stem == "cifar"
     export_encoder(encoder, tmp_path, "safetensors", {"mean": [0.5] * 3, "std": [0.5] * 3})
-    images = torch.randn(2, 3, 32, 32)
+    images = torch.randn(2, 3, 8, 8)
     torch.testing.assert_close(read_encoder(tmp_path)(images), encoder.eval()(images))
 
 
-@pytest.mark.parametrize("name", ["resnet-s", "timm/vit_tiny_patch16_224"])
+@pytest.mark.parametrize("name", ["resnet-s", "timm/vit_tiny_patch16_224(depth=1)"])
 def test_timm_can_give_it_a_classifier_and_other_channels(name, tmp_path):
     timm = pytest.importorskip("timm")
     encoder = trained(name, channels=3, image_size=32)

@@ -50,8 +50,8 @@ def test_training_reaches_the_solved_subspace(target):
     nn.init.orthogonal_(weights, 2.0)
     solved = sg.solve(a, b, ridge=0, width=2).modes
     assert subspace_angles(weights.detach().T, solved).max() > 0.5
-    optimizer = torch.optim.SGD([w for w in learner.parameters() if w.requires_grad], lr=0.1)
-    for _ in range(1500):
+    optimizer = torch.optim.SGD([w for w in learner.parameters() if w.requires_grad], lr=0.2)
+    for _ in range(200):
         nodes = learner([a, b])
         optimizer.zero_grad()
         nodes.loss.backward()

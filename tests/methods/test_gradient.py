@@ -2,7 +2,7 @@
 
 import pytest
 import torch
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import TypeAdapter, ValidationError
 
@@ -19,6 +19,8 @@ from stopgrad.methods.gradient import (
 )
 from stopgrad.methods.method import Method
 
+few = settings(max_examples=10)
+"""For identities of Gaussian vectors: a wrong formula fails for almost every seed."""
 RULES = [Exact(), StraightThrough(), Tangential(), Decomposed()]
 seeds = st.integers(0, 2**31)
 
@@ -28,6 +30,7 @@ def nodes(seed, count):
     return torch.randn(count, 6, 4, dtype=torch.float64, generator=generator)
 
 
+@few
 @given(seeds)
 def test_straight_through_is_the_prediction_with_the_gradient_of_the_projection(seed):
     z, p, upstream = nodes(seed, 3)
@@ -40,6 +43,7 @@ def test_straight_through_is_the_prediction_with_the_gradient_of_the_projection(
     assert by_p is None
 
 
+@few
 @given(seeds)
 def test_tangential_is_a_projection(seed):
     x, upstream = nodes(seed, 2)
@@ -55,6 +59,7 @@ def test_tangential_is_a_projection(seed):
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.kind)
 @pytest.mark.parametrize("distance", [Cosine(), SquaredL2(), Euclidean()], ids=lambda d: d.kind)
+@few
 @given(seed=seeds)
 def test_no_rule_changes_the_number(rule, distance, seed):
     """But the decomposed one where it leaves something out."""
@@ -66,6 +71,7 @@ def test_no_rule_changes_the_number(rule, distance, seed):
     torch.testing.assert_close(rule.term(distance, query, key, basic), distance(query, key))
 
 
+@few
 @given(seeds)
 def test_what_is_left_out_is_missing_from_the_gradient(seed):
     """By the raw query, through its normalisation."""

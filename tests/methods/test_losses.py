@@ -2,7 +2,7 @@
 
 import pytest
 import torch
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from torch import Tensor
 from torch.nn.functional import cosine_similarity, normalize
@@ -15,6 +15,8 @@ from stopgrad.methods.gradient import StraightThrough
 from stopgrad.methods.method import Method
 from stopgrad.methods.pairing import raft_pairs
 
+few = settings(max_examples=10)
+"""For identities of Gaussian vectors: a wrong formula fails for almost every seed."""
 seeds = st.integers(0, 2**31)
 weights = st.floats(0.1, 3)
 
@@ -58,6 +60,7 @@ def test_values_are_the_formulas_by_hand(seed, a, b):
     torch.testing.assert_close(sg.byol_prime_loss(p1, p2, t1, t2, a, b), a * align + b * cross)
 
 
+@few
 @given(seeds)
 def test_they_are_the_training_equation_bit_for_bit(seed):
     z1, z2, p1, p2, t1, t2 = every = nodes(seed)
@@ -80,6 +83,7 @@ def test_they_are_the_training_equation_bit_for_bit(seed):
             assert own is None or torch.equal(own, of_method)
 
 
+@few
 @given(seeds)
 def test_the_targets_are_stopped_and_nothing_else(seed):
     z1, z2, p1, p2, t1, t2 = nodes(seed)
@@ -93,6 +97,7 @@ def test_the_targets_are_stopped_and_nothing_else(seed):
     assert all(g is not None and g.abs().max() > 0 for g in gradients(iso, [z1, z2]))
 
 
+@few
 @given(seeds)
 def test_isoloss_has_the_gradient_of_the_published_euclidean_loss(seed):
     """Halvagal et al. 2023, Eq. 15: ||sg(z2 + z1 - D z1) - z1||^2, one side, no 1/2."""
@@ -107,6 +112,7 @@ def test_isoloss_has_the_gradient_of_the_published_euclidean_loss(seed):
         torch.testing.assert_close(4 * own, theirs)
 
 
+@few
 @given(seeds)
 def test_isoloss_has_the_gradient_of_the_published_cosine_loss(seed):
     """Halvagal et al. 2023, Eq. 17, one side, with the root of W that straight-through does without."""
@@ -126,6 +132,7 @@ def test_isoloss_has_the_gradient_of_the_published_cosine_loss(seed):
         torch.testing.assert_close(own, other, rtol=1e-6, atol=1e-9)
 
 
+@few
 @given(seeds)
 def test_byol_loss_is_isoloss_times_the_eigenvalue_in_every_mode(seed):
     z1, z2, _, _, t1, t2 = nodes(seed)

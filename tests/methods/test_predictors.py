@@ -209,6 +209,7 @@ FACTS = DataFacts(1, (0.3,), (0.25,), tuple("abcd"), 64)
 
 @pytest.mark.parametrize("target", TARGETS, ids=str)
 @every_predictor
+@pytest.mark.usefixtures("small_encoder")
 def test_it_goes_with_every_target(settings, target):
     own = resolve(
         {
@@ -216,7 +217,8 @@ def test_it_goes_with_every_target(settings, target):
             "recipe": "digits-smoke",
             "predictor": settings.model_dump(),
             "target": target.model_dump(),
-            "projector": {"out": 8},
+            "projector": {"hidden": (16,), "out": 8},
+            "view_size": 4,
         }
     )
     assert own.full_method == CATALOG["byol"].method.but(predictor=settings, target=target)
@@ -224,7 +226,7 @@ def test_it_goes_with_every_target(settings, target):
     learner = build_learner(own, FACTS)
     optimizer = build_optimizer(own.optimizer, learner)
     for _ in range(2):
-        nodes = learner(torch.randn(2, 24, 1, 16, 16))
+        nodes = learner(torch.randn(2, 24, 1, 4, 4))
         optimizer.zero_grad()
         nodes.loss.backward()
         optimizer.step()

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import scipy.linalg
 import torch
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
@@ -14,6 +14,8 @@ from stopgrad.methods.precision import full_precision
 from stopgrad.methods.predictors import DirectPred, Spectral
 from stopgrad.methods.predictors.spectral import FLOOR
 
+few = settings(max_examples=10)
+"""For identities of Gaussian vectors: a wrong formula fails for almost every seed."""
 DIM = 6
 
 
@@ -68,6 +70,7 @@ def test_weight_is_the_matrix_square_root(seed, eps):
     np.testing.assert_allclose(weight_after(z, eps=eps).numpy(), expected, atol=1e-7)
 
 
+@few
 @given(seeds)
 def test_text_form_of_eps(seed):
     z = projections(seed)
@@ -95,6 +98,7 @@ def test_eigenvalues_follow_the_formula(rule):
 
 
 @every_rule
+@few
 @given(seeds)
 def test_weight_turns_with_the_projections(rule, seed):
     """W_p is a function of Fhat as a matrix: of z Q^T it is Q W_p Q^T."""

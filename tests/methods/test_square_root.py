@@ -1,5 +1,7 @@
 """The square root by products, against the eigendecomposition in float64."""
 
+from functools import cache
+
 import pytest
 import torch
 from hypothesis import given, settings
@@ -8,10 +10,14 @@ from hypothesis import strategies as st
 from stopgrad.methods.predictors.square_root import MARGIN, QUADRATICS, square_root, top_eigenvalue
 
 
-def rotated(spectrum, seed=0):
+@cache
+def rotation(dim, seed):
     generator = torch.Generator().manual_seed(seed)
-    dim = len(spectrum)
-    q = torch.linalg.qr(torch.randn(dim, dim, dtype=torch.float64, generator=generator)).Q
+    return torch.linalg.qr(torch.randn(dim, dim, dtype=torch.float64, generator=generator)).Q
+
+
+def rotated(spectrum, seed=0):
+    q = rotation(len(spectrum), seed)
     f = (q * spectrum) @ q.T
     return (f + f.T) / 2, (q * spectrum.sqrt()) @ q.T
 
@@ -74,9 +80,9 @@ def test_root_turns_with_the_matrix(seed, least):
 )
 def test_top_eigenvalue_from_below(name, dim):
     f, _ = rotated(spectra(dim)[name])
-    exact = float(torch.linalg.eigvalsh(f)[-1])
-    assert float(top_eigenvalue(f)) == pytest.approx(exact, rel=3e-4)
-    assert float(top_eigenvalue(f)) <= exact * (1 + 1e-9)
+    exact, found = float(torch.linalg.eigvalsh(f)[-1]), float(top_eigenvalue(f))
+    assert found == pytest.approx(exact, rel=3e-4)
+    assert found <= exact * (1 + 1e-9)
     assert float(top_eigenvalue(f.float())) == pytest.approx(exact, rel=3e-4)
 
 

@@ -51,8 +51,10 @@ def settings(name, **changes):
         {
             "method": "byol",
             "recipe": "digits-smoke",
-            "data": {"limit": 128},
-            "evaluation": {"every": 9, "images": 64, "control": False},
+            "data": {"limit": 48},
+            "batch_size": 24,
+            "projector": {"hidden": (16,)},
+            "evaluation": {"every": 9, "images": 24, "control": False},
             "target": TARGETS[name].model_dump(),
             **own,
             **changes,
@@ -121,7 +123,7 @@ def test_a_copy_of_zeros_is_the_rate_times_the_network_after_one_step():
         torch.testing.assert_close(own.detach(), 0.1 * w.detach())
 
 
-@pytest.mark.parametrize("encoder", ["convnet-s", "resnet18", "timm/vit_tiny_patch16_224"])
+@pytest.mark.parametrize("encoder", ["convnet-s", "resnet18", "timm/vit_tiny_patch16_224(depth=2)"])
 def test_an_independent_copy_is_another_draw_of_the_same_distribution(encoder):
     torch.manual_seed(0)
     body = build_encoder(EncoderSettings(name=encoder), 3, 32)
@@ -371,6 +373,7 @@ def test_equations_tell_targets_apart():
 
 
 @every_target
+@pytest.mark.usefixtures("small_encoder")
 def test_it_goes_on_where_it_was_saved(name):
     """The rest of the steps after a restart are those without one, bit for bit."""
     own = settings(name)
@@ -406,6 +409,7 @@ def test_evaluation_leaves_it_alone_and_does_without(name, monkeypatch):
 
 
 @pytest.mark.parametrize("name", ["ema", "memory", "teacher"])
+@pytest.mark.usefixtures("small_encoder")
 def test_both_views_at_once_are_one_after_the_other(name):
     plain = build_learner(settings(name), FACTS).double()
     net = copy.deepcopy(plain)
@@ -433,6 +437,7 @@ def test_only_pairs_of_views_run_side_by_side(name):
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.slow] * (name in RESUMED_ELSEWHERE)) for name in TARGETS]
 )
+@pytest.mark.usefixtures("small_encoder")
 def test_it_trains_and_resumes_exactly(name, tmp_path, monkeypatch, copied_at):
     """Two epochs of two steps, cut in the middle of the second, against the same without a cut."""
     monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
@@ -448,7 +453,7 @@ def test_it_trains_and_resumes_exactly(name, tmp_path, monkeypatch, copied_at):
     whole, cut = (load_run(tmp_path / which, "cpu") for which in ("whole", "cut"))
     assert whole.step == cut.step == 4
     assert same(whole.learner.state_dict(), cut.learner.state_dict())
-    assert whole.facts.images == 128
+    assert whole.facts.images == 48
     if name == "memory":
         assert whole.learner.target.seen.all()
     if name == "ema":

@@ -28,7 +28,7 @@ def test_cells_average_by_area(side, cells):
         ("timm/test_vit", "transformer"),
         ("timm/test_efficientnet", "convolutional"),
         ("timm/test_convnext", "convolutional"),
-        ("timm/swin_tiny_patch4_window7_224", "convolutional"),
+        ("(timm/swin_tiny_patch4_window7_224(embed_dim=8,num_heads=[1, 1, 2, 2]))", "convolutional"),
         ("resnet-s", "convolutional"),
         ("convnet-s", "convolutional"),
         ("patches", "patches"),

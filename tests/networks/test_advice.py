@@ -122,6 +122,7 @@ def test_adapt_names_weights_that_it_leaves_out(tmp_path, capsys):
 @pytest.mark.usefixtures("quick_probes")
 def test_a_guessed_normalisation_is_announced_and_can_be_set(tmp_path, stopgrad, draw, monkeypatch):
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     monkeypatch.chdir(tmp_path)
     saved("dino.pt")
     (tmp_path / "data").mkdir()

@@ -3,6 +3,7 @@ import torch
 from torch import nn
 
 from stopgrad.errors import UsageError
+from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.encoders import SMALL, EncoderSettings, build_encoder
 
 
@@ -34,7 +35,7 @@ def test_convnet_s_takes_any_size(size, channels):
 )
 def test_stems_of_resnet18(stem, size, side):
     """The CIFAR stem keeps the resolution: an 8-fold reduction, against 32-fold with ImageNet's."""
-    encoder = build_encoder(EncoderSettings(name="resnet18", stem=stem), channels=3, image_size=size)
+    encoder = unset_encoder(EncoderSettings(name="resnet18", stem=stem), channels=3, image_size=size)
     sides = []
     encoder.body.layer4.register_forward_hook(lambda module, inputs, output: sides.append(output.shape[-1]))
     assert encoder(torch.rand(2, 3, size, size)).shape == (2, encoder.width) == (2, 512)
@@ -45,7 +46,7 @@ def test_stems_of_resnet18(stem, size, side):
 @pytest.mark.parametrize("name", SMALL)
 def test_twice_the_image_size_is_less_than_twice_the_work_for_a_small_encoder(name):
     def multiplications(size):
-        encoder, counts = build_encoder(EncoderSettings(name=name), channels=3, image_size=size), []
+        encoder, counts = unset_encoder(EncoderSettings(name=name), channels=3, image_size=size), []
         for layer in encoder.modules():
             if isinstance(layer, nn.Conv2d):
                 layer.register_forward_hook(
@@ -54,13 +55,14 @@ def test_twice_the_image_size_is_less_than_twice_the_work_for_a_small_encoder(na
         assert encoder(torch.rand(2, 3, size, size)).shape == (2, encoder.width)
         return sum(counts)
 
-    assert multiplications(32) < multiplications(64) < 2 * multiplications(32)
+    small, large = multiplications(32), multiplications(64)
+    assert small < large < 2 * small
 
 
 def test_resnets_are_those_of_torchvision_without_a_classifier():
     torchvision = pytest.importorskip("torchvision")
     for name, classifier in (("resnet18", 512 * 1000 + 1000), ("resnet50", 2048 * 1000 + 1000)):
-        encoder = build_encoder(EncoderSettings(name=name, stem="imagenet"), channels=3, image_size=64)
+        encoder = unset_encoder(EncoderSettings(name=name, stem="imagenet"), channels=3, image_size=32)
         assert weights(encoder) == weights(getattr(torchvision.models, name)()) - classifier
         assert encoder.width == classifier // 1000 - 1
 
@@ -78,8 +80,9 @@ def test_the_same_seed_gives_the_same_weights():
         torch.manual_seed(seed)
         return build_encoder(EncoderSettings(name="resnet18"), 3, 32).body.conv1.weight
 
-    assert torch.equal(drawn(1), drawn(1))
-    assert not torch.equal(drawn(1), drawn(2))
+    first = drawn(1)
+    assert torch.equal(first, drawn(1))
+    assert not torch.equal(first, drawn(2))
 
 
 def test_building_leaves_the_batch_norms_untouched():

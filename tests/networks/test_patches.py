@@ -44,7 +44,8 @@ def test_the_weights_computed_from_images_tell_them_apart(stripes):
 
 
 @pytest.mark.parametrize("size", [4, 5, 8, 12, 13, 16, 33, 64, 99])
-def test_images_of_any_size_have_features(size):
+def test_images_of_any_size_have_features(size, monkeypatch):
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 1000)
     images = torch.rand(12, 3, size, size)
     encoder = PatchEncoder(3, size, filters=4, width=6)
     encoder.fit(images)

@@ -1,5 +1,7 @@
 """The first stages of a ResNet are a network of their own."""
 
+from functools import cache
+
 import pytest
 import timm
 import torch
@@ -10,10 +12,16 @@ from stopgrad.networks.encoders import EncoderSettings, build_encoder, timm_call
 from stopgrad.networks.weights import fill_checked
 
 
+@pytest.fixture(scope="module")
+def published():
+    """A whole network by its name, built once."""
+    return cache(lambda name: timm.create_model(name, zero_init_last=False).eval())
+
+
 @pytest.mark.parametrize(("count", "width"), [(1, 64), (2, 128), (3, 256)])
 @pytest.mark.parametrize("prefix", ["", "backbone."])
-def test_they_give_the_mean_of_the_whole_networks_stage(count, width, prefix):
-    whole, images = timm.create_model("resnet18", zero_init_last=False).eval(), torch.rand(2, 3, 32, 32)
+def test_they_give_the_mean_of_the_whole_networks_stage(count, width, prefix, published):
+    whole, images = published("resnet18"), torch.rand(2, 3, 32, 32)
     name = stages.with_stages("timm/resnet18", count)
     encoder = build_encoder(EncoderSettings(name=name), 3, 32).eval()
     _, doubts = fill_checked("file", encoder, {prefix + key: w for key, w in whole.state_dict().items()})
@@ -37,8 +45,8 @@ def test_what_cannot_be_cut_is_refused(name, count, why):
 
 
 @pytest.mark.parametrize(("network", "width"), [("resnet18", 128), ("resnet26", 512)])
-def test_an_added_layer_changes_nothing_unless_the_weights_have_one(network, width):
-    whole, images = timm.create_model(network, zero_init_last=False).eval(), torch.rand(2, 3, 32, 32)
+def test_an_added_layer_changes_nothing_unless_the_weights_have_one(network, width, published):
+    whole, images = published(network), torch.rand(2, 3, 32, 32)
     name = stages.with_linear(stages.with_stages(f"timm/{network}", 2))
     first, second = (build_encoder(EncoderSettings(name=name), 3, 32).eval() for _ in range(2))
     fill_checked("file", first, whole.state_dict())

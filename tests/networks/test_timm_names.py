@@ -66,10 +66,10 @@ def test_stored_settings_keep_the_network_that_was_trained(silu, photos):
 
 def test_the_same_command_resumes_and_its_run_can_be_continued(silu, photos, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+    monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
+    short = {"epochs": 1, "view_size": 32, "resume": True, "quiet": True}
     for _ in range(2):
-        sg.pretrain(
-            photos, out=tmp_path, model="resnet18", weights=silu[0], epochs=1, resume=True, quiet=True
-        )
+        sg.pretrain(photos, out=tmp_path, model="resnet18", weights=silu[0], **short)
     for source in (tmp_path, tmp_path / "exported"):
         assert Published.of(str(source), "resnet18").encoder.name == NAME
 

@@ -1,6 +1,7 @@
 """Weights of others in our encoders: the features must be those of the library that the weights come from."""
 
 import json
+from functools import partial
 
 import pytest
 import timm
@@ -12,6 +13,7 @@ from torch import nn
 
 from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.errors import UsageError
+from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.descriptions import input_of
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.hub import locate
@@ -70,12 +72,12 @@ def test_torchvision_under_any_prefix_beside_an_optimiser(tmp_path):
     assert "under 'teacher.module.backbone'; left out: optimizer, teacher.module.backbone.fc" in says
 
 
-SMALL_VIT = {"hidden_size": 192, "num_attention_heads": 3, "num_hidden_layers": 12, "image_size": SIDE,
+SMALL_VIT = {"hidden_size": 24, "num_attention_heads": 3, "num_hidden_layers": 12, "image_size": SIDE,
              "patch_size": 16}  # fmt: skip
 
 
 def test_transformers(tmp_path):
-    config = transformers.ViTConfig(**SMALL_VIT, intermediate_size=768, layer_norm_eps=1e-6)
+    config = transformers.ViTConfig(**SMALL_VIT, intermediate_size=96, layer_norm_eps=1e-6)
     vit = transformers.ViTModel(config).eval()
     vit.save_pretrained(tmp_path / "vit")
     says = check(tmp_path / "vit", encoder_in(tmp_path / "vit"), lambda x: vit(x).last_hidden_state[:, 0])
@@ -92,7 +94,7 @@ def test_transformers(tmp_path):
 
 def test_dinov2_of_transformers(tmp_path):
     config = transformers.Dinov2Config(
-        hidden_size=384, num_attention_heads=6, num_hidden_layers=12, image_size=28, patch_size=14
+        hidden_size=24, num_attention_heads=6, num_hidden_layers=12, image_size=28, patch_size=14
     )
     net = transformers.Dinov2Model(config).eval()
     net.save_pretrained(tmp_path)
@@ -105,25 +107,24 @@ def test_dinov2_of_transformers(tmp_path):
 
 def test_other_channels_and_sizes_are_timms():
     name = "vit_tiny_patch16_224"
-    net = timm.create_model(name, num_classes=0, img_size=48)
+    create = partial(timm.create_model, name, num_classes=0, depth=1)
+    net = create(img_size=48)
     nn.init.normal_(net.pos_embed)
     overlay = {"state_dict": net.state_dict(), "input_size": (3, 48, 48), "num_classes": 0}
-    theirs = timm.create_model(
-        name, pretrained=True, pretrained_cfg_overlay=overlay, num_classes=0, in_chans=1, img_size=SIDE
-    )
-    ours = encoder_of(f"timm/{name}", channels=1)
+    theirs = create(pretrained=True, pretrained_cfg_overlay=overlay, in_chans=1, img_size=SIDE)
+    ours = encoder_of(f"timm/{name}(depth=1)", channels=1)
     fill("a", ours, net.state_dict())
     for key, w in theirs.state_dict().items():
         torch.testing.assert_close(ours.body.state_dict()[key], w, msg=key)
 
 
 def test_what_timm_brings(tmp_path, monkeypatch):
-    net = timm.create_model("resnet10t", num_classes=0)
+    net = timm.create_model("test_resnet", num_classes=0)
     torch.save(net.state_dict(), tmp_path / "hub.pth")
     create = timm.create_model
     overlay = {"file": str(tmp_path / "hub.pth"), "num_classes": 0, "classifier": None}
     monkeypatch.setattr(timm, "create_model", lambda *a, **k: create(*a, **k, pretrained_cfg_overlay=overlay))
-    found = timm_weights(encoder_of("timm/resnet10t"))
+    found = timm_weights(encoder_of("timm/test_resnet"))
     assert all(torch.equal(found[key], w) for key, w in net.state_dict().items())
     for name in ("convnet-s", "resnet-s"):
         with pytest.raises(UsageError, match=f"no weights for {name}; choose"):
@@ -133,8 +134,8 @@ def test_what_timm_brings(tmp_path, monkeypatch):
 def test_a_misfit_changes_nothing_and_names_the_first(tmp_path):
     encoder = encoder_of("resnet18")
     before = {key: w.clone() for key, w in encoder.body.state_dict().items()}
-    weights = timm.create_model("resnet18", num_classes=0).state_dict()
-    deeper = timm.create_model("resnet34", num_classes=0).state_dict()
+    weights = {key: w + 1 for key, w in before.items()}
+    deeper = weights | unset_encoder(EncoderSettings(name="timm/resnet34"), 3, SIDE).body.state_dict()
     for wrong, says in (
         ({key: w for key, w in weights.items() if key != "bn1.bias"}, "99 of 100 .* missing is 'bn1.bias'"),
         (weights | {"conv1.weight": torch.zeros(64, 3, 3, 3)}, r"'conv1.weight', \(64, 3, 3, 3\) and not"),

@@ -2,18 +2,23 @@
 
 import pytest
 import torch
+from torch import nn
 
-from stopgrad.networks.encoders import EncoderSettings, build_encoder
+from stopgrad.networks.encoders import Encoder, EncoderSettings
 from stopgrad.networks.heads import ProjectorSettings
 
 
 @pytest.fixture(scope="session")
 def build():
-    """A learner of a method: convnet-s on 8x8 images, projections of width 6; an EMA target stands apart."""
+    """A learner of a method: two layers on 8x8 images, projections of width 6; an EMA target stands apart."""
 
     def make(method, seed=0, **projector):
         torch.manual_seed(seed)
-        encoder = build_encoder(EncoderSettings(), channels=1, image_size=8)
+        body = nn.Sequential(
+            nn.Conv2d(1, 4, 4, stride=4, bias=False), nn.BatchNorm2d(4), nn.ReLU(), nn.Flatten(),
+            nn.Linear(16, 16, bias=False), nn.BatchNorm1d(16), nn.ReLU(),
+        )  # fmt: skip
+        encoder = Encoder(body, EncoderSettings(), channels=1, image_size=8, width=16)
         learner = method.build(encoder, ProjectorSettings(hidden=(12,), out=6, **projector)).double()
         for weight in learner.target.parameters():
             weight.data.add_(0.05 * torch.randn_like(weight))

@@ -43,10 +43,12 @@ def views(seed, angle, noise, spread=0.0, opposite=True):
 def train(z, rate=2.0, steps=300):
     """The bias after gradient descent on SimSiam's loss, all else fixed, and its gradient's length there."""
     predictor = simsiam.predictor.build(DIM).double()
-    optimizer = torch.optim.SGD(predictor.parameters(), lr=rate, momentum=0.8)
+    optimizer = torch.optim.SGD(predictor.parameters(), lr=rate, momentum=0.5)
     for _ in range(steps):
         optimizer.zero_grad()
         simsiam.loss(z, [predictor(zv) for zv in z], z).backward()
+        if predictor.bias.grad.norm() < 1e-13:
+            break
         optimizer.step()
     return predictor.bias.detach(), float(predictor.bias.grad.norm())
 

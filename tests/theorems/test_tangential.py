@@ -2,7 +2,7 @@
 
 import pytest
 import torch
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from stopgrad.diagnostics import unit
@@ -12,6 +12,8 @@ from stopgrad.methods.pairing import raft_pairs
 from stopgrad.methods.predictors import Linear, Mlp
 from stopgrad.methods.target import Ema, Same
 
+few = settings(max_examples=10)
+"""For identities of Gaussian vectors: a wrong formula fails for almost every seed."""
 seeds = st.integers(0, 2**31)
 distances = pytest.mark.parametrize("distance", ["cosine", "squared-l2"])
 PAIRS = raft_pairs(0.8, 0.3)
@@ -33,6 +35,7 @@ def test_a_learner_has_the_plain_gradients(distance, predictor, target, build, d
 
 
 @distances
+@few
 @given(seeds)
 def test_queries_and_keys_have_the_plain_gradients(distance, seed):
     generator = torch.Generator().manual_seed(seed)
@@ -48,6 +51,7 @@ def test_queries_and_keys_have_the_plain_gradients(distance, seed):
 
 @distances
 @pytest.mark.parametrize("gradient", ["exact", "tangential"])
+@few
 @given(seed=seeds)
 def test_each_is_orthogonal_to_its_unit_vector(distance, gradient, seed):
     generator = torch.Generator().manual_seed(seed)
@@ -58,6 +62,7 @@ def test_each_is_orthogonal_to_its_unit_vector(distance, gradient, seed):
         assert (by_x * x).sum(1).abs().max() < 1e-14 < by_x.norm(dim=1).min()
 
 
+@few
 @given(seeds)
 def test_of_any_gradient_the_part_along_the_row_is_left_out(seed):
     generator = torch.Generator().manual_seed(seed)

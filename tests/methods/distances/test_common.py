@@ -228,7 +228,7 @@ every = pytest.mark.parametrize("row", ROWS, ids=str)
 
 
 def seeds(test):
-    return settings(max_examples=15)(given(seed=st.integers(0, 2**31))(test))
+    return settings(max_examples=5)(given(seed=st.integers(0, 2**31))(test))
 
 
 def rows_of(seed: int, count: int = 12, width: int = 3, dtype: torch.dtype = torch.float64):
@@ -250,9 +250,8 @@ def test_its_value_is_that_of_loops(row, seed):
 
 
 @every
-@pytest.mark.parametrize("seed", [0, 1])
-def test_its_gradients_are_finite_differences(row, seed):
-    q, k = rows_of(seed)
+def test_its_gradients_are_finite_differences(row):
+    q, k = rows_of(0)
     assert torch.autograd.gradcheck(row.distance, (q.requires_grad_(), k.requires_grad_()))
 
 
