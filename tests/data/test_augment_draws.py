@@ -79,10 +79,11 @@ def test_more_numbers_begin_with_the_same_ones():
     assert normals(keys, 5).shape == (len(INDEX), 5)
 
 
-def test_words_are_those_of_splitmix64():
+@pytest.mark.parametrize("count", [4, 40_000], ids=["in NumPy", "in torch"])
+def test_words_are_those_of_splitmix64(count):
     # the generator's published first output from state 0, and an independent implementation
     assert splitmix(0)[0] == 0xE220A8397B1DCDAF
-    found = uniforms(torch.tensor([99]), 4)[0] * 2**24
+    found = uniforms(torch.tensor([99]), count)[0, :4] * 2**24
     assert found.int().tolist() == [word >> 40 for word in splitmix(99, 4)]
 
 

@@ -9,13 +9,14 @@ Shapes: N training images, V validation images, M test images, D features, K cla
 """
 
 from collections.abc import Iterator
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
+from importlib import import_module
 
 import numpy as np
 import torch
-from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
+from threadpoolctl import ThreadpoolController  # type: ignore[import-untyped]
 from torch import Tensor
 
 from stopgrad.diagnostics.spread import double, has_float64
@@ -162,7 +163,7 @@ def linear_probe(
             )
     one_thread = fit_part.features.numel() * len(known) < ONE_THREAD_UP_TO
     solver = _Solver.of(fit_part, device)
-    with threadpool_limits(1) if one_thread else nullcontext():
+    with limited_threads(1) if one_thread else nullcontext():
         standard = _moments(choose_fit.features, standardise)
         strength, validation_accuracy = solver.choose(choose_fit, choose_score, standard)
         if validation is None:
@@ -187,6 +188,19 @@ def few_labels(labels: Tensor | None, per_class: int, seed: int) -> Tensor:
     known = check_labels(labels, 0 if labels is None else len(labels), "few labels").cpu().numpy()
     chosen = [members[:per_class] for members in _shuffled_classes(known, seed)]
     return torch.from_numpy(np.sort(np.concatenate(chosen))) if chosen else torch.empty(0, dtype=torch.int64)
+
+
+def limited_threads(count: int) -> AbstractContextManager[object]:
+    """Return a context in which the libraries of a fit use at most ``count`` threads."""
+    limited: AbstractContextManager[object] = _thread_pools().limit(limits=count)
+    return limited
+
+
+@cache
+def _thread_pools() -> ThreadpoolController:
+    """Find the thread pools once: the search through all loaded libraries takes longer than a small fit."""
+    import_module("scipy.optimize")  # it loads a BLAS of its own
+    return ThreadpoolController()
 
 
 def _part(features: Tensor, labels: Tensor | None, what: str) -> _Part:

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import torch
-from threadpoolctl import threadpool_limits  # type: ignore[import-untyped]
 from torch import Tensor
 
 from stopgrad._utils.progress import phase
@@ -20,7 +19,7 @@ from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.evaluation.balanced import balanced_accuracy, is_uneven
 from stopgrad.evaluation.copies import count_copies
 from stopgrad.evaluation.knn import knn_hits
-from stopgrad.evaluation.linear import ProbeResult, few_labels, linear_probe
+from stopgrad.evaluation.linear import ProbeResult, few_labels, limited_threads, linear_probe
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.evaluation.shares import ALONE, Shares
 from stopgrad.methods.target_modules import TeacherTarget
@@ -213,7 +212,7 @@ def figures_of(
         assert own is not None
         return own.fit_probe(job[1], dataset, settings, device)
 
-    together = _two_at_once() if torch.device(device).type == "cpu" else nullcontext(map)
+    together = _two_at_once() if jobs and torch.device(device).type == "cpu" else nullcontext(map)
     with phase("Fitting linear probes", len(jobs)) as fitting, together as each:
         for (i, name), fitted in zip(jobs, each(fit, jobs), strict=True):
             if fitted is not None:
@@ -230,7 +229,7 @@ def _two_at_once() -> Iterator[Callable[..., Iterable[Any]]]:
     """Provide a `map` that runs two CPU jobs at once, each with half of the threads."""
     threads = max(1, torch.get_num_threads() // 2)
     with (
-        threadpool_limits(threads),  # restores the limits: each fit sets its own, and the last would remain
+        limited_threads(threads),  # restores the limits: each fit sets its own, and the last would remain
         ThreadPoolExecutor(2, "probe", torch.set_num_threads, (threads,)) as pool,
     ):
         yield pool.map

@@ -9,8 +9,9 @@ from pathlib import Path
 import torch
 
 from stopgrad.errors import UsageError
+from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.descriptions import network_of
-from stopgrad.networks.encoders import RESNETS, Encoder, EncoderSettings, build_encoder
+from stopgrad.networks.encoders import RESNETS, Encoder, EncoderSettings
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config
 from stopgrad.networks.weight_files import read_weights
 from stopgrad.networks.weights import ignored, library_of, load, recognise, stem_of
@@ -102,5 +103,5 @@ def _usual_size(settings: EncoderSettings) -> int:
 
 
 def _build(settings: EncoderSettings, channels: int, size: int) -> Encoder:
-    with torch.random.fork_rng(devices=[]):  # these random weights are replaced later
-        return build_encoder(settings, channels, size)
+    with torch.random.fork_rng(devices=[]):  # some networks still draw weights, which are replaced later
+        return unset_encoder(settings, channels, size)

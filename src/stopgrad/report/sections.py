@@ -6,6 +6,7 @@ import json
 import math
 import re
 from collections.abc import Container, Iterable, Mapping, Sequence
+from functools import lru_cache
 from html import escape
 from typing import Any
 
@@ -258,8 +259,14 @@ def picture(
 def png_data_uri(image: NDArray[np.uint8]) -> str:
     """Encode an image (C, H, W), uint8, with one or three channels, as a PNG `data:` URL."""
     pixels = image[0] if image.shape[0] == 1 else np.moveaxis(image[:3], 0, -1)
-    stream = io.BytesIO()
-    require("PIL.Image", "report").fromarray(np.ascontiguousarray(pixels)).save(stream, format="PNG")
+    return _encoded(pixels.tobytes(), pixels.shape)
+
+
+@lru_cache(maxsize=128)
+def _encoded(content: bytes, shape: tuple[int, ...]) -> str:
+    """Encode each image once: a page shows many of them several times."""
+    pixels, stream = np.frombuffer(content, np.uint8).reshape(shape), io.BytesIO()
+    require("PIL.Image", "report").fromarray(pixels).save(stream, format="PNG")
     return "data:image/png;base64," + base64.b64encode(stream.getvalue()).decode("ascii")
 
 

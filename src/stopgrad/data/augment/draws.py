@@ -11,6 +11,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from math import prod, tau
 
+import numpy as np
 import torch
 from torch import Tensor
 
@@ -18,6 +19,8 @@ _GOLDEN = 0x9E3779B97F4A7C15
 _FIRST = 0xBF58476D1CE4E5B9
 _SECOND = 0x94D049BB133111EB
 _WORD = (1 << 64) - 1
+_FEW_WORDS = 1 << 15
+"""Up to so many words, torch uses one thread, and its calls take longer than those of NumPy."""
 
 
 class Draws:
@@ -79,6 +82,13 @@ def normals(keys: Tensor, count: int) -> Tensor:
 
 def mix(words: Tensor) -> Tensor:
     """Scramble int64 words in place (a bijection) and return them: the finaliser of SplitMix64."""
+    if words.is_cpu and words.numel() <= _FEW_WORDS:
+        unsigned = words.numpy().view(np.uint64)  # shares the memory
+        for shift, factor in ((30, _FIRST), (27, _SECOND)):
+            unsigned ^= unsigned >> np.uint64(shift)
+            unsigned *= np.uint64(factor)
+        unsigned ^= unsigned >> np.uint64(31)
+        return words
     for shift, factor in ((30, _FIRST), (27, _SECOND)):
         words.bitwise_xor_(_shift_right(words, shift)).mul_(_signed(factor))
     return words.bitwise_xor_(_shift_right(words, 31))
@@ -96,7 +106,7 @@ def _counters(count: int, device: torch.device) -> Tensor:
 
 def _fraction(words: Tensor, shift: int) -> Tensor:
     # 24 bits, which is what a float32 in [0, 1) can hold
-    return _shift_right(words, shift).bitwise_and_((1 << 24) - 1).to(torch.float32).mul_(2.0**-24)
+    return (words >> shift).bitwise_and_((1 << 24) - 1).to(torch.float32).mul_(2.0**-24)
 
 
 def _shift_right(words: Tensor, shift: int) -> Tensor:

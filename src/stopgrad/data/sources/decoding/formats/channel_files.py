@@ -34,7 +34,7 @@ def nearest_pixels(wanted: range, length: int, stored: int) -> Values:
     >>> nearest_pixels(range(1, 6), 6, 2).tolist()
     [0, 0, 1, 1, 1]
     """
-    return (2 * np.array(wanted) + 1) * stored // (2 * length)
+    return (2 * np.arange(wanted.start, wanted.stop, wanted.step) + 1) * stored // (2 * length)
 
 
 def joined(channels: Sequence[Raster]) -> Raster:
