@@ -1,21 +1,26 @@
 """Place and direction are read from sets in which they are known."""
 
+from functools import cache
+
 import pytest
 import torch
 from PIL import Image
 from torch.nn.functional import interpolate
 
+from stopgrad.config import inspection
 from stopgrad.config.resolve import resolve
 from stopgrad.data.arrangement import Arrangement, rim_share
 
 COUNT, SIDE = 660, 32
 
 
-def images(kind):
-    def clouds(*shape):
-        noise = torch.rand(COUNT, 1, *shape, generator=torch.Generator().manual_seed(0))
-        return interpolate(noise, 48, mode="bilinear")[..., 8:-8, 8:-8]
+@cache
+def clouds(*shape):
+    noise = torch.rand(COUNT, 1, *shape, generator=torch.Generator().manual_seed(0))
+    return interpolate(noise, 48, mode="bilinear")[..., 8:-8, 8:-8]
 
+
+def images(kind, count=COUNT):
     line = torch.linspace(-1, 1, SIDE)
     middle = torch.exp(-4 * (line[:, None] ** 2 + line**2))
     letter = torch.zeros(SIDE, SIDE)
@@ -26,7 +31,7 @@ def images(kind):
         "cell": middle * clouds(16, 16),
         "frame": (middle < 0.1) * clouds(16, 16),
         "letter": (letter + clouds(16, 16)) / 2,
-    }[kind]
+    }[kind][:count]
 
 
 @pytest.mark.parametrize(
@@ -44,9 +49,9 @@ def test_arrangement(kind, centred, handed, upright):
 
 
 def test_the_rim_is_empty_only_around_a_small_object():
-    small = images("cell")
+    small = images("cell", 100)
     large = interpolate(small[..., 8:-8, 8:-8], SIDE, mode="bilinear")
-    assert [Arrangement.of(one).empty_rim for one in (small, large, images("texture"))] == [
+    assert [Arrangement.of(one).empty_rim for one in (small, large, images("texture", 100))] == [
         True,
         False,
         False,
@@ -60,7 +65,7 @@ def test_the_rim_share_is_that_of_the_squared_contrast():
 
 
 def test_scenes_are_varied_if_their_backgrounds_differ():
-    cells, light = images("cell") / 2, torch.linspace(0, 0.6, COUNT)[:, None, None, None]
+    cells, light = images("cell", 100) / 2, torch.linspace(0, 0.6, 100)[:, None, None, None]
     assert (Arrangement.of(cells).varied, Arrangement.of(cells + light).varied) == (False, True)
 
 
@@ -68,9 +73,10 @@ def test_scenes_are_varied_if_their_backgrounds_differ():
     ("kind", "views", "centre"),
     [("cell", "mild-turned", 1.5), ("letter", "mild-unflipped", 1.5), ("landscape", "moderate", 0)],
 )
-def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, centre):
-    for i, image in enumerate(images(kind)):
-        Image.fromarray(image[0].mul(255).byte().numpy()).save(tmp_path / f"{i}.png")
+def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, centre, monkeypatch):
+    for i, image in enumerate(images(kind)[:, 0].mul(255).byte().numpy()):
+        Image.fromarray(image).save(tmp_path / f"{i}.pgm")
+    monkeypatch.setattr(inspection, "_arrangement", cache(inspection._arrangement))  # the images stay
     given = {"data": {"name": str(tmp_path)}}
     own = resolve(given)
     assert (own.views, own.teacher.centre, own.teacher.solved) == (views, centre, True)

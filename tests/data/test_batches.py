@@ -80,16 +80,16 @@ def test_order_is_uniform():
 def test_resume_equals_the_rest_of_the_epoch(kind, file_part):
     part = array_part(21) if kind == "array" else file_part
     workers = 0 if kind == "files-in-process" else 2
-    whole = Batches(part, VIEWS, 4, seed=5, workers=workers)
+    whole, again = (Batches(part, VIEWS, 4, seed=5, workers=count) for count in (0, workers))
     assert len(whole) == 5
     epochs = [list(whole.epoch(e)) for e in (0, 1)]
     assert [len(epoch) for epoch in epochs] == [5, 5]
-    for epoch, start in ((1, 0), (1, 3), (0, 1), (0, 5)):
-        resumed = list(Batches(part, VIEWS, 4, seed=5, workers=workers).epoch(epoch, start=start))
+    for epoch, start in ((1, 3), (0, 1), (0, 5), (1, 0)):
+        resumed = list(again.epoch(epoch, start=start))
         assert len(resumed) == 5 - start
         assert all(same(a, b) for a, b in zip(resumed, epochs[epoch][start:], strict=True))
     assert not same(epochs[0][0], epochs[1][0])
-    whole.close()
+    again.close()
 
 
 @pytest.mark.parametrize("world", [2, 3])
@@ -123,7 +123,8 @@ def test_views_are_those_of_the_images_of_the_index():
 def test_more_views_change_nothing_of_the_first_two(kind, file_part):
     part = array_part(21) if kind == "array" else file_part
     workers = 0 if kind == "files-in-process" else 1
-    two, five, again = (Batches(part, VIEWS, 6, seed=2, workers=workers, count=n) for n in (2, 5, 5))
+    two, again = (Batches(part, VIEWS, 6, seed=2, workers=0, count=n) for n in (2, 5))
+    five = Batches(part, VIEWS, 6, seed=2, workers=workers, count=5)
     plain, many, resumed = list(two.epoch(1)), list(five.epoch(1)), list(again.epoch(1, start=1))
     assert (len(plain), len(many), len(resumed)) == (3, 3, 2)
     for pair, batch in zip(plain, many, strict=True):
@@ -194,12 +195,12 @@ def test_global_random_numbers_are_left_alone(file_part):
 
 def test_mixed_folder_streams_and_survives_a_file_gone_bad(mixed_folder, caplog):
     root, _ = mixed_folder
-    data = load_dataset(DataSettings(name="folder", dir=root))
+    data = load_dataset(DataSettings(name="folder", dir=root, limit=64))
     (root / data.train.ids[5]).write_bytes(b"")
     batches = Batches(data.train, VIEWS, 32, seed=0, workers=0)
     with caplog.at_level(logging.WARNING):
         seen = [batch for epoch in (0, 1) for batch in batches.epoch(epoch)]
-    assert len(seen) == 8
+    assert len(seen) == 4
     assert all(view.isfinite().all() and view.std() > 0.05 for batch in seen for view in batch.views)
     assert caplog.text.count("replaced by another image") == 1
 

@@ -72,7 +72,7 @@ def test_a_forked_worker_does_not_free_the_garbage_of_its_parent():
         sys.exit(0 if garbage() is not None and gc.isenabled() else 1)
 
     worker, cycle = processes.context(fork=True).Process(target=work), Cycle()
-    gc.collect()  # it is now in the oldest generation, which is rarely collected
+    gc.collect(1)  # it is now in the oldest generation, which is rarely collected
     garbage = weakref.ref(cycle)
     del cycle
     worker.start()
@@ -151,10 +151,11 @@ def test_a_program_ends_quietly_with_a_loader_left_open():
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "9\n", "")
 
 
-@pytest.mark.usefixtures("quick_probes")
+@pytest.mark.usefixtures("quick_probes", "small_encoder")
 @pytest.mark.parametrize("workers", [0, 2])
 def test_a_run_starts_its_workers_once_and_none_if_told_so(workers, draw, tmp_path, monkeypatch):
-    for i in range(40):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    for i in range(24):
         (folder := tmp_path / "photos" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
         Image.fromarray(draw(20 + i % 5, 24, i)).save(folder / f"{i}.png")
     started, readers, start, read = [], set(), processes.BaseProcess.start, parts.read_image

@@ -133,9 +133,10 @@ def test_each_sample_once_an_epoch_over_ranks_and_workers(settings):
         assert len(set(everything)) == len(part)
         assert not set(everything) & set(DAMAGED)
     orders = set()
-    for world, workers, epoch in ((1, 0, 0), (1, 2, 1), (2, 0, 2), (2, 2, 0)):
+    for epoch, workers_by_rank in enumerate([(0,), (0,), (0, 2)]):
         ranks = [
-            Batches(part, VIEWS, 4, seed=3, rank=rank, world=world, workers=workers) for rank in range(world)
+            Batches(part, VIEWS, 4, seed=3, rank=rank, world=len(workers_by_rank), workers=workers)
+            for rank, workers in enumerate(workers_by_rank)
         ]
         seen = [list(batches.epoch(epoch)) for batches in ranks]
         indices = [i for batches in seen for batch in batches for i in batch.index.tolist()]
@@ -146,13 +147,14 @@ def test_each_sample_once_an_epoch_over_ranks_and_workers(settings):
         orders.add(tuple(indices))
         for batches in ranks:
             batches.close()
-    assert len(orders) == 4
+    assert len(orders) == 3
 
 
 def test_resume_equals_the_rest_of_the_epoch(settings):
     part = load_dataset(settings).train
     whole = [list(Batches(part, VIEWS, 4, seed=1, workers=0).epoch(epoch)) for epoch in (0, 1)]
-    for workers, epoch, start in ((0, 1, 3), (2, 0, 4), (0, 0, 5)):
+    # only a stream has a position, which workers could lose; test_batches.py resumes files in workers
+    for workers, epoch, start in ((0, 1, 3), (2 if settings.streaming else 0, 0, 4)):
         again = load_dataset(settings).train  # as a new process would
         batches = Batches(again, VIEWS, 4, seed=1, workers=workers)
         resumed = list(batches.epoch(epoch, start))

@@ -170,9 +170,12 @@ def photo(height: int, width: int, seed: int) -> Image.Image:
     return Image.fromarray((out + 120).clip(0, 255).astype(np.uint8))
 
 
-@pytest.mark.parametrize("sides", [(37, 53), (803, 901)])
 @pytest.mark.parametrize("mode", ["RGB", "L"])
-@pytest.mark.parametrize("orientation", [None, *range(1, 9)])
+@pytest.mark.parametrize(
+    ("orientation", "sides"),
+    # with an orientation, small and large files are read in the same way
+    [*((turn, (37, 53)) for turn in (None, *range(1, 9))), (None, (803, 901)), (6, (803, 901))],
+)
 def test_native_jpegs_are_bit_by_bit_those_of_pillow(orientation, mode, sides, tmp_path: Path, monkeypatch):
     exif = Image.Exif()
     exif[0x0112] = orientation or 1

@@ -329,7 +329,7 @@ def test_what_is_skipped_is_told_by_kind(fill, tmp_path: Path, monkeypatch):
         load_dataset(settings(tmp_path))
 
 
-def test_bad_folders_are_one_line(fill, tmp_path: Path, mixed_folder):
+def test_bad_folders_are_one_line(fill, tmp_path: Path):
     (tmp_path / "empty").mkdir()
     fill(tmp_path / "few", 7)
     (tmp_path / "few" / "bad.png").write_bytes(b"")

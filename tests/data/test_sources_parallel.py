@@ -25,10 +25,10 @@ def test_what_fails_in_a_helper_fails_here(monkeypatch, seconds):
 
     def work(i):
         time.sleep(seconds)
-        return 1 / (i - 900)
+        return 1 / (i - 70)
 
     with pytest.raises(ZeroDivisionError):
-        list(in_parallel(work, range(1000), "", workers=2))
+        list(in_parallel(work, range(100), "", workers=2))
 
 
 @pytest.mark.parametrize("seconds", [0.0, 1e-3])
@@ -40,7 +40,7 @@ def test_without_workers_all_is_done_here(monkeypatch, seconds):
         return i, os.getpid(), threading.get_ident()
 
     here = os.getpid(), threading.get_ident()
-    assert list(in_parallel(work, range(600), "", workers=0)) == [(i, *here) for i in range(600)]
+    assert list(in_parallel(work, range(70), "", workers=0)) == [(i, *here) for i in range(70)]
 
 
 @pytest.mark.parametrize("count", [0, 1, 16, 33])

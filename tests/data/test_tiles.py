@@ -125,11 +125,22 @@ def test_a_pyramid_over_the_limit_is_cut_at_its_full_size(folder, monkeypatch, s
     assert_crops(tiles(folder).images, values.transpose(2, 0, 1))
 
 
-def test_a_sparse_scene_over_the_limit_needs_little_memory(folder):
-    stored = (noise(512, 512) if number in (0, 29) else None for number in range(27**2))
-    tifffile.imwrite(
-        folder / "a.tif", stored, shape=(27 * 512,) * 2, dtype="u1", tile=(512, 512), compression="zlib"
-    )
+def write_sparse(path, side):
+    """Write a scene with so many tiles of 512 pixels along each side, of which two have content."""
+    stored = (noise(512, 512) if number in (0, side + 2) else None for number in range(side**2))
+    tifffile.imwrite(path, stored, shape=(side * 512,) * 2, dtype="u1", tile=(512, 512), compression="zlib")
+
+
+def test_a_scene_over_the_limit_needs_tiles(folder):
+    write_sparse(folder / "a.tif", 27)
+    with pytest.raises(UsageError, match="--tile"):
+        tiles(folder, None)
+
+
+def test_a_sparse_scene_over_the_limit_needs_little_memory(folder, monkeypatch):
+    write_sparse(folder / "a.tif", 11)  # 32 MB of pixels
+    for module in (raster, tiff):
+        monkeypatch.setattr(module, "MOST_PIXELS", 30_000_000)
     with pytest.raises(UsageError, match="--tile"):
         tiles(folder, None)
     tracemalloc.start()
@@ -140,7 +151,7 @@ def test_a_sparse_scene_over_the_limit_needs_little_memory(folder):
         tracemalloc.stop()
     assert peak < 20e6
     assert found.images.ids == ["a.tif/x0_y0_s512", "a.tif/x1024_y512_s512"]
-    assert summarise(found.skipped).startswith("727 empty tiles")
+    assert summarise(found.skipped).startswith("119 empty tiles")
 
 
 def test_hints_for_large_files(folder, monkeypatch):
