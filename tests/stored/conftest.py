@@ -1,5 +1,4 @@
-import io
-import lzma
+import os
 import tarfile
 from functools import cache
 from pathlib import Path
@@ -8,8 +7,10 @@ import pytest
 
 
 @cache
-def decompressed(commit):
-    return lzma.decompress(Path(__file__).with_name(f"{commit}.tar.xz").read_bytes())
+def archived(commit):
+    """Return the name, the content and the time of each file of an archive."""
+    with tarfile.open(Path(__file__).with_name(f"{commit}.tar.xz"), "r|xz") as archive:
+        return [(file.name, archive.extractfile(file).read(), file.mtime) for file in archive]
 
 
 @pytest.fixture
@@ -18,9 +19,13 @@ def written_by(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def unpack(commit, *names, to="."):
-        with tarfile.open(fileobj=io.BytesIO(decompressed(commit))) as archive:
-            for file in archive:
-                if file.name.startswith(("images", *names)):
-                    archive.extract(file, to, filter="data")
+        files = [
+            (Path(to, name), *rest) for name, *rest in archived(commit) if name.startswith(("images", *names))
+        ]
+        for folder in {file.parent for file, _, _ in files}:
+            folder.mkdir(parents=True, exist_ok=True)
+        for file, content, time in files:
+            file.write_bytes(content)
+            os.utime(file, (time, time))
 
     return unpack

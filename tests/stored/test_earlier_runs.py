@@ -7,6 +7,7 @@ import lzma
 import shutil
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -23,8 +24,11 @@ from stopgrad.config.schema import facts_of, validate
 from stopgrad.errors import UsageError
 from stopgrad.explorer.app import create_app
 from stopgrad.report import write_report
+from stopgrad.runs.loading import load_run
 from stopgrad.stored.run import Run
 from stopgrad.training.state import TrainState
+
+from ..data.few_digits import few_held_out
 
 FIRST, BETWEEN, SECOND, ADAPT = "405c27a0", "6d9ab097", "4063960f", "abf9c3e0"
 THIRD, FOURTH, FIFTH = "abccd364", "07ae715b", "a1d1d2ac"
@@ -56,10 +60,24 @@ ROUNDS_AS_THEN = sys.platform != "win32" and "AVX" in torch.backends.cpu.get_cpu
 
 @pytest.fixture
 def quick(monkeypatch):
-    """Leaves out the report and most of the linear probes' work."""
+    """Leaves out the report, the measurement of speed, and most of the linear probes' work."""
+    monkeypatch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (1e-3, 1e-3))
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
     monkeypatch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
     monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 2)
+
+
+@pytest.fixture
+def loaded_once(monkeypatch):
+    """For a test that gives one unchanged run to several commands. `load_encoder` still loads it anew."""
+    loaded = {}
+
+    def loading(path, *arguments, **named):
+        if path not in loaded:
+            loaded[path] = load_run(path, *arguments, **named)
+        return loaded[path]
+
+    monkeypatch.setattr("stopgrad.jobs.inputs.load_run", loading)
 
 
 @pytest.fixture
@@ -104,14 +122,17 @@ def assert_same_state(now, then):
     torch.testing.assert_close(numbers(now), numbers(then), rtol=0, atol=0)
 
 
-def assert_encodes(encoder, name):
+def assert_encodes(name, encoder, *others):
+    """The encoders transform images alike, and give the stored vectors."""
+    assert all(other.transform == encoder.transform for other in others)
     with np.load(f"{name}-results/images.npz") as then, torch.no_grad():
-        now = encoder(torch.stack([encoder.transform(f"images/{file}") for file in then["ids"]]))
-        assert_same(now, then["vectors"], name)
+        images = torch.stack([encoder.transform(f"images/{file}") for file in then["ids"]])
+        for one in (encoder, *others):
+            assert_same(one(images), then["vectors"], name)
 
 
 @pytest.mark.parametrize(("commit", "name"), RUNS)
-def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, embedding):
+def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, embedding, loaded_once):
     written_by(commit, name)
     files = {file: file.read_bytes() for file in Path(name).rglob("*") if file.is_file()}
     asked = {"test.npz": {}, "z.parquet": {"part": "train", "layer": "z"}, "images.npz": {"data": "images"}}
@@ -127,8 +148,7 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
         else:
             assert_same(now["vectors"][known], then["vectors"], name)
     sg.export(name, out="again")
-    for path in (name, f"{name}/exported", "again"):
-        assert_encodes(sg.load_encoder(path), name)
+    assert_encodes(name, *map(sg.load_encoder, (name, f"{name}/exported", "again")))
     cache = Path(name, "known-vectors")  # `embed` adds to it; all that the release wrote stays as it is
     now = [file for file in Path(name).rglob("*") if file.is_file()]
     assert files == {file: file.read_bytes() for file in now if file in files or cache not in file.parents}
@@ -140,7 +160,8 @@ def test_a_stopped_run_ends_with_the_weights_of_the_whole_one(commit, name, writ
     stopped = Path(f"{name}-stopped")
     before, logged = validate(read_yaml(stopped / "config.yaml")), Run(stopped).steps
     saved = torch.load(stopped / "checkpoints/last.ckpt")
-    sg.pretrain(out=stopped, resume=True, quiet=True)
+    with few_held_out():
+        sg.pretrain(out=stopped, resume=True, quiet=True)
     assert_same_state(restored, saved)
     assert_same_weights(stopped, name)
     assert Run(stopped).steps[: len(logged)] == logged  # with their speed: it did not start again
@@ -162,22 +183,39 @@ def test_both_comparisons_find_a_lost_optimiser_state(written_by, quick, restore
 def test_an_adapted_encoder_gives_its_vectors_to_six_digits_in_float64(commit, name, written_by, embedding):
     written_by(commit, name)
     then = embedding(Path(f"{name}-results/float64.npz"))
-    for path in (name, f"{name}/exported"):
-        encoder = sg.load_encoder(path).double()
-        images = torch.stack([encoder.transform(f"images/{file}") for file in then["ids"]])
+    own, exported = (sg.load_encoder(path).double() for path in (name, f"{name}/exported"))
+    assert own.transform == exported.transform
+    images = torch.stack([own.transform(f"images/{file}") for file in then["ids"]])
+    for encoder in (own, exported):
         assert_same(encoder(images.double()).detach(), then["vectors"])
 
 
+def assert_same_adaptation(run, name):
+    sg.embed(run, "now.npz", quiet=True)
+    with np.load("now.npz") as new, np.load(f"{name}-results/test.npz") as old:
+        now, then = new["vectors"], old["vectors"]
+    assert_same(now @ now.T, then @ then.T, name)  # the signs of the modes are arbitrary
+
+
 @pytest.mark.parametrize(
-    ("commit", "name", "stop"),
-    [*((*run, "stopped") for run in ADAPTATIONS), *((*run, "early") for run in RELEASED_ADAPTATIONS)],
+    ("commit", "name", "stop"), [*((*run, "stopped") for run in ADAPTATIONS), (FIFTH, "adapted", "early")]
 )
-def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_by, quick, embedding):
+def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_by, quick):
     written_by(commit, name, "shrunk/", "vit/")
     sg.adapt(out=f"{name}-{stop}", resume=True, quiet=True)
-    sg.embed(f"{name}-{stop}", "now.npz", quiet=True)
-    now, then = (embedding(Path(file))["vectors"] for file in ("now.npz", f"{name}-results/test.npz"))
-    assert_same(now @ now.T, then @ then.T, name)  # the signs of the modes are arbitrary
+    assert_same_adaptation(f"{name}-{stop}", name)
+
+
+@pytest.mark.parametrize(("commit", "name"), [run for run in RELEASED_ADAPTATIONS if run[0] != FIFTH])
+def test_an_adaptation_that_stopped_early_finds_the_encoder_of_the_whole_one(
+    commit, name, written_by, monkeypatch
+):
+    """It goes on until it has its checkpoint. The test above evaluates and exports the same runs."""
+    written_by(commit, name, "shrunk/", "vit/")
+    monkeypatch.setattr("stopgrad.adaptation.results.save_export", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        sg.adapt(out=f"{name}-early", resume=True, quiet=True)
+    assert_same_adaptation(f"{name}-early", name)
 
 
 @pytest.mark.parametrize(
@@ -250,7 +288,7 @@ def test_a_pickled_encoder_gives_its_vectors(commit, name, written_by):
     written_by(commit, name)
     pickled = lzma.decompress(Path(__file__).with_name(f"{commit}.pt.xz").read_bytes())
     encoder = torch.load(io.BytesIO(pickled), weights_only=False)[name]
-    assert_encodes(encoder, name)
+    assert_encodes(name, encoder)
     assert encoder.settings.model_dump() == sg.load_encoder(name).settings.model_dump()
 
 
@@ -258,7 +296,7 @@ def test_the_two_files_of_a_first_export_may_be_renamed(written_by):
     written_by(FIRST, "folder")
     for suffix in ("safetensors", "json"):
         shutil.move(f"folder/exported/encoder.{suffix}", f"cells.{suffix}")
-    assert_encodes(sg.load_encoder("cells.safetensors"), "folder")
+    assert_encodes("folder", sg.load_encoder("cells.safetensors"))
 
 
 @pytest.mark.slow
@@ -296,7 +334,8 @@ def test_probe_diagnose_report_and_explorer(commit, name, written_by, quick, tmp
 def test_runs_of_both_releases_are_compared(written_by):
     for commit in RELEASES:
         written_by(commit, "digits", to=commit)
-    ranking = sg.compare(*(f"{commit}/digits" for commit in RELEASES), quiet=True)["ranking"]
+    with few_held_out():
+        ranking = sg.compare(*(f"{commit}/digits" for commit in RELEASES), quiet=True)["ranking"]
     assert ranking[0]["score"] == pytest.approx(ranking[1]["score"], abs=1e-3)  # the same training
 
 

@@ -20,6 +20,7 @@ from stopgrad.training import results
 from stopgrad.training.finish import finish
 from stopgrad.training.session import Session
 
+from ..data.few_digits import few_held_out
 from ..diagnostics.test_doctor import BROKEN
 from ..diagnostics.test_doctor import run as healthy
 
@@ -206,11 +207,10 @@ def test_nothing_is_judged_before_something_is_read(tmp_path):
 
 @pytest.fixture(scope="module")
 def session():
-    data = {"name": "digits", "limit": 64}
-    settings = resolve(
-        {"recipe": "digits-smoke", "data": data, "evaluation": {"images": 16, "control": False}}
-    )
-    return Session.open(settings, make_fabric("cpu", "fp32"))
+    data, few = {"name": "digits", "limit": 16}, {"images": 16, "control": False}
+    settings = resolve({"recipe": "digits-smoke", "data": data, "batch_size": 16, "evaluation": few})
+    with few_held_out(16):
+        return Session.open(settings, make_fabric("cpu", "fp32"))
 
 
 COURSES = {"healthy": healthy(), **BROKEN}
@@ -240,7 +240,7 @@ def test_the_summary_says_what_the_doctor_says_of_every_failure(verdict, session
         assert written[key] == json.loads(to_json(found[key]))
 
 
-def test_a_run_that_diverged_is_judged_by_the_step_at_which_it_did(session, tmp_path):
+def test_a_run_that_diverged_is_judged_by_the_step_at_which_it_did(session, tmp_path, quick_probes):
     write(tmp_path, [{**read(10), "images_per_second": 1.0}])
     summary = finish(session, RunFolder(tmp_path), loss=math.nan, diverged_at=17, compiled=None)
     assert (summary["verdict"], summary["first_bad_step"]) == ("diverged", 17)

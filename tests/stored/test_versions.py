@@ -21,6 +21,8 @@ from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.settings import migrate_settings, version_of
 from stopgrad.training.rescue import read_rescues, write_rescues
 
+from ..data.few_digits import few_held_out
+
 RESUME = "pretrain --resume --out ."
 
 
@@ -28,7 +30,9 @@ RESUME = "pretrain --resume --out ."
 def run(tmp_path_factory, quick_probes):
     out = tmp_path_factory.mktemp("versions")
     few = {"images": 16, "control": False}
-    sg.pretrain({"limit": 16}, out=out, epochs=1, batch_size=8, evaluation=few, quiet=True)
+    with few_held_out(), pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+        sg.pretrain({"limit": 16}, out=out, epochs=1, batch_size=8, evaluation=few, quiet=True)
     for name in ("vectors.npz", "vectors.parquet"):
         sg.embed(out, out / name, part="train", quiet=True)
     write_rescues(RunFolder(out), [], Run(out).settings)
