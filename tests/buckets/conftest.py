@@ -5,8 +5,10 @@ import os
 import shutil
 import socket
 import threading
+from functools import cache
 from typing import NamedTuple
 
+import botocore.session
 import fsspec.config
 import numpy as np
 import pytest
@@ -19,6 +21,8 @@ from werkzeug.serving import WSGIRequestHandler, make_server
 import stopgrad as sg
 from stopgrad.data.sources import listed_once
 from stopgrad.data.sources.buckets import retries
+
+from ..data.few_digits import few_held_out
 
 CREDENTIALS = {
     "AWS_ACCESS_KEY_ID": "dummy-private-id",
@@ -101,6 +105,14 @@ def app():
     return create_backend_app("s3")
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _service_described_once():
+    """Each new client would parse botocore's description of S3. It still looks for credentials anew."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(botocore.session, "create_loader", cache(botocore.session.create_loader))
+        yield
+
+
 @pytest.fixture(autouse=True)
 def bucket(app, monkeypatch, tmp_path):
     for name in list(os.environ):
@@ -115,7 +127,11 @@ def bucket(app, monkeypatch, tmp_path):
     }
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setitem(fsspec.config.conf, "s3", {"config_kwargs": {"retries": {"total_max_attempts": 1}}})
+    options = {
+        "config_kwargs": {"retries": {"total_max_attempts": 1}},
+        "client_kwargs": {"verify": False},  # the server has no TLS, and certificates are slow to load
+    }
+    monkeypatch.setitem(fsspec.config.conf, "s3", options)
     monkeypatch.setattr(retries, "PAUSES", (0, 0))
     monkeypatch.setattr("stopgrad.data.sources.caches.downloads.SPARE", 0)
     monkeypatch.chdir(tmp_path)
@@ -146,6 +162,12 @@ def photos(paint, tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
+def few_photos(paint, tmp_path_factory):
+    """For tests that need no more: each request to the server takes some milliseconds."""
+    return paint(tmp_path_factory.mktemp("local") / "photos", 18)
+
+
+@pytest.fixture(scope="session")
 def adapt():
     def call(data, out, **more):
         sources = [{"weights": "patches", "size": 32}]
@@ -158,7 +180,9 @@ def adapt():
 def trained(tmp_path_factory, quick_probes):
     folder = tmp_path_factory.mktemp("runs") / "digits"
     data = {"name": "digits", "limit": 64}
-    sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", epochs=1, batch_size=16, quiet=True)
+    with few_held_out(), pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+        sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", epochs=1, batch_size=16, quiet=True)
     return folder
 
 

@@ -43,30 +43,33 @@ def test_more_objects_than_a_page_give_the_vectors_of_the_folder(bucket, run, pa
     check(folder)
 
 
-def test_only_changed_objects_are_read_again(bucket, run, photos, check, draw, formats, monkeypatch):
-    folder = shutil.copytree(photos, Path("photos"))
+def test_only_changed_objects_are_read_again(bucket, run, few_photos, check, draw, formats, monkeypatch):
+    folder = shutil.copytree(few_photos, Path("photos"))
     url, out = bucket.fill(folder), f"{bucket.url}/v.npz"
     assert sg.embed(run, out, url)["out"] == out
-    assert len(bucket.reads()) == 48
+    assert len(bucket.reads()) == 18
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
-    assert (sg.embed(run, out, url)["reused"], bucket.reads()) == (48, [])
+    assert (sg.embed(run, out, url)["reused"], bucket.reads()) == (18, [])
     formats["png"].write(changed := folder / "r/0000.png", draw(24, 24, 0))
     bucket.put(changed.as_posix(), changed.read_bytes())
-    assert (sg.embed(run, out, url)["reused"], bucket.reads()) == (47, [changed.as_posix()])
+    assert (sg.embed(run, out, url)["reused"], bucket.reads()) == (17, [changed.as_posix()])
     monkeypatch.setenv("XDG_CACHE_HOME", os.path.abspath("other machine"))
     shutil.rmtree(run / "known-vectors")
-    assert sg.embed(run, out, url)["reused"] == 48
+    assert sg.embed(run, out, url)["reused"] == 18
     assert sorted(Path(key).suffix for key in bucket.objects if "v.npz" in key) == [".npz", ".sha256"]
     assert not list(Path("other machine").glob("*/buckets/**/*.npz"))
     check(folder)
 
 
 @pytest.mark.parametrize("during", ["checking", "embedding", "uploading"])
-def test_a_server_that_stops_loses_nothing(during, bucket, run, photos, check, stopgrad, monkeypatch):
+def test_a_server_that_stops_loses_nothing(
+    during, bucket, run, photos, few_photos, check, stopgrad, monkeypatch
+):
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
     monkeypatch.setattr("stopgrad.data.sources.caches.downloads.MOST_IN_MEMORY", 12)
     monkeypatch.setattr("stopgrad.data.sources.buckets.reading.AHEAD", 2)
     monkeypatch.setattr("stopgrad.embedding.compute.batch_size", lambda _: 4)
+    photos = few_photos if during == "uploading" else photos
     url, out = bucket.fill(photos), bucket.put("v.npz", b"an earlier file")
     command = ("embed", run, "--data", url, "--out", out, "--set", "data.workers=0", "--json")
 
@@ -86,23 +89,25 @@ def test_a_server_that_stops_loses_nothing(during, bucket, run, photos, check, s
     bucket.start()
     bucket.reads()
     result = stopgrad(*command).json
-    reused, reads = {"checking": (0, 48 + 16), "embedding": (16, 32), "uploading": (48, 0)}[during]
+    reused, reads = {"checking": (0, 48 + 16), "embedding": (16, 32), "uploading": (18, 0)}[during]
     assert result["reused"] >= reused
     assert len(bucket.reads()) <= reads
     assert bucket.get(result["backup"].removeprefix(f"{bucket.url}/")) == b"an earlier file"
     check(photos)
 
 
-def test_an_object_that_is_archived_after_its_check_is_skipped(bucket, run, adapt, photos, monkeypatch):
+def test_an_object_that_is_archived_after_its_check_is_skipped(bucket, run, adapt, few_photos, monkeypatch):
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
-    url = bucket.fill(photos)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+    url = bucket.fill(few_photos)
     with listed_once():
-        assert len(load_all(DataSettings(name=url)).images) == 48
+        assert len(load_all(DataSettings(name=url)).images) == 18
     bucket.before = lambda request: (403, "InvalidObjectState") if "0003" in request.key else None
-    for result in (sg.embed(run, "v.npz", url), adapt(url, "adapted")):
+    for result in (sg.embed(run, "v.npz", url), adapt(url, "adapted", choose_by="rule")):
         assert [file["path"] for file in result["skipped"]] == ["r/0003.png"]
     bucket.before = lambda request: None
-    assert sg.embed(run, "v.npz", url).items() >= {"images": 48, "reused": 47, "skipped": []}.items()
+    assert sg.embed(run, "v.npz", url).items() >= {"images": 18, "reused": 17, "skipped": []}.items()
 
 
 def test_an_output_that_is_denied_fails_before_the_work(bucket, run, photos, monkeypatch):
@@ -114,14 +119,14 @@ def test_an_output_that_is_denied_fails_before_the_work(bucket, run, photos, mon
         sg.classify(run, f"{bucket.url}/c.csv", photos)
 
 
-def test_classes_are_those_of_the_folder_and_an_edited_table_is_kept(bucket, run, photos):
-    rows = "".join(f"{i:04}.png,{'xyz'[i % 3]}\n" for i in range(18))
+def test_classes_are_those_of_the_folder_and_an_edited_table_is_kept(bucket, run, few_photos):
+    rows = "".join(f"{i:04}.png,{'xyz'[i % 3]}\n" for i in range(9))
     Path("labels.csv").write_text(f"id,label\n{rows}")
-    labels, url = bucket.put("labels.csv", Path("labels.csv").read_bytes()), bucket.fill(photos)
-    sg.classify(run, "classes.csv", photos, labels="labels.csv")
+    labels, url = bucket.put("labels.csv", Path("labels.csv").read_bytes()), bucket.fill(few_photos)
+    sg.classify(run, "classes.csv", few_photos, labels="labels.csv")
     out = bucket.put("classes.csv", b"edited")
     for _ in range(2):
-        assert sg.classify(run, out, url, labels=labels)["labels"] == 18
+        assert sg.classify(run, out, url, labels=labels)["labels"] == 9
     assert bucket.get("classes.csv") == Path("classes.csv").read_bytes()
     assert [bucket.get(key) for key in bucket.objects if ".bak" in key] == [b"edited"]
     with pytest.raises(UsageError, match="your table of labels"):
@@ -132,10 +137,10 @@ def test_scenes(bucket, run, check, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.data.sources.buckets.reading.BLOCK", 4096)
     for i, name in enumerate("ab"):
         (tmp_path / "scenes" / name).mkdir(parents=True)
-        pixels = np.random.default_rng(i).integers(0, 255, (128, 160, 3), np.uint8)
+        pixels = np.random.default_rng(i).integers(0, 255, (64, 96, 3), np.uint8)
         tifffile.imwrite(f"scenes/{name}/{i}.tif", pixels, tile=(48, 48), compression=(None, "zlib")[i])
     url = bucket.fill(tmp_path / "scenes")
-    assert sg.embed(run, f"{bucket.url}/v.npz", url, tile=32)["images"] == 40
+    assert sg.embed(run, f"{bucket.url}/v.npz", url, tile=32)["images"] == 12
     assert not [one for one in bucket.requests if one.method == "HEAD" and one.key.endswith(".tif")]
     check("scenes", tile=32)
     bucket.reads()

@@ -82,10 +82,10 @@ def test_tables_and_channel_files(bucket, draw, tmp_path):
 
 
 @pytest.mark.parametrize("pattern", ["", "/*.tar", "/{b,g,r}.tar", "/g.tar"])
-def test_shards(pattern, bucket, photos, tmp_path, monkeypatch):
+def test_shards(pattern, bucket, few_photos, tmp_path, monkeypatch):
     monkeypatch.setattr(reading, "BLOCK", 2000)
     for name in "rgb":
-        shutil.make_archive(tmp_path / "shards" / name, "tar", photos, name)
+        shutil.make_archive(tmp_path / "shards" / name, "tar", few_photos, name)
     url, wanted = bucket.fill(tmp_path / "shards"), content(f"webdataset:shards{pattern}")
     assert content(f"webdataset:{url}{pattern}") == wanted
     assert max(Counter(bucket.reads(".tar")).values()) <= 3
@@ -110,7 +110,8 @@ def test_any_range_is_right_and_is_downloaded_once(bucket, monkeypatch):
 
 
 @pytest.mark.parametrize("processes", [False, True])
-def test_reads_are_concurrent(processes, bucket, photos, monkeypatch):
+def test_reads_are_concurrent(processes, bucket, photos, few_photos, monkeypatch):
+    photos = few_photos if processes else photos  # only more than 32 are checked in several threads
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
     monkeypatch.setattr(reading, "AHEAD", 16)
     together = threading.Barrier(8, timeout=20)
@@ -133,10 +134,10 @@ def test_reads_are_concurrent(processes, bucket, photos, monkeypatch):
     assert not together.broken
 
 
-def test_reading_ahead_is_bounded_and_a_pickled_store_knows_its_objects(bucket, photos, monkeypatch):
+def test_reading_ahead_is_bounded_and_a_pickled_store_knows_its_objects(bucket, few_photos, monkeypatch):
     with listed_once():
         monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
-        sent = pickle.dumps(find(bucket.fill(photos)).images)
+        sent = pickle.dumps(find(bucket.fill(few_photos)).images)
     monkeypatch.setattr(listing, "_listings", [])
     monkeypatch.setattr(reading, "AHEAD", 5)
     part, bucket.requests = pickle.loads(sent), []
@@ -146,13 +147,13 @@ def test_reading_ahead_is_bounded_and_a_pickled_store_knows_its_objects(bucket, 
     assert len(bucket.requests) <= 6
 
 
-def test_failed_requests_are_repeated(bucket, photos):
+def test_failed_requests_are_repeated(bucket, few_photos):
     bucket.before = lambda request: (500, "InternalError") if bucket.requests.count(request) < 3 else None
-    assert content(bucket.fill(photos / "r")) == content(photos / "r")
+    assert content(bucket.fill(few_photos / "r")) == content(few_photos / "r")
 
 
-def test_a_denied_object_is_skipped_but_expired_credentials_stop(bucket, photos):
-    url = bucket.fill(photos / "r")
+def test_a_denied_object_is_skipped_but_expired_credentials_stop(bucket, few_photos):
+    url = bucket.fill(few_photos / "r")
     bucket.before = lambda request: (400, "ExpiredToken") if "0003" in request.key else None
     with pytest.raises(ReadFailure, match=r"0003.png: no access \(ExpiredToken\)") as caught:
         content(url)
@@ -161,7 +162,7 @@ def test_a_denied_object_is_skipped_but_expired_credentials_stop(bucket, photos)
     bucket.before = lambda request: (403, "AccessDenied") if "0003" in request.key else None
     assert [file.path for file in content(url)[-1]] == ["0003.png"]
     bucket.before = lambda request: None
-    assert content(url) == content(photos / "r")
+    assert content(url) == content(few_photos / "r")
 
 
 def test_a_change_after_the_listing_is_reported_even_if_a_decoder_goes_on(bucket):
