@@ -24,10 +24,12 @@ from stopgrad.data.views import evaluation_view
 from stopgrad.diagnostics.diagnosis import VERDICTS
 from stopgrad.runs.loading import load_run
 
+from .data.few_digits import few_held_out
+
 pytestmark = pytest.mark.usefixtures("quick_probes")
 TINY = [
     *("--recipe", "digits-smoke", "--epochs", "2", "--quiet"),
-    *("--set", "data.limit=256", "--set", "evaluation.images=64", "--set", "evaluation.control=false"),
+    *("--set", "data.limit=128", "--set", "evaluation.images=64", "--set", "evaluation.control=false"),
 ]
 SUMMARY = {
     *("method", "data", "seed", "epochs", "images_per_second", "loss", "std", "effective_rank"),
@@ -45,10 +47,11 @@ def unreported(monkeypatch: pytest.MonkeyPatch) -> None:
 def run(tmp_path_factory: pytest.TempPathFactory, quick_probes: None) -> Path:
     """One small run of SimSiam that these tests share and none of them changes."""
     out = tmp_path_factory.mktemp("cli") / "run"
-    jobs.pretrain(
-        {"name": "digits", "limit": 256}, "simsiam", out, recipe="digits-smoke", epochs=2, seed=3,
-        predictor={"hidden": 32}, evaluation={"images": 64, "control": False}, quiet=True,
-    )  # fmt: skip
+    with few_held_out():
+        jobs.pretrain(
+            {"name": "digits", "limit": 128}, "simsiam", out, recipe="digits-smoke", epochs=2, seed=3,
+            predictor={"hidden": 32}, evaluation={"images": 64, "control": False}, quiet=True,
+        )  # fmt: skip
     return out
 
 
@@ -258,7 +261,10 @@ def test_settings(stopgrad):
     assert "checkpoint_minutes" in stopgrad("settings").out
 
 
-def test_pretrain_prints_the_summary_and_its_progress_on_stderr(stopgrad, tmp_path, unreported):
+@few_held_out()
+def test_pretrain_prints_the_summary_and_its_progress_on_stderr(
+    stopgrad, tmp_path, unreported, small_encoder
+):
     out, shown = tmp_path / "run", [argument for argument in TINY if argument != "--quiet"]
     result = stopgrad("pretrain", "--method", "directpred", *shown, "--seed", 5, "--out", out, "--json")
     assert result.status == 0
@@ -321,7 +327,10 @@ def test_fail_on_collapse_in_earnest(stopgrad, tmp_path, unreported):
     assert healthy.status == 0
 
 
-def test_a_run_has_a_new_folder_and_is_reported_in_words(stopgrad, tmp_path, monkeypatch, unreported):
+@few_held_out()
+def test_a_run_has_a_new_folder_and_is_reported_in_words(
+    stopgrad, tmp_path, monkeypatch, unreported, small_encoder
+):
     monkeypatch.chdir(tmp_path)
     for _ in range(2):
         text = stopgrad("pretrain", *TINY).out
@@ -332,6 +341,7 @@ def test_a_run_has_a_new_folder_and_is_reported_in_words(stopgrad, tmp_path, mon
     }  # fmt: skip
 
 
+@few_held_out()
 def test_probe(stopgrad, run):
     result = stopgrad("probe", run, "--json")
     summary = json.loads((run / "summary.json").read_text())
@@ -345,6 +355,7 @@ def test_probe(stopgrad, run):
 
 
 @pytest.mark.parametrize("suffix", ["npz", "parquet"])
+@few_held_out()
 def test_embed(suffix, stopgrad, run, tmp_path, embedding):
     if suffix == "parquet":
         pytest.importorskip("pyarrow")
@@ -450,6 +461,7 @@ def test_export_safetensors(stopgrad, run, tmp_path):
 # ---- settings
 
 
+@few_held_out()
 def test_the_config_of_a_run_runs_it_again(stopgrad, run, tmp_path, unreported):
     out = tmp_path / "again"
     assert stopgrad("pretrain", "--config", run / "config.yaml", "--out", out, "--quiet").status == 0

@@ -15,6 +15,8 @@ import stopgrad as sg
 from stopgrad.cli import app
 from stopgrad.methods.catalog import CATALOG
 
+from .data.few_digits import few_held_out
+
 DOCS = Path(__file__).parents[1] / "docs"
 BLOCK = re.compile(r"^```python\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 PAGES = [
@@ -51,8 +53,14 @@ def test_the_examples_of_a_page_run_in_order(page, tmp_path, monkeypatch):
     if "report" not in page.read_text():  # which takes longer than such runs
         monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     if "linear_probe" not in page.read_text():  # nor is it asked how good they are
+        monkeypatch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
         monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 5)
-    run_the_examples(page)
+    # the pages assert nothing about the quality of patch features
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+    monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
+    with few_held_out(128):
+        run_the_examples(page)
 
 
 @pytest.fixture
@@ -72,12 +80,13 @@ def photographs(tmp_path):
     return tmp_path
 
 
-def test_the_vectors_can_be_used_as_the_page_says(photographs, monkeypatch):
+def test_the_vectors_can_be_used_as_the_page_says(photographs, monkeypatch, quick_probes):
     monkeypatch.chdir(photographs)
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     sg.pretrain(
-        "photos", "simclr", "runs/mine", encoder={"name": "resnet-s"}, view_size=32, views="simclr-32",
-        epochs=2, batch_size=16, schedule={"warmup_epochs": 0}, quiet=True,
+        "photos", "simclr", "runs/mine", encoder={"name": "convnet-s"}, view_size=16, views="simclr-32",
+        projector={"hidden": [32], "out": 16}, epochs=2, batch_size=16, schedule={"warmup_epochs": 0},
+        evaluation={"control": False}, quiet=True,
     )  # fmt: skip
     sg.embed("runs/mine", "vectors.npz", "photos")
     names = run_the_examples(DOCS / "guides/vectors.md")

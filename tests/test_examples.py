@@ -14,6 +14,7 @@ from torch import Tensor, nn
 import stopgrad as sg
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.sources import load_dataset
 from stopgrad.methods.gradient import StraightThrough
 from stopgrad.methods.method import Method, SiameseLearner
 from stopgrad.methods.predictors import Spectral
@@ -21,6 +22,8 @@ from stopgrad.methods.target import Ema
 from stopgrad.networks.heads import ProjectorSettings
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.training.optimizer import build_optimizer, set_learning_rate
+
+from .data.few_digits import few_held_out
 
 EXAMPLES = Path(__file__).parents[1] / "examples"
 STEPS, PER_EPOCH = 12, 6  # an epoch of warm-up, one of the cosine
@@ -81,9 +84,7 @@ def views() -> list[tuple[Tensor, Tensor]]:
     def noisy(images: Tensor) -> Tensor:
         return images + 0.3 * torch.randn(images.shape, generator=generator, dtype=torch.float64)
 
-    plain = [
-        torch.rand(32, 1, 16, 16, generator=generator, dtype=torch.float64).round() for _ in range(STEPS)
-    ]
+    plain = [torch.rand(8, 1, 16, 16, generator=generator, dtype=torch.float64).round() for _ in range(STEPS)]
     return [(noisy(images), noisy(images)) for images in plain]
 
 
@@ -115,9 +116,11 @@ def test_same_losses_as_the_catalogue(example, model, learner, settings):
         torch.testing.assert_close(own, of_catalogue, rtol=1e-7, atol=1e-10)
 
 
-def test_it_runs_and_imports_nothing_of_ours(example, capsys):
+def test_it_runs_and_imports_nothing_of_ours(example, capsys, monkeypatch):
     assert "import stopgrad" not in (EXAMPLES / "byol_in_one_file.py").read_text()
     assert "from stopgrad" not in (EXAMPLES / "byol_in_one_file.py").read_text()
+    batches = example.batches  # as many steps as `main` plans, but each with few images
+    monkeypatch.setattr(example, "batches", lambda images, epochs, _: batches(images[: 7 * 64], epochs, 64))
     example.main(epochs=3, batch_size=512)
     printed = capsys.readouterr().out.split()
     assert {"untrained", "loss", "std", "kNN"} <= set(printed)
@@ -168,23 +171,28 @@ def test_the_plain_loop_is_the_catalogues_method_with_straight_through():
         torch.testing.assert_close(own, of_method)
 
 
-LOOPS = {
-    "plain_torch": {"epochs": 1},
-    "lightning_module": {"epochs": 1},
-    "lightly_module": {"epochs": 1, "images": 512},
-}
+LOOPS = {"plain_torch": 1024, "lightning_module": 1024, "lightly_module": 512}
+"""The images that each loop needs for 16 steps."""
 
 
-def printed_by(name: str, **options: int) -> str:
+def limited(name: str, images: int) -> ModuleType:
+    """Load an example that trains on so many digits."""
+    module = load(name)
+    module.load_dataset = lambda settings: load_dataset(settings.but(limit=images))
+    return module
+
+
+def printed_by(module: ModuleType, **options: int) -> str:
     with redirect_stdout(StringIO()) as out:
-        load(name).main(**options)
+        module.main(**options)
     return out.getvalue()
 
 
 @pytest.fixture(scope="module")
 def printed() -> dict[str, str]:
     """What the loops print when they run for some steps."""
-    return {name: printed_by(name, **options) for name, options in LOOPS.items()}
+    with few_held_out(256):
+        return {name: printed_by(limited(name, images), epochs=1) for name, images in LOOPS.items()}
 
 
 def numbers(line: str) -> dict[str, float]:
@@ -205,18 +213,18 @@ def test_lightning_does_what_the_plain_loop_does(printed):
 
 
 def test_accumulated_batches_move_the_predictor_once(monkeypatch):
-    """64 batches by threes: 21 steps, and one for the last batch."""
-    module = load("lightning_module")
+    """7 batches by threes: 2 steps, and one for the last batch."""
+    module = limited("lightning_module", 7 * 64)
     learner = module.DirectPredModule(module.network(), module.DIM)
     monkeypatch.setattr(module, "DirectPredModule", lambda *_: learner)
     module.main(epochs=1, accumulate=3)
-    assert (learner.predictor.moments.steps, learner.trainer.global_step, learner.seen) == (22, 22, [])
+    assert (learner.predictor.moments.steps, learner.trainer.global_step, learner.seen) == (3, 3, [])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", LOOPS)
 def test_a_loop_learns(name):
-    before, after = printed_by(name).splitlines()[-2:]
+    before, after = printed_by(load(name)).splitlines()[-2:]
     assert numbers(after)["kNN"] > numbers(before)["kNN"] + 0.02
     assert numbers(after)["std"] > 0.5
 

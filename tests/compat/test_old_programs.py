@@ -9,6 +9,7 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pytest
 import torch
@@ -23,6 +24,8 @@ from stopgrad.explorer.app import create_app
 from stopgrad.report import write_report
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run
+
+from ..data.few_digits import few_held_out
 
 HERE = Path(__file__).parent
 OLD = runpy.run_path(HERE / "old_calls.py")
@@ -134,12 +137,15 @@ def test_the_recipe_folder(photos, stopgrad):
 @pytest.fixture(scope="module")
 def run(tmp_path_factory, quick_probes):
     out = tmp_path_factory.mktemp("old") / "run"
-    with pytest.deprecated_call(match="show_progress"):
+    unreported = mock.patch("stopgrad.jobs.new_runs.write_report")
+    with few_held_out(), unreported, pytest.deprecated_call(match="show_progress"):
         sg.pretrain(out=out, show_progress=False, **SMALL)
     return out
 
 
-def test_init_from_changes_the_first_weights_and_nothing_else(run, stopgrad, tmp_path):
+@few_held_out()
+def test_init_from_changes_the_first_weights_and_nothing_else(run, stopgrad, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     given = {**SMALL, "seed": 5, "optimizer": {"lr": 1e-12}}
     (tmp_path / "given.yaml").write_text(yaml.safe_dump(given), "utf-8")
     out = tmp_path / "next"

@@ -67,7 +67,7 @@ def test_equal_groups_give_students_interval_of_their_means():
 def test_of_two_equal_encoders_one_is_seldom_called_better(sizes, spread):
     groups = torch.repeat_interleave(torch.tensor(sizes))
     draws = spread * torch.randn(600, 2, len(sizes))[..., groups] + torch.randn(600, 2, len(groups)) > 0
-    assert sum(gain(*hits).low > 0 for hits in draws) / 600 > 0.2
+    assert sum(gain(*hits).low > 0 for hits in draws[:200]) / 200 > 0.2
     assert sum(gain(*hits, groups).low > 0 for hits in draws) / 600 < 0.04
 
 

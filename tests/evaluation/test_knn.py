@@ -1,4 +1,5 @@
 import math
+import operator
 import weakref
 
 import pytest
@@ -24,10 +25,11 @@ def drawn(seed, queries=40, bank=150, width=8, classes=4):
 def by_hand(queries, bank, labels, classes, k, temperature):
     """The definition, one pair at a time."""
     predictions = []
-    for query in queries.double():
+    images = list(zip(bank.tolist(), labels.tolist(), strict=True))
+    for query in queries.tolist():
         pairs = [
-            (float(query @ image / (query.norm() * image.norm())), int(label))
-            for image, label in zip(bank.double(), labels, strict=True)
+            (sum(map(operator.mul, query, image)) / (math.hypot(*query) * math.hypot(*image)), label)
+            for image, label in images
         ]
         votes = [0.0] * classes
         for similarity, label in sorted(pairs, reverse=True)[:k]:

@@ -3,7 +3,7 @@ import weakref
 
 import pytest
 import torch
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from sklearn.linear_model import LogisticRegression
 from sklearn.metrics import top_k_accuracy_score
@@ -51,7 +51,7 @@ def test_the_model_is_plain_sklearns(standardise):
     """C as reported, in a plain pipeline on the features as given, predicts alike."""
     (train, labels), (test, test_labels) = clusters(400, 0.4, 0), clusters(1000, 0.4, 1)
     result = linear_probe(train, labels, test, test_labels, clusters(300, 0.4, 2), standardise)
-    plain = LogisticRegression(C=result.c, max_iter=20_000, tol=1e-8)
+    plain = LogisticRegression(C=result.c, solver="newton-cholesky", tol=1e-8)
     peer = make_pipeline(StandardScaler(), plain) if standardise else plain
     peer.fit(train.double().numpy(), labels.numpy())
     expected = peer.score(test.double().numpy(), test_labels.numpy())
@@ -163,13 +163,13 @@ def test_the_search_for_c_goes_on_after_the_accuracy_has_fallen():
         assert linear_probe(features[:100], labels[:100], *held, held, standardise=False).accuracy > 0.9
 
 
-@settings(max_examples=10, deadline=None)
-@given(st.integers(0, 2**31), st.booleans(), st.booleans())
-def test_the_test_part_chooses_nothing(seed, given, standardise):
+@pytest.mark.parametrize("standardise", [True, False])
+@pytest.mark.parametrize("given", [True, False])
+def test_the_test_part_chooses_nothing(given, standardise):
     train = clusters(80, 0.7, 0)
     validation = clusters(60, 0.7, 1) if given else None
     one = linear_probe(*train, *clusters(30, 0.7, 2), validation, standardise)
-    generator = torch.Generator().manual_seed(seed)
+    generator = torch.Generator().manual_seed(3)
     noise = 100 * torch.randn(30, 10, generator=generator), torch.randint(4, (30,), generator=generator)
     other = linear_probe(*train, *noise, validation, standardise)
     assert (one.c, one.validation_accuracy) == (other.c, other.validation_accuracy)

@@ -28,7 +28,7 @@ def settings(method, **changes):
     return resolve(merge(small, {"method": method, **changes}))
 
 
-def learner_and_views(method, batch=16, **changes):
+def learner_and_views(method, batch=32, **changes):
     """A learner after one step, its embedder, images and views."""
     own = settings(method, **changes)
     learner = build_learner(own, FACTS)

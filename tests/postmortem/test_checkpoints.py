@@ -3,6 +3,9 @@
 The features must be those of the network that was saved; its batch norms have random weights and statistics.
 """
 
+import copy
+from functools import cache
+
 import numpy as np
 import pytest
 import timm
@@ -20,6 +23,9 @@ from stopgrad.postmortem.checkpoints import load_foreign
 from stopgrad.postmortem.diagnose import diagnose
 
 SIZE = 32
+CHANNELS = [64, 8, 16, 32]
+NARROW = f"timm/resnet18(channels={CHANNELS})"
+"""The keys of ResNet-18 with few weights, for tests in which neither its name nor its stem matters."""
 
 
 def stir(net, seed=0):
@@ -34,7 +40,7 @@ def stir(net, seed=0):
 
 
 def images(channels=3):
-    return torch.randn(4, channels, SIZE, SIZE, generator=torch.Generator().manual_seed(1))
+    return torch.randn(2, channels, SIZE, SIZE, generator=torch.Generator().manual_seed(1))
 
 
 @torch.no_grad()
@@ -46,15 +52,35 @@ def check(path, model, net, channels=3):
     return foreign
 
 
-def torchvision_resnet(padding=None, name="resnet18", classes=None):
-    """torchvision's ResNet; with ``padding`` the stem that frameworks give it for CIFAR."""
-    net = getattr(torchvision.models, name)(num_classes=classes or 7)
+drawn_resnet = cache(torchvision.models.resnet18)
+
+
+def restirred(net, seed):
+    """A copy with other batch norms. It shares the convolutions, which are large."""
+    shared = {id(weight): weight for weight in net.parameters() if weight.ndim == 4}
+    return stir(copy.deepcopy(net, shared), seed)
+
+
+def torchvision_resnet(padding=None, classes=None):
+    """torchvision's ResNet-18; with ``padding`` the stem that frameworks give it for CIFAR."""
+    net = restirred(drawn_resnet(), 0)
     if padding is not None:
         net.conv1 = nn.Conv2d(3, 64, 3, 1, padding, bias=False)
         net.maxpool = nn.Identity()
-    if classes is None:
-        net.fc = nn.Identity()
-    return stir(net)
+    net.fc = nn.Identity() if classes is None else nn.Linear(512, classes)
+    return net
+
+
+def narrow_resnet(channels=3):
+    return stir(timm.create_model("resnet18", channels=CHANNELS, in_chans=channels, num_classes=0))
+
+
+def shapes_of(name):
+    """A ResNet of torchvision as a backbone. Each tensor repeats one number, so that files are small."""
+    with torch.device("meta"):
+        net = getattr(torchvision.models, name)()
+    net.fc = nn.Identity()
+    return {key: torch.zeros(()).expand(value.shape) for key, value in prefixed(net, "backbone.").items()}
 
 
 def prefixed(net, prefix):
@@ -77,12 +103,10 @@ def lightly_module(backbone):
             super().__init__()
             self.save_hyperparameters({"lr": 0.06})
             self.backbone = backbone
-            self.projection_head = BYOLProjectionHead(512, 32, 16)
+            self.projection_head = BYOLProjectionHead(CHANNELS[-1], 32, 16)
             self.prediction_head = BYOLPredictionHead(16, 32, 16)
-            self.backbone_momentum = torch.nn.Sequential(*stir(torchvision.models.resnet18(), 5).children())[
-                :-1
-            ]
-            self.projection_head_momentum = BYOLProjectionHead(512, 32, 16)
+            self.backbone_momentum = restirred(backbone, 5)
+            self.projection_head_momentum = BYOLProjectionHead(CHANNELS[-1], 32, 16)
 
         def forward(self, x):
             return self.prediction_head(self.projection_head(self.backbone(x).flatten(1)))
@@ -99,7 +123,7 @@ def lightly_module(backbone):
 def test_a_checkpoint_that_lightning_wrote_of_a_lightly_module(tmp_path):
     import pytorch_lightning as pl
 
-    backbone = nn.Sequential(*list(torchvision_resnet(classes=9).children())[:-1])
+    backbone = nn.Sequential(*list(narrow_resnet().children())[:-1])
     module = lightly_module(backbone)
     trainer = pl.Trainer(
         max_steps=1, accelerator="cpu", logger=False, enable_checkpointing=False, enable_progress_bar=False,
@@ -107,7 +131,7 @@ def test_a_checkpoint_that_lightning_wrote_of_a_lightly_module(tmp_path):
     )  # fmt: skip
     trainer.fit(module, torch.utils.data.DataLoader(images(), batch_size=4))
     trainer.save_checkpoint(tmp_path / "last.ckpt")
-    foreign = check(tmp_path / "last.ckpt", "timm/resnet18", backbone.eval())
+    foreign = check(tmp_path / "last.ckpt", NARROW, backbone.eval())
     assert (foreign.library, foreign.prefix, foreign.layout) == (
         "lightly",
         "backbone.",
@@ -118,8 +142,13 @@ def test_a_checkpoint_that_lightning_wrote_of_a_lightly_module(tmp_path):
     assert foreign.ignored == ("prediction_head", "projection_head", "projection_head_momentum")
 
 
-def test_lightlys_own_resnet_in_a_sequential(tmp_path):
-    resnet = stir(ResNetGenerator("resnet-18"))
+@pytest.fixture(scope="module")
+def lightly_resnet():
+    return ResNetGenerator("resnet-18")
+
+
+def test_lightlys_own_resnet_in_a_sequential(tmp_path, lightly_resnet):
+    resnet = restirred(lightly_resnet, 0)
     backbone = nn.Sequential(*list(resnet.children())[:-1], nn.AdaptiveAvgPool2d(1))
     torch.save(
         {"state_dict": {**prefixed(backbone, "backbone."), **heads("projection_head")}}, tmp_path / "a.ckpt"
@@ -129,8 +158,8 @@ def test_lightlys_own_resnet_in_a_sequential(tmp_path):
     assert any("no activation" in note for note in foreign.notes)
 
 
-def test_lightlys_own_resnet_by_name(tmp_path):
-    resnet = stir(ResNetGenerator("resnet-18"))
+def test_lightlys_own_resnet_by_name(tmp_path, lightly_resnet):
+    resnet = restirred(lightly_resnet, 0)
     torch.save(resnet.state_dict(), tmp_path / "a.pt")
     resnet.linear = nn.Identity()
     foreign = check(tmp_path / "a.pt", "resnet18", resnet)
@@ -142,7 +171,8 @@ def test_lightlys_own_resnet_by_name(tmp_path):
 
 @pytest.mark.parametrize("padding", [2, None])
 def test_solo_learn(tmp_path, padding):
-    net, slow = torchvision_resnet(padding), stir(torchvision_resnet(padding), 7)
+    net = torchvision_resnet(padding)
+    slow = restirred(net, 7)
     weights = {
         **prefixed(slow, "momentum_backbone."), **prefixed(net, "backbone."),
         "classifier.weight": torch.zeros(3, 512), **heads("projector", "momentum_projector", "predictor"),
@@ -161,7 +191,8 @@ def test_solo_learn(tmp_path, padding):
 
 
 def test_stable_pretrainings_teacher_and_student(tmp_path):
-    student, teacher = torchvision_resnet(1), stir(torchvision_resnet(1), 7)
+    student = torchvision_resnet(1)
+    teacher = restirred(student, 7)
     weights = {
         **prefixed(teacher, "backbone.teacher."), **prefixed(student, "backbone.student."),
         "backbone.ema_coefficient": torch.zeros(()), **heads("projector.student", "projector.teacher"),
@@ -190,64 +221,64 @@ def test_torchvision_and_timm_state_dicts(tmp_path):
     foreign = check(tmp_path / "a.pth", "timm/resnet18", net)
     assert (foreign.library, foreign.prefix, foreign.ignored) == ("plain state dict", "", ("fc",))
 
-    net = stir(timm.create_model("resnet14t", num_classes=0))
+    net = stir(timm.create_model("resnet14t", channels=[8] * 4, num_classes=0))
     save_file(net.state_dict(), tmp_path / "b.safetensors")
-    assert check(tmp_path / "b.safetensors", "timm/resnet14t", net).ignored == ()
+    assert check(tmp_path / "b.safetensors", "timm/resnet14t(channels=[8, 8, 8, 8])", net).ignored == ()
 
-    net = stir(timm.create_model("convnext_atto", num_classes=5))
+    net = stir(timm.create_model("convnext_atto", dims=[8] * 4, num_classes=5))
     torch.save({"model": net.state_dict()}, tmp_path / "c.bin")
-    bare = stir(timm.create_model("convnext_atto", num_classes=0))
+    bare = stir(timm.create_model("convnext_atto", dims=[8] * 4, num_classes=0))
     bare.load_state_dict({k: v for k, v in net.state_dict().items() if not k.startswith("head.fc")})
-    check(tmp_path / "c.bin", "timm/convnext_atto", bare)
+    check(tmp_path / "c.bin", "timm/convnext_atto(dims=[8, 8, 8, 8])", bare)
 
 
 def test_a_vit_with_its_head(tmp_path):
-    net = timm.create_model("vit_tiny_patch16_224", num_classes=5, img_size=SIZE).eval()
+    net = timm.create_model("vit_tiny_patch16_224", depth=1, num_classes=5, img_size=SIZE).eval()
     torch.save({"state_dict": prefixed(net, "module.encoder.")}, tmp_path / "a.pth")
     net.reset_classifier(0)
-    foreign = check(tmp_path / "a.pth", "timm/vit_tiny_patch16_224", net)
+    foreign = check(tmp_path / "a.pth", "timm/vit_tiny_patch16_224(depth=1)", net)
     assert foreign.ignored == ("module.encoder.head",)
     with pytest.raises(UsageError, match=r"another shape.*pos_embed.*--image-size"):
-        load_foreign(tmp_path / "a.pth", "timm/vit_tiny_patch16_224")
+        load_foreign(tmp_path / "a.pth", "timm/vit_tiny_patch16_224(depth=1)")
 
 
 def test_a_classifier_that_timm_names_otherwise(tmp_path):
     name = "deit_tiny_distilled_patch16_224"
-    net = timm.create_model(name, num_classes=5, img_size=SIZE).eval()
+    net = timm.create_model(name, depth=1, num_classes=5, img_size=SIZE).eval()
     torch.save(net.state_dict(), tmp_path / "a.pth")
     net.reset_classifier(0)
-    assert check(tmp_path / "a.pth", f"timm/{name}", net).ignored == ("head", "head_dist")
+    assert check(tmp_path / "a.pth", f"timm/{name}(depth=1)", net).ignored == ("head", "head_dist")
     torch.save(
         prefixed(net, "encoder.") | {"encoder.head_dist.weight": torch.zeros(5, 192)}, tmp_path / "b.pth"
     )
-    assert check(tmp_path / "b.pth", f"timm/{name}", net).ignored == ("encoder.head_dist",)
+    assert check(tmp_path / "b.pth", f"timm/{name}(depth=1)", net).ignored == ("encoder.head_dist",)
 
 
 def test_simsiams_code_and_mocos(tmp_path):
-    net = torchvision_resnet()
-    key = stir(torchvision_resnet(), 7)
+    net = narrow_resnet()
+    key = restirred(net, 7)
     torch.save(
         {"state_dict": {**prefixed(net, "module.encoder."), **heads("module.encoder.fc")}}, tmp_path / "a.pth"
     )
-    assert check(tmp_path / "a.pth", "resnet18", net).ignored == ("module.encoder.fc",)
+    assert check(tmp_path / "a.pth", NARROW, net).ignored == ("module.encoder.fc",)
     torch.save(
         {**prefixed(key, "module.encoder_k."), **prefixed(net, "module.encoder_q.")}, tmp_path / "b.pth"
     )
-    foreign = check(tmp_path / "b.pth", "resnet18", net)
+    foreign = check(tmp_path / "b.pth", NARROW, net)
     assert (foreign.prefix, foreign.others) == ("module.encoder_q.", ("module.encoder_k.",))
 
 
 def test_grey_images(tmp_path):
-    net = stir(timm.create_model("resnet18", in_chans=1, num_classes=0))
+    net = narrow_resnet(channels=1)
     torch.save(net.state_dict(), tmp_path / "a.pt")
-    assert check(tmp_path / "a.pt", "timm/resnet18", net, channels=1).encoder.channels == 1
+    assert check(tmp_path / "a.pt", NARROW, net, channels=1).encoder.channels == 1
 
 
 def test_counters_that_old_checkpoints_lack_are_not_missed(tmp_path):
-    net = torchvision_resnet()
+    net = narrow_resnet()
     weights = {k: v for k, v in net.state_dict().items() if "num_batches" not in k}
     torch.save(weights, tmp_path / "a.pt")
-    assert check(tmp_path / "a.pt", "resnet18", net).keys == len(weights)
+    assert check(tmp_path / "a.pt", NARROW, net).keys == len(weights)
 
 
 # ---- refusals
@@ -259,13 +290,12 @@ class Planted:
 
 
 def test_what_does_not_match_exactly_is_refused(tmp_path):
-    net = torchvision_resnet()
-    weights = prefixed(net, "backbone.")
+    weights = shapes_of("resnet18")
 
     def refused(content, model, says):
         torch.save(content, tmp_path / "a.ckpt")
         with pytest.raises(UsageError, match=says) as error:
-            load_foreign(tmp_path / "a.ckpt", model)
+            load_foreign(tmp_path / "a.ckpt", model, SIZE)
         assert "\n" not in str(error.value)
 
     missing = {k: v for k, v in weights.items() if k != "backbone.layer2.1.bn1.running_var"}
@@ -274,7 +304,7 @@ def test_what_does_not_match_exactly_is_refused(tmp_path):
     refused(
         weights, "timm/resnet34", "100 of 180 keys of timm/resnet34 found .*'backbone.layer1.2.conv1.weight'"
     )
-    deeper = prefixed(torchvision_resnet(name="resnet34"), "backbone.")
+    deeper = shapes_of("resnet34")
     refused(
         deeper,
         "resnet18",
@@ -322,7 +352,7 @@ def test_files_that_are_no_checkpoints(tmp_path):
 def folder(tmp_path, draw):
     root = tmp_path / "images"
     root.mkdir()
-    for i in range(12):
+    for i in range(8):
         Image.fromarray(draw(SIZE, SIZE, i)).save(root / f"{i:02}.png")
     return root
 
@@ -346,35 +376,35 @@ def test_the_measures_are_of_the_encoders_features_of_the_images(tmp_path, folde
         assert found["measures"][name] == pytest.approx(float(function(h)), rel=1e-4), name
     source = found["source"]
     assert (source["matched_keys"], source["model_keys"], source["image_size"]) == (100, 100, 32)
-    assert (source["rows"], source["dims"], source["layer"]) == (12, 512, "h")
+    assert (source["rows"], source["dims"], source["layer"]) == (8, 512, "h")
     assert all(item["of"] == "h" for item in found["evidence"])
     page = command(*flags).out
     assert "100 of 100 keys matched under 'backbone.' (stable-pretraining, by name)" in page
 
 
 def test_an_encoder_that_collapsed(tmp_path, folder):
-    net = torchvision_resnet(1)
+    net = narrow_resnet()
     nn.init.zeros_(net.layer4[1].bn2.weight)
     nn.init.zeros_(net.layer4[0].bn2.weight)
     nn.init.zeros_(net.layer4[0].downsample[1].weight)
     net.layer4[0].bn2.bias.data.abs_()
     torch.save(net.state_dict(), tmp_path / "a.pt")
-    found = diagnose(tmp_path / "a.pt", model="resnet18", data=folder)
+    found = diagnose(tmp_path / "a.pt", model=NARROW, data=folder, image_size=SIZE)
     assert found["verdict"] == "complete-collapse"
 
 
 def test_weights_that_are_not_finite(tmp_path, folder):
-    net = torchvision_resnet(1)
+    net = narrow_resnet()
     net.conv1.weight.data[0] = torch.nan
     torch.save(net.state_dict(), tmp_path / "a.pt")
-    assert diagnose(tmp_path / "a.pt", model="resnet18", data=folder)["verdict"] == "diverged"
+    assert diagnose(tmp_path / "a.pt", model=NARROW, data=folder, image_size=SIZE)["verdict"] == "diverged"
 
 
 def test_too_few_images_and_no_folder(tmp_path, folder):
-    torch.save(torchvision_resnet(1).state_dict(), tmp_path / "a.pt")
+    torch.save(narrow_resnet().state_dict(), tmp_path / "a.pt")
     for path in sorted(folder.iterdir())[6:]:
         path.unlink()
     with pytest.raises(UsageError, match=r"--data .*images: 6 vectors, at least 7"):
-        diagnose(tmp_path / "a.pt", model="resnet18", data=folder)
+        diagnose(tmp_path / "a.pt", model=NARROW, data=folder, image_size=SIZE)
     with pytest.raises((UsageError, OSError)):
-        diagnose(tmp_path / "a.pt", model="resnet18", data=tmp_path / "absent")
+        diagnose(tmp_path / "a.pt", model=NARROW, data=tmp_path / "absent", image_size=SIZE)

@@ -13,6 +13,8 @@ from stopgrad.config.schema import facts_of
 from stopgrad.errors import UsageError
 from stopgrad.postmortem.diagnose import diagnose
 
+from ..data.few_digits import few_held_out
+
 KEYS = {
     *("source", "verdict", "confidence", "first_bad_step", "cause", "measures", "evidence", "fixes"),
 }
@@ -177,7 +179,8 @@ def test_the_parts_of_the_method_name_the_cause(tmp_path):
     assert diagnose(contrastive)["cause"] is None
 
 
-def test_a_real_run_is_read_as_its_summary_has_it(tmp_path):
+@few_held_out()
+def test_a_real_run_is_read_as_its_summary_has_it(tmp_path, quick_probes):
     out = tmp_path / "run"
     summary = jobs.pretraining.training.run(
         resolve({

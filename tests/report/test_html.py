@@ -15,6 +15,8 @@ from plotly.offline import get_plotlyjs_version
 from stopgrad.diagnostics.diagnosis import Diagnosis, Evidence, Fix
 from stopgrad.diagnostics.series import Series
 from stopgrad.errors import UsageError
+from stopgrad.evaluation import neighbours
+from stopgrad.evaluation.neighbours import LEAST_FOR_TSNE
 from stopgrad.report import page as frame
 from stopgrad.report import write_report
 from stopgrad.report.figures.eigenvalues import Eigenvalues, Path
@@ -24,6 +26,23 @@ from stopgrad.stored.run import Run
 
 SECTIONS = ["header", "key-figures", "evidence", "charts", "forecast", "neighbours", "map", "settings"]
 VOID = {"meta", "img", "br", "link", "input", "hr"}
+
+
+@pytest.fixture(autouse=True)
+def plain_map(monkeypatch):
+    """t-SNE takes longer than the rest of a page, and the map of the PCA is drawn in the same way."""
+    monkeypatch.setattr(neighbours, "LEAST_FOR_TSNE", 1000)
+
+
+@pytest.fixture
+def tsne(plain_map, monkeypatch):
+    monkeypatch.setattr(neighbours, "LEAST_FOR_TSNE", LEAST_FOR_TSNE)
+
+
+@pytest.fixture
+def no_charts(monkeypatch):
+    """For tests of other sections: the charts of the training take most of a page's time."""
+    monkeypatch.setattr("stopgrad.report.html._charts", lambda *_: [])
 
 
 class Page(HTMLParser):
@@ -111,7 +130,7 @@ def test_the_script_of_the_pages_is_of_the_version_that_the_figures_are_made_for
     assert f"plotly.js (cartesian - minified) v{get_plotlyjs_version()}\n" in first
 
 
-def test_report_of_a_whole_run(make_run):
+def test_report_of_a_whole_run(make_run, tsne):
     run = make_run()
     page = page_of(run)
     assert_complete(page)
@@ -139,8 +158,8 @@ def test_report_of_a_whole_run(make_run):
     ]
 
 
-def test_the_same_run_gives_the_same_report(make_run):
-    run = make_run()
+def test_the_same_run_gives_the_same_report(make_run, tsne):
+    run = make_run(count=20)
     first = write_report(run).read_bytes()
     assert write_report(run).read_bytes() == first
 
@@ -151,7 +170,7 @@ def test_the_style_fetches_nothing():
     assert "@import" not in style
 
 
-def test_grid_has_twelve_queries_with_eight_neighbours_marked_by_label(make_run):
+def test_grid_has_twelve_queries_with_eight_neighbours_marked_by_label(make_run, no_charts):
     run = make_run()
     images = page_of(run).attributes("img")[4 * 9 :]  # after those of the first screen
     assert len(images) == 12 * 9
@@ -224,7 +243,7 @@ def test_a_repeated_step_counts_once_with_its_last_row(make_run):
 
 
 @pytest.mark.parametrize("epochs", [0, 1])
-def test_short_runs(make_run, epochs):
+def test_short_runs(make_run, epochs, tsne):
     page = page_of(make_run(epochs=epochs, count=5))
     assert_complete(page)
     names = [trace["name"] for figure in page.figures for trace in figure["data"] if "name" in trace]
@@ -274,7 +293,7 @@ COLLAPSED = Diagnosis(
 COURSE = [Series("std", "p", (20, 96, 192), (0.8, 0.03, 0.01), 0.05, True, "all p point nearly the same way")]
 
 
-def test_a_diagnosis_stands_beside_the_verdict_with_its_course(make_run):
+def test_a_diagnosis_stands_beside_the_verdict_with_its_course(make_run, no_charts):
     run = make_run()
     plain = page_of(run)
     page = page_with(run, COLLAPSED, COURSE)
@@ -313,7 +332,7 @@ def test_a_hostile_diagnosis_does_nothing(make_run):
     assert_harmless(page)
 
 
-def test_a_long_course_stays_small(make_run):
+def test_a_long_course_stays_small(make_run, no_charts):
     steps = tuple(range(50_001))
     series = Series("std", "z", steps, tuple(float(s) for s in steps), 0.05, True, "")
     run = make_run(epochs=1)
@@ -330,7 +349,7 @@ def test_a_figure_cannot_end_its_script_early():
     assert page.figures[0]["data"][0]["name"] == HOSTILE
 
 
-def test_skipped_files_are_listed_up_to_a_bound(make_run):
+def test_skipped_files_are_listed_up_to_a_bound(make_run, no_charts):
     def skip(rows, summary, arrays):
         summary["skipped"] = [{"path": f"bad/{i}.png", "reason": "truncated"} for i in range(5000)]
 
@@ -377,7 +396,7 @@ def test_thinning_keeps_order_ends_and_bound(length, most):
     assert kept[:1] + kept[-1:] == [0, length - 1][: 2 * bool(length)]
 
 
-def test_a_failed_write_leaves_the_old_report_and_nothing_else(make_run, monkeypatch):
+def test_a_failed_write_leaves_the_old_report_and_nothing_else(make_run, monkeypatch, no_charts):
     run = make_run(epochs=1)
     before = write_report(run).read_bytes()
     names = sorted(os.listdir(run))
