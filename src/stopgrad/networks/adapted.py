@@ -98,6 +98,8 @@ class Source(nn.Module):
     shift: Tensor
     _needed: list[int] | None = None
     """The feature maps up to the last one in use, if the network can stop there."""
+    _channels: Sequence[int] = ()
+    """The width of the network's own vector and the channels at each depth, if these are known."""
 
     def __init__(self, name: SourceName, network: nn.Module, channels: int) -> None:
         super().__init__()
@@ -105,7 +107,7 @@ class Source(nn.Module):
         self.network: Any = network.eval()
         self.register_buffer("scale", torch.ones(channels, 1, 1))
         self.register_buffer("shift", torch.zeros(channels, 1, 1))
-        self.family, self._indices = _family(network, self._example())
+        self.family, self._indices, self._channels = _family(network, self._example())
         self.use(name.layers)
 
     @torch.no_grad()
@@ -142,7 +144,12 @@ class Source(nn.Module):
     @torch.no_grad()
     def widths(self) -> list[int]:
         """Return the number of features of each layer."""
-        return [features.shape[1] for features in self.of_window(self._example())]
+        if not self._channels:
+            return [features.shape[1] for features in self.of_window(self._example())]
+        return [
+            self._channels[0] if layer == OUTPUT else self._channels[int(layer[0])] * int(layer[2]) ** 2
+            for layer in self.name.layers
+        ]
 
     def _example(self) -> Tensor:
         shape = (1, len(self.scale), self.name.size, self.name.size)
@@ -210,7 +217,9 @@ def pool(maps: Tensor, central: bool, cells: int) -> Tensor:
         return overlap.clamp(min=0) / length
 
     height, width = maps.shape[2:]
-    weights = shares(height)[:, None, :, None] * shares(width)[None, :, None, :]
+    rows = shares(height)
+    columns = rows if width == height else shares(width)
+    weights = rows[:, None, :, None] * columns[None, :, None, :]
     return (maps.flatten(2) @ weights.reshape(height * width, -1).to(maps.dtype)).flatten(1)
 
 
@@ -239,10 +248,10 @@ def _first_maps(network: Any, images: Tensor, indices: list[int]) -> list[Tensor
 
 
 @torch.no_grad()
-def _family(network: nn.Module, example: Tensor) -> tuple[Family, list[int]]:
-    """Return the kind of a network, and which of its feature maps are the depths."""
+def _family(network: nn.Module, example: Tensor) -> tuple[Family, list[int], list[int]]:
+    """Return the kind of a network, which of its feature maps are the depths, and `Source._channels`."""
     if isinstance(network, PatchEncoder):
-        return "patches", []
+        return "patches", [], [network.linear.out_features, *[2 * network.filters.out_channels] * DEPTHS]
     try:
         vector, maps = _intermediates(network, example, None)
         usable = bool(maps) and torch.allclose(vector, network(example), rtol=1e-3, atol=1e-4)
@@ -250,7 +259,11 @@ def _family(network: nn.Module, example: Tensor) -> tuple[Family, list[int]]:
         reraise_machine_failure(error)
         usable = False
     if not usable:
-        return "opaque", []
-    if maps[0].shape == maps[-1].shape:
-        return "transformer", sorted({(len(maps) * (depth + 1) - 1) // DEPTHS for depth in range(DEPTHS)})
-    return "convolutional", list(range(len(maps)))[-DEPTHS:]
+        return "opaque", [], []
+    family: Family = "transformer" if maps[0].shape == maps[-1].shape else "convolutional"
+    if family == "transformer":
+        indices = sorted({(len(maps) * (depth + 1) - 1) // DEPTHS for depth in range(DEPTHS)})
+    else:
+        indices = list(range(len(maps)))[-DEPTHS:]
+    depths = indices[:1] * (DEPTHS - len(indices)) + indices
+    return family, indices, [vector.shape[1], *(maps[index].shape[1] for index in depths)]

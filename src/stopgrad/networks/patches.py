@@ -34,6 +34,8 @@ UNSEEN = 1e-4
 """Fraction of the largest standard deviation below which a direction is dropped."""
 SPECTRA = 16
 """Patches with more channels are clustered on this many principal components of the channels."""
+_AT_ONCE = 1000
+"""Number of patches that are added to their clusters together. So few stay in the processor's cache."""
 
 
 class PatchEncoder(nn.Module):
@@ -139,9 +141,10 @@ def _patterns(images: Tensor, layer: nn.Conv2d) -> tuple[Tensor, Tensor]:
     spectra = _spectra(images) if images.shape[1] > SPECTRA else None
     patches = _patches(images, layer.kernel_size[0], spectra)
     mean = patches.mean(0)
-    values, vectors = torch.linalg.eigh((patches - mean).T @ (patches - mean) / len(patches))
+    patches -= mean
+    values, vectors = torch.linalg.eigh(patches.T @ patches / len(patches))
     whiten = vectors / (values + 0.1).sqrt() @ vectors.T
-    centres = _centres((patches - mean) @ whiten, layer.out_channels) @ whiten
+    centres = _centres(patches @ whiten, layer.out_channels) @ whiten
     weight = centres if spectra is None else spectra.T @ centres.unflatten(1, (SPECTRA, -1))
     return weight.view(layer.weight.shape), -centres @ mean
 
@@ -180,7 +183,10 @@ def _centres(points: Tensor, count: int) -> Tensor:
     centres = functional.normalize(points[torch.randperm(len(points))[:count]])
     for _ in range(ROUNDS):
         length, nearest = (points @ centres.T).max(dim=1)
-        sums = torch.zeros_like(centres).index_add_(0, nearest, length[:, None] * points)
+        sums = torch.zeros_like(centres)
+        for start in range(0, len(points), _AT_ONCE):
+            rows = slice(start, start + _AT_ONCE)
+            sums.index_add_(0, nearest[rows], length[rows, None] * points[rows])
         empty = sums.norm(dim=1, keepdim=True) < 1e-6
         centres = torch.where(empty, centres, functional.normalize(sums))
     return centres
