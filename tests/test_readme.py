@@ -4,6 +4,7 @@ import multiprocessing
 import re
 import shlex
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,8 @@ from stopgrad.config.auto import photographs
 from stopgrad.explorer import serve
 from stopgrad.explorer._background import Background
 from stopgrad.training import trainer
+
+from .adaptation.tiny_networks import publish
 
 ROOT = Path(__file__).parents[1]
 README = (ROOT / "README.md").read_text("utf-8")
@@ -34,11 +37,16 @@ def follow(page, stopgrad):
         assert ended.status == 0, f"{page.name}: {line}: {ended.err}"
 
 
+def shortened(few, *given, epochs=None, **chosen):
+    """The recipe for photographs with ``few`` epochs, where the command does not say how many."""
+    return photographs(*given, epochs=epochs or few, **chosen)
+
+
 def label_a_few(app, *_):
     """Stand in for the person at the page; tests/browser uses the page itself."""
     page = TestClient(app, base_url="http://127.0.0.1/api/label")
     while (progress := page.get("progress").json())["busy"]:
-        time.sleep(0.1)
+        time.sleep(0.3)  # each request delays the work
     assert not progress["failure"]
     page.headers["x-table"] = page.get("summary").json()["table"]
     for _ in range(3):
@@ -54,12 +62,7 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
         photo.parent.mkdir(parents=True, exist_ok=True)
         Image.fromarray(draw(40 + i % 5, 56, i)).save(photo)
     monkeypatch.chdir(tmp_path)
-
-    def short(*given, epochs=None, **chosen):
-        """The recipe for photographs with few epochs, where the command does not say how many."""
-        return photographs(*given, epochs=epochs or 5, **chosen)
-
-    monkeypatch.setattr("stopgrad.config.auto.photographs", short)
+    monkeypatch.setattr("stopgrad.config.auto.photographs", partial(shortened, 5))
     monkeypatch.setattr("stopgrad.explorer.serve._run", label_a_few)
     # a process of its own would not have these changes
     monkeypatch.setattr(Background, "_in_process", lambda _, title, call, meanwhile: call())
@@ -69,6 +72,7 @@ def photos(draw, tmp_path, monkeypatch, quick_probes):
     monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))
     monkeypatch.setattr("stopgrad.evaluation.published.MOST", 8)
     monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+    monkeypatch.setattr("stopgrad.adaptation.framing.LOOKED_AT", 24)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
 
 
@@ -107,9 +111,14 @@ def test_the_readmes_python_and_a_training_need_no_main_guard(forks, tmp_path):
 
 @pytest.mark.usefixtures("photos", "spawn")
 def test_the_readmes_commands_work_as_they_stand(stopgrad, tmp_path, monkeypatch):
-    # the real networks, on a sixteenth of their pixels; tests/adaptation/test_hub.py gives them all
-    small = property(lambda plan: 0 if plan.sources[0].is_patches else 56)
-    monkeypatch.setattr("stopgrad.adaptation.plan.Plan.published_size", small)
+    # a tiny default network; tests/adaptation/test_hub.py runs the real ones
+    torch.manual_seed(0)
+    tiny = Path(publish("test_resnet", tmp_path, 32)["weights"]).parent
+    monkeypatch.setattr("stopgrad.jobs.labelling._first_look.SIZE", 32)
+    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {str(tiny): None})
+    monkeypatch.setattr("stopgrad.jobs.labelling._first_look.DEFAULTS", {str(tiny): None})
+    monkeypatch.setattr("stopgrad.data.loaders.own_processors", lambda: 1)  # each worker imports torch anew
+    monkeypatch.setattr("stopgrad.config.auto.photographs", partial(shortened, 1))
     follow(ROOT / "README.md", stopgrad)
     for name in ("first", "tuned", "trained"):
         assert (tmp_path / "runs" / name / "report.html").is_file()
@@ -124,7 +133,7 @@ def test_the_readme_is_short():
 @pytest.mark.usefixtures("photos")
 @pytest.mark.ci
 def test_the_commands_of_the_guides_work_as_they_stand(stopgrad, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})  # the README's test runs these networks
+    monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})  # tests/adaptation/test_hub.py runs them
     torch.manual_seed(0)
     torch.save(torchvision.models.resnet18().state_dict(), "weights.pt")
     for page in GUIDES:

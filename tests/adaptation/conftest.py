@@ -2,7 +2,6 @@
 
 import numpy as np
 import pytest
-import timm
 import torch
 from PIL import Image
 
@@ -11,6 +10,12 @@ from stopgrad.adaptation.inputs import Inputs
 from stopgrad.config.adapt import validate_adapt
 from stopgrad.config.parse import read_yaml
 from stopgrad.runs.processes import launch
+
+from .savings import assume_a_pace, choose_quickly
+from .tiny_networks import publish
+
+PUBLISHED = 64
+"""The image size for which the tiny networks are published."""
 
 
 @pytest.fixture(scope="session")
@@ -28,12 +33,13 @@ def stripes(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def sources(tmp_path_factory):
-    folder, found = tmp_path_factory.mktemp("weights"), []
+    folder = tmp_path_factory.mktemp("weights")
     torch.manual_seed(0)
-    for name, size in (("test_resnet", 40), ("test_vit", 32)):
-        torch.save(timm.create_model(name).state_dict(), folder / f"{name}.pt")
-        found.append({"weights": str(folder / f"{name}.pt"), "model": f"timm/{name}", "size": size})
-    return [*found, {"weights": "patches", "size": 32}]
+    return [
+        publish("test_resnet", folder, PUBLISHED) | {"size": 40},
+        publish("test_vit", folder, PUBLISHED, img_size=PUBLISHED) | {"size": 32},
+        {"weights": "patches", "size": 32},
+    ]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -42,6 +48,15 @@ def _quick_looks():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.networks.patches.DRAWN", 4000)
         patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+        patch.setattr("stopgrad.adaptation.framing.LOOKED_AT", 24)
+        yield
+
+
+@pytest.fixture(scope="module")
+def quick_runs(quick_probes):
+    with pytest.MonkeyPatch.context() as patch:
+        assume_a_pace(patch)
+        choose_quickly(patch)
         yield
 
 

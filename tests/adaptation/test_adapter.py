@@ -19,7 +19,7 @@ import stopgrad as sg
 from stopgrad.errors import UsageError
 from stopgrad.stored.run import Run
 
-pytestmark = pytest.mark.usefixtures("quick_probes")
+pytestmark = pytest.mark.usefixtures("quick_runs")
 SMALL = {"sources": [{"weights": "patches", "size": 16}], "views": 1, "width": 8, "ignore": "none"}
 DIGITS = load_digits(n_class=2)
 IMAGES, LABELS = (15 * DIGITS.images[:48]).astype(np.uint8), DIGITS.target[:48]

@@ -17,9 +17,9 @@ from stopgrad.evaluation.neighbours import nearest_neighbours
 from stopgrad.networks.adapted import Source, SourceName, parse_name
 from stopgrad.stored.run import Run
 
-from .conftest import opened
+from .conftest import PUBLISHED, opened
 
-pytestmark = pytest.mark.usefixtures("quick_probes")
+pytestmark = pytest.mark.usefixtures("quick_runs")
 
 
 def written(folder, count, shape, place):
@@ -40,7 +40,7 @@ def marked(file, place):
 
 @pytest.fixture
 def tiny(sources):
-    return {"sources": sources[1:2], "published_size": 160, "views": 1}
+    return {"sources": sources[1:2], "published_size": PUBLISHED, "views": 1}
 
 
 @pytest.mark.parametrize("level", [101, 255, 0])
@@ -100,10 +100,11 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
     summary = sg.adapt(folder, tmp_path / "run", quiet=True, **tiny)
     run, files = Run(tmp_path / "run"), sorted(folder.iterdir())
     assert run.settings["images"] == 32 - summary["read"]["splits"]["test"]
-    assert summary["adapted"]["encoder"].endswith("@160:4,4,4,4[out]")
-    network = timm.create_model("test_vit", checkpoint_path=tiny["sources"][0]["weights"]).eval()
-    network.reset_classifier(0)
-    prepare = timm.data.create_transform(**timm.data.resolve_model_data_config(network))
+    assert summary["adapted"]["encoder"].endswith("@64:2,1,2,1[out]")
+    network = timm.create_model("test_vit", img_size=PUBLISHED, checkpoint_path=tiny["sources"][0]["weights"])
+    network.eval().reset_classifier(0)
+    config = timm.data.resolve_model_data_config(network, {"img_size": PUBLISHED})
+    prepare = timm.data.create_transform(**config)
     encoder, shown = sg.load_encoder(run.path), run.neighbours
     rows = np.array([int(name[:3]) for name in shown.images.ids])[shown.rows]
     for side, (model, transform) in enumerate([(encoder, encoder.transform), (network, prepare)]):
@@ -123,7 +124,7 @@ def test_windows_and_early_layers_are_embedded_and_exported(settings, tiny, stri
     if "fast" in settings:
         assert {layer[0] for source in sources for layer in source.layers} == set("12")
     else:
-        assert [source.margins for source in sources] == [(16, 33, 50, 0), (0, 0, 0, 0)]
+        assert [source.margins for source in sources] == [(6, 13, 20, 0), (0, 0, 0, 0)]
     assert sg.embed(tmp_path, tmp_path / "v.npz", stripes, quiet=True)["reused"] == 90
     assert sg.export(tmp_path, "onnx")["max_difference"] < 2e-4
 

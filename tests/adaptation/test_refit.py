@@ -18,7 +18,7 @@ from stopgrad.cli import app
 from stopgrad.errors import UsageError
 from stopgrad.stored.run import Run
 
-pytestmark = pytest.mark.usefixtures("quick_probes")
+pytestmark = pytest.mark.usefixtures("quick_runs")
 
 
 def names(numbers):

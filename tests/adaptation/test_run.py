@@ -1,5 +1,6 @@
 """An adapted run is an ordinary run."""
 
+import contextlib
 import json
 import shlex
 import shutil
@@ -22,13 +23,13 @@ from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.explorer.app import create_app
 from stopgrad.stored.run import Run
 
-from .conftest import settings_of
+from .conftest import PUBLISHED, settings_of
 
-pytestmark = pytest.mark.usefixtures("quick_probes")
+pytestmark = pytest.mark.usefixtures("quick_runs")
 
 
 @pytest.fixture(scope="module")
-def run(stripes, sources, tmp_path_factory, quick_probes):
+def run(stripes, sources, tmp_path_factory, quick_runs):
     out = tmp_path_factory.mktemp("runs") / "first: run"
     sg.adapt(stripes, out, sources=sources, ignore="colour", choose_by="rule", views=2, quiet=True)
     sg.embed(out, out / "vectors.npz", stripes, quiet=True)
@@ -58,13 +59,15 @@ def test_it_finds_the_stripes_that_the_frozen_network_misses(run):
     assert sg.probe(run)["knn"] == summary["knn"] == compared["result"]["score"] == 1
     assert compared["gain"] == pytest.approx(1 - compared["frozen"]["score"])
     assert compared["gain"] > 0
-    assert (compared["frozen"]["size"], compared["train_images"], compared["test_images"]) == (160, 74, 8)
+    assert (compared["train_images"], compared["test_images"]) == (74, 8)
+    assert compared["frozen"]["size"] == PUBLISHED
 
 
 def test_the_frozen_networks_score_is_that_of_timm(run, stripes, sources):
     network = timm.create_model("test_resnet", checkpoint_path=sources[0]["weights"]).eval()
     network.requires_grad_(False).reset_classifier(0)
-    prepare = timm.data.create_transform(**timm.data.resolve_model_data_config(network))
+    config = timm.data.resolve_model_data_config(network, {"img_size": PUBLISHED})
+    prepare = timm.data.create_transform(**config)
     data = load_dataset(settings_of(run).data)
     train, test = (
         network(torch.stack([prepare(Image.open(stripes / name)) for name in part.ids]))
@@ -93,13 +96,18 @@ def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp
 
 def test_if_the_networks_own_vectors_win_they_are_exported(stripes, sources, tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.adaptation.choice.wins", lambda *_: True)
-    summary = sg.adapt(stripes, tmp_path, sources=sources[:1], views=1, images=24, rule=1)
+    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 8)
+    monkeypatch.setattr("stopgrad.evaluation.published.MOST", 8)
+    bare = shutil.copy(sources[0]["weights"], tmp_path / "weights.pt")  # only timm knows its preprocessing
+    source, run = sources[0] | {"weights": str(bare)}, tmp_path / "run"
+    summary = sg.adapt(stripes, run, sources=[source], views=1, images=24, rule=1, time="1h")
+    assert summary["published"]["frozen"]["size"] == 160
     assert (summary["exported"], summary["knn"]) == ("frozen", summary["start"]["knn"])
     network = timm.create_model("test_resnet", checkpoint_path=sources[0]["weights"]).eval()
     network.reset_classifier(0)
     images = torch.rand(2, 3, 40, 40)
-    torch.testing.assert_close(sg.load_encoder(tmp_path)(images), network((images - 0.5) / 0.5))
-    assert "so they were kept" in (tmp_path / "report.html").read_text()
+    torch.testing.assert_close(sg.load_encoder(run)(images), network((images - 0.5) / 0.5))
+    assert "so they were kept" in (run / "report.html").read_text()
 
 
 def test_diagnose_compare_report_and_explorer_take_it(run, stopgrad, tmp_path):
@@ -131,28 +139,41 @@ def test_exports_give_the_vectors_of_embed_without_the_package(format, run, stri
         assert cosine_similarity(torch.tensor(json.loads(line)), vectors[name], 0) >= 0.9999
 
 
+def run_example_here(example, folder, images, scratch):
+    """Check an export in this process, which has imported timm already."""
+    with contextlib.chdir(folder):
+        exec(example.loading, names := {})
+    features = [names["encode"](images.numpy())]
+    for names["path"] in example.squares:
+        exec(example.encoding, names)
+        features.append(names["vectors"])
+    return torch.from_numpy(np.concatenate(features))
+
+
 def test_the_refusal_of_timm_gives_a_command_that_teaches_a_student(
     run, stripes, stopgrad, tmp_path, monkeypatch
 ):
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.exports.checks.run_example", run_example_here)
     teacher = shutil.copytree(run, tmp_path / run.name)
     refused = stopgrad("export", teacher, "--format", "timm")
     assert refused.status == 2
     command = shlex.split(refused.err.partition("timm: stopgrad")[2])
-    student = stopgrad(*command, "--epochs", 2, "--json", "--quiet").json
+    student = stopgrad(*command, "--epochs", 1, "--set", "data.workers=0", "--json", "--quiet").json
     assert student["teacher"]["knn"] == 1
     shutil.rmtree(teacher)
     assert sg.export(student["run"], "timm")["max_difference"] < 1e-4
     # runs of both kinds are sources too
-    joined = sg.adapt(
-        stripes, tmp_path / "both", weights=[student["run"], run], ignore="colour", choose_by="rule", views=2
-    )
+    few = {"images": 32, "views": 1, "ignore": "colour", "choose_by": "rule", "brief": True}
+    joined = sg.adapt(stripes, tmp_path / "both", weights=[student["run"], run], **few)
     assert joined["knn"] == sg.probe(joined["run"])["knn"] == 1
     assert "resnet-s@" in joined["adapted"]["encoder"]
     assert "(adapted/" in joined["adapted"]["encoder"]
 
 
-def test_the_rule_reads_no_label_and_a_config_repeats_a_run(run, stopgrad, tmp_path):
+def test_the_rule_reads_no_label_and_a_config_repeats_a_run(run, stopgrad, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.evaluation.published.MOST", 16)
     flat = ("--set", "data.layout=flat")
     ended = stopgrad("adapt", "--config", run / "config.yaml", *flat, "--out", tmp_path / "again")
     assert "Accuracy needs labels" in ended.out
@@ -210,7 +231,8 @@ def test_the_smallest_folder_works_with_a_damaged_file(stripes, sources, tmp_pat
         (tmp_path / "few" / file.parent.name).mkdir(parents=True, exist_ok=True)
         shutil.copy(file, tmp_path / "few" / file.parent.name)
     (tmp_path / "few/a/empty.png").touch()
-    summary = sg.adapt({"name": str(tmp_path / "few"), "channels": 1}, tmp_path / "run", sources=sources)
+    data = {"name": str(tmp_path / "few"), "channels": 1}
+    summary = sg.adapt(data, tmp_path / "run", sources=sources, views=2)
     assert [file["path"] for file in summary["skipped"]] == ["a/empty.png"]
     assert summary["adapted"]["chosen_by"] == "labels"
     assert sg.probe(tmp_path / "run")["knn"] == summary["knn"]
