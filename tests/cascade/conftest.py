@@ -8,7 +8,9 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.networks.encoders import EncoderSettings, build_encoder
+
+from ..adaptation.savings import assume_a_pace
+from ..adaptation.tiny_networks import publish
 
 
 @pytest.fixture(scope="session")
@@ -26,12 +28,21 @@ def waves(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def adapted_to_waves(waves, tmp_path_factory):
-    folder, model = tmp_path_factory.mktemp("cheap"), "timm/test_resnet"
+    folder = tmp_path_factory.mktemp("cheap")
     torch.manual_seed(0)
-    torch.save(build_encoder(EncoderSettings(name=model), 3, 32).body.state_dict(), folder / "weights.pt")
-    sources = [{"weights": str(folder / "weights.pt"), "model": model, "size": 32}]
-    sg.adapt(waves, folder / "run", sources=sources, images=50, views=1, width=6, ignore="none", quiet=True)
+    sources = [publish("test_resnet", folder, 32, num_classes=0) | {"size": 32}]
+    small = {"images": 50, "views": 1, "width": 6, "ignore": "none", "focus": "none"}
+    sg.adapt(waves, folder / "run", sources=sources, quiet=True, **small)
     return folder / "run"
+
+
+@pytest.fixture
+def quick_patches(monkeypatch):
+    """Runs of the patch features do little, for tests that do not ask how good they are."""
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)
+    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
+    monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
+    assume_a_pace(monkeypatch)
 
 
 @pytest.fixture

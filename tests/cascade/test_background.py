@@ -46,6 +46,12 @@ def large_folder(monkeypatch, tmp_path):
     monkeypatch.setattr("stopgrad.jobs.cascade.FRESH", 10)
 
 
+@pytest.fixture(autouse=True)
+def no_pauses_or_reports(monkeypatch):
+    monkeypatch.setattr("stopgrad.explorer._background.PAUSE", 0.02)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+
+
 def kind(name):
     return "abc"[int(name[-7:-4]) % 3]
 
@@ -71,7 +77,7 @@ def until(condition):
     end = time.monotonic() + 900
     while not condition():
         assert time.monotonic() < end
-        time.sleep(0.2)
+        time.sleep(0.03)
 
 
 def settled(state):
@@ -308,7 +314,7 @@ def test_a_killed_command_keeps_its_labels_and_continues_with_more_images(waves)
     assert Run(run).adapted
 
 
-def test_the_command_may_be_started_within_the_folder(waves):
+def test_the_command_may_be_started_within_the_folder(waves, quick_patches):
     shutil.copytree(waves, ".", ignore=shutil.ignore_patterns("1*", "0[4-9]*"), dirs_exist_ok=True)
     new = NewRun.of(".", None, "cpu", weights="patches")
     work = Labelling.of_new_run(new, "labels.csv")
@@ -336,11 +342,11 @@ def test_a_large_folder_is_improved_by_a_small_network(is_adapted, images, has_o
 
 
 @pytest.mark.parametrize(("is_better", "used"), [(True, "finetuned1"), (False, "refit1")])
+@pytest.mark.usefixtures("small_encoder")
 def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, is_better, used):
     monkeypatch.setattr(Labelling, "improvement", Improvement(refits=True, finetunes=True))
     monkeypatch.setattr(Background, "_in_process", lambda self, title, call, meanwhile: call())
     monkeypatch.setattr(Comparison, "matches", is_better)
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
 
     def briefly(*arguments, time, **named):
         assert time == 480

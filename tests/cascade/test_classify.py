@@ -93,7 +93,8 @@ def test_damage_that_shows_only_at_full_size_skips_the_image(cheap_run, monkeypa
     assert list(result.table["label"][:23]) == ["abc"[i % 3] for i in range(24) if i != damaged]
 
 
-def test_the_heads_own_images_are_held_out_also_after_refit(cheap_run, tmp_path):
+def test_the_heads_own_images_are_held_out_also_after_refit(cheap_run, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     table = tmp_path / "labels.csv"
     table.write_text("id,label\n" + "\n".join(map(",".join, LABELS.items())), encoding="utf-8")
     sg.refit(cheap_run, labels=table, out=tmp_path / "second", quiet=True)

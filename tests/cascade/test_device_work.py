@@ -77,7 +77,7 @@ def test_a_waiting_request_comes_before_the_next_step_in_the_background():
     assert not DEVICE.wanted.is_set()
 
 
-def test_the_early_layers_run_on_the_chosen_device(work, monkeypatch):
+def test_the_early_layers_run_on_the_chosen_device(work, quick_patches, monkeypatch):
     def of(self, part, resize):
         devices.append(self.source.scale.device.type)
         return [], torch.empty(0)
@@ -85,7 +85,6 @@ def test_the_early_layers_run_on_the_chosen_device(work, monkeypatch):
     devices, encoder, part = [], work.source.loaded.encoder, work.source.images.part
     monkeypatch.setattr(EarlyLayers, "of", of)
     monkeypatch.setattr("stopgrad.jobs.labelling._first_look.resolve_device", str)
-    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)
     fit_cheap_head(encoder, part, torch.empty(0), torch.device("meta"))
     FirstLook(part, [SourceSettings(weights="patches")], "meta")._layers.of(part, None)
     assert devices == ["meta", "meta"]

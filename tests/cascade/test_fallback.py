@@ -1,6 +1,7 @@
 """A run that was adapted without the default networks keeps saying so."""
 
 import shlex
+import shutil
 from pathlib import Path
 
 import httpx2
@@ -17,7 +18,7 @@ WEAK = "patch features alone, which is much less accurate"
 
 
 def test_each_start_the_page_and_its_table_warn_and_the_advice_keeps_the_labels(
-    waves, tmp_path, monkeypatch, capsys
+    waves, quick_patches, tmp_path, monkeypatch, capsys
 ):
     def offline(source, *_):
         raise Unreachable(source, NO_CONNECTION)
@@ -29,9 +30,8 @@ def test_each_start_the_page_and_its_table_warn_and_the_advice_keeps_the_labels(
     monkeypatch.setattr("stopgrad.adaptation.sources.about", offline)
     monkeypatch.setattr("stopgrad.jobs.labelling._first_look.locate", offline)
     monkeypatch.setattr("stopgrad.explorer._background.Background.start", lambda self: None)
-    monkeypatch.setattr("stopgrad.jobs.labelling._new_run.IMAGES", 40)
-    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)
-    monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    waves = shutil.copytree(waves, tmp_path / "waves", ignore=shutil.ignore_patterns("1*", "0[3-9]*"))
     new = NewRun.of(waves, None, "cpu")
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):  # noqa: PT012
         patch.setattr("stopgrad.adaptation.pipeline.fit", stop)

@@ -98,6 +98,7 @@ def test_moved_changed_and_damaged_files(cheap_run, waves, tmp_path):
 def test_a_moved_project_knows_its_vectors_at_once(cheap_run, waves, tmp_path, monkeypatch):
     """Or else a search would pass all images through the cheap encoder."""
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     Source.find(Inputs.open(cheap_run, None, device="cpu")).embedded()
     vectors_of(cheap_run).cheap.complete(ALL)
     Path("labels.csv").write_text("id,label\n" + "".join(f"{i:03}.png,{i % 3}\n" for i in range(24)))

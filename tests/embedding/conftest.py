@@ -25,6 +25,7 @@ def trained(tmp_path_factory, quick_probes):
     folder = tmp_path_factory.mktemp("embedding") / "run"
     data = {"name": "digits", "limit": 64}
     small = {"epochs": 1, "batch_size": 16, "evaluation": {"images": 16, "control": False}}
+    small |= {"projector": {"hidden": [16], "out": 8}}
     with mock.patch("stopgrad.jobs.new_runs.write_report"):
         sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", quiet=True, **small)
     return folder
@@ -37,22 +38,31 @@ def run(trained):
     return trained
 
 
+@pytest.fixture(scope="module")
+def pictures(draw):
+    return [Image.fromarray(draw(20, 24, i)) for i in range(20)]
+
+
 @pytest.fixture(autouse=True)
-def photos(draw, tmp_path, monkeypatch):
+def photos(pictures, tmp_path, monkeypatch):
     """20 files of the same length, in batches of 3 and blocks of 7."""
-    for i in range(20):
+    for i, picture in enumerate(pictures):
         (folder := tmp_path / "photos" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
-        Image.fromarray(draw(20, 24, i)).save(folder / f"{i:02}.bmp")
+        picture.save(folder / f"{i:02}.bmp")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(compute, "batch_size", lambda _: 3)
     monkeypatch.setattr(vector_files, "BLOCK_ROWS", 7)
     return folder.parent
 
 
+@pytest.fixture(scope="module")
+def encoder(trained):
+    return sg.load_encoder(trained)
+
+
 @pytest.fixture
-def check(run, photos, embedding):
+def check(run, encoder, photos, embedding):
     """Compares a file with what the exported encoder gives for each image of the folder."""
-    encoder = sg.load_encoder(run)
 
     def compare(out):
         file, paths = embedding(photos.parent / out), sorted(photos.rglob("*.bmp"))

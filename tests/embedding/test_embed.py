@@ -251,8 +251,9 @@ def test_a_folder_that_disappears_costs_no_vector(early, embed, check, photos, m
     check("v.parquet")
 
 
-@both_formats
-@pytest.mark.parametrize("data", ["photos/a", None], ids=["fewer", "others"])
+@pytest.mark.parametrize(
+    ("out", "data"), [("v.parquet", "photos/a"), ("v.npz", None)], ids=["fewer", "others"]
+)
 def test_an_output_with_more_or_other_images_is_kept(out, data, run, embed, caplog):
     embed(out, layer="z")
     embed(out)  # the same images

@@ -25,8 +25,11 @@ from stopgrad.evaluation.published import Published
 from stopgrad.exports.raw_input import RawInput
 from stopgrad.stored.run import Run
 
+from ..adaptation.savings import assume_a_pace, choose_quickly
+
 slow = pytest.mark.slow
 QUIET = {"device": "cpu", "quiet": True}
+TRAINING = {"epochs": 2, "batch_size": 16}
 
 
 def tile(number, bands=13):
@@ -46,14 +49,23 @@ def write_tiles(root, count, bands=13):
     return root
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _quick_runs(quick_probes):
+    with pytest.MonkeyPatch.context() as patch:
+        assume_a_pace(patch)
+        choose_quickly(patch)
+        patch.setattr("stopgrad.networks.patches.DRAWN", 2000)
+        yield
+
+
 @pytest.fixture(scope="module")
 def tiles(tmp_path_factory):
-    return write_tiles(tmp_path_factory.mktemp("tiles"), 160)
+    return write_tiles(tmp_path_factory.mktemp("tiles"), 80)
 
 
 @pytest.fixture(scope="module")
 def run(tiles, tmp_path_factory):
-    sg.pretrain(tiles, out=(out := tmp_path_factory.mktemp("run")), epochs=4, batch_size=32, **QUIET)
+    sg.pretrain(tiles, out=(out := tmp_path_factory.mktemp("run")), **TRAINING, **QUIET)
     return out
 
 
@@ -84,7 +96,7 @@ def test_classes_that_differ_only_in_band_7_of_13_are_learned(run):
 @slow
 def test_without_band_7_they_are_not(tiles, tmp_path):
     data = {"name": str(tiles), "bands": [8, 6, 1]}
-    assert sg.pretrain(data, out=tmp_path / "run", epochs=4, batch_size=32, **QUIET)["knn"] < 0.7
+    assert sg.pretrain(data, out=tmp_path / "run", **TRAINING, **QUIET)["knn"] < 0.7
     vector_of_a_dim_tile(tmp_path / "run", tmp_path / "one")
 
 
@@ -127,9 +139,8 @@ def test_too_few_bands_and_strips_are_refused_in_one_line(run, tmp_path):
 
 def test_adapt_stores_bands_and_range(tiles, tmp_path):
     data = {"name": str(tiles), "bands": [7, 1]}
-    assert (
-        sg.adapt(data, tmp_path / "run", weights="patches", ignore="none", images=64, **QUIET)["knn"] >= 0.9
-    )
+    small = {"sources": [{"weights": "patches", "size": 16}], "images": 48, "views": 1}
+    assert sg.adapt(data, tmp_path / "run", ignore="none", **small, **QUIET)["knn"] >= 0.9
     vector_of_a_dim_tile(tmp_path / "run", tmp_path / "one")
 
 

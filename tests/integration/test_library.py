@@ -36,6 +36,8 @@ from stopgrad.runs.seen_labels import _lesson, _Search
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.trainer import Interrupted
 
+from ..adaptation.savings import choose_quickly
+
 pytestmark = pytest.mark.usefixtures("quick_probes")
 
 LABELS = np.arange(48) % 2
@@ -43,7 +45,7 @@ PIXELS = np.random.default_rng(0).integers(0, 120, (48, 20, 20, 3), np.uint8)
 PIXELS[0::2, ::4] += 130
 PIXELS[1::2, :, ::4] += 130
 DATASET = TensorDataset(torch.from_numpy(PIXELS).permute(0, 3, 1, 2) / 255, torch.from_numpy(LABELS))
-ADAPT = {"sources": [{"weights": "patches", "size": 16}], "width": 8, "quiet": True}
+ADAPT = {"sources": [{"weights": "patches", "size": 16}], "width": 8, "views": 1, "quiet": True}
 TRAIN = {"epochs": 2, "projector": {"hidden": [16], "out": 8}, "precision": "fp32", "quiet": True}
 SET_BY_IMPORTS = ("TORCHINDUCTOR_CACHE_DIR", "KMP_")
 """torch and scikit-learn set these variables when they are first imported."""
@@ -86,6 +88,15 @@ def unchanged(folder):
         before = state()
         yield
         assert [name for name, now in state().items() if now != before[name]] == []
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _quick_runs():
+    with pytest.MonkeyPatch.context() as patch:
+        choose_quickly(patch)
+        patch.setattr("stopgrad.networks.patches.DRAWN", 2000)
+        patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+        yield
 
 
 @pytest.fixture(scope="module")
@@ -181,7 +192,12 @@ def test_objects_give_the_vectors_of_their_files(adapted, folder):
         vectors(adapted, None)
 
 
-def test_objects_are_refitted_and_classified(adapted, tmp_path):
+@pytest.fixture
+def no_report(monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+
+
+def test_objects_are_refitted_and_classified(adapted, tmp_path, no_report):
     sg.refit(adapted, dict(enumerate("01" * 12)), tmp_path, PIXELS)
     assert sg.classify(tmp_path, data=PIXELS).table["class"].tolist() == list("01" * 24)
     assert set(sg.probe(tmp_path, PIXELS, labels=list("xy" * 24))["read"]["classes"]) == {"x", "y"}
@@ -197,7 +213,7 @@ def test_classify_reads_labels_as_adapt_does(adapted, folder, tmp_path):
         classify(labels={0: "y", 1: "x"})
 
 
-def test_a_finished_run_resumes_only_with_its_folder(of_folder, folder, tmp_path, caplog):
+def test_a_finished_run_resumes_only_with_its_folder(of_folder, folder, tmp_path, caplog, no_report):
     moved = shutil.copytree(folder, tmp_path / "moved")
     assert sg.adapt(moved, of_folder, resume=True, quiet=True)["knn"] == 1
     Image.fromarray(~PIXELS[0]).save(moved / "new.png")
@@ -216,7 +232,7 @@ def test_a_finished_run_resumes_only_with_its_folder(of_folder, folder, tmp_path
         sg.adapt(other, of_folder, resume=True, quiet=True)
 
 
-def test_a_finished_run_resumes_only_with_its_labels(adapted, tmp_path):
+def test_a_finished_run_resumes_only_with_its_labels(adapted, tmp_path, no_report):
     run = shutil.copytree(adapted, tmp_path / "run")
     again = sg.Adapter(out=run, resume=True, supervised=True, **ADAPT)
     assert again.fit(PIXELS, LABELS).summary_["knn"] == sg.adapt(out=run, resume=True)["knn"] == 1
@@ -261,7 +277,7 @@ def test_the_callers_number_types_change_no_result():
         torch.set_default_dtype(torch.float32)
 
 
-def test_a_wide_backbone_may_flatten_with_view(tmp_path):
+def test_a_wide_backbone_may_flatten_with_view(tmp_path, no_report):
     model = nn.Sequential(nn.Conv2d(3, 64, 4, 4), nn.Conv2d(64, 4, 1), nn.AdaptiveAvgPool2d(2))
     model.register_forward_hook(lambda module, inputs, output: output.view(len(output), -1))
     sg.pretrain(PIXELS, "directpred", tmp_path, model=model, **TRAIN)
@@ -292,7 +308,7 @@ def test_a_backbone_starts_from_its_weights_and_loads_into_another(trained):
         sg.load_encoder(trained, model=nn.Flatten())
 
 
-def test_a_backbone_with_dropout_resumes_exactly(trained, tmp_path):
+def test_a_backbone_with_dropout_resumes_exactly(trained, tmp_path, no_report):
     steps, stopping = count(), copy.deepcopy(MODEL)
 
     def stop(module, inputs):
@@ -322,7 +338,8 @@ def test_the_pages_thread_classifies_with_a_backbone(trained, tmp_path, monkeypa
     assert (background.classified["images"], background.classified["labels"]) == (48, 2)
 
 
-def test_a_backbone_with_a_file_of_weights_is_compared_with_its_frozen_self(tmp_path):
+def test_a_backbone_with_a_file_of_weights_is_compared_with_its_frozen_self(tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)  # steps that tell how fast this machine is
     torch.save(MODEL.state_dict(), weights := tmp_path / "weights.pt")
     summary = sg.pretrain(DATASET, out=tmp_path / "run", model=backbone(1), weights=weights, epochs=1)
     assert (summary["published"]["measure"], summary["published"]["train_images"]) == ("knn", 32)

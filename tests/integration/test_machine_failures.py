@@ -102,12 +102,14 @@ def before(tmp_path_factory, draw, quick_probes):
     """A run, its vectors of images that have changed since, and the export of another run."""
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(root := tmp_path_factory.mktemp("before"))
+        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
         for i in range(24):
             (folder := root / "images" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
             Image.fromarray(draw(16, 16, i)).save(folder / f"{i}.{('png', 'jpg', 'tif')[i % 3]}")
         for run, method in (("run", "simsiam"), ("other", "byol")):
             sg.pretrain("images", method, run, recipe="digits-smoke", epochs=1, batch_size=4, quiet=True)
         sg.export("other", out="out")
+        shutil.rmtree("other")  # each failure gets a copy of this folder
         for name in ("v.npz", "v.parquet"):
             sg.embed("run", f"out/{name}", "images", quiet=True)
         os.remove("images/b/1.jpg")
