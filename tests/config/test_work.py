@@ -57,6 +57,7 @@ def test_time_and_speed_count_alike():
 def test_a_run_keeps_its_work_on_a_slower_machine(tmp_path, draw, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("stopgrad.training.pretrain.finish", lambda *a, **k: {})
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     (tmp_path / "photos").mkdir()
     for i in range(30):

@@ -29,6 +29,7 @@ def trained(request, tmp_path_factory):
         coarse.resize((32 + i, 55 - i)).save(folder / "photos" / f"{i:02}.png")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+        patch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)  # the end measures the same
         sg.pretrain(
             folder / "photos", "simclr", folder / RUN, model=FAMILIES[request.param], view_size=32, epochs=1,
             batch_size=8, projector={"hidden": (16,), "out": 8}, evaluation={"control": False},

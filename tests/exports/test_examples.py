@@ -171,11 +171,15 @@ def test_the_example_gives_the_vectors_of_embed(kind, tmp_path, monkeypatch, emb
         assert np.linalg.norm(names["vectors"][0] - vector) < 0.01 * np.linalg.norm(vector)
 
 
-@pytest.mark.usefixtures("quick_probes")
-def test_a_training_writes_the_example_for_its_files_and_is_exported_without_them(
-    tmp_path, monkeypatch, stopgrad
-):
+@pytest.fixture
+def only_exported(monkeypatch):
+    """Leave out the report of a training, and the evaluations of its epochs."""
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
+
+
+@pytest.mark.usefixtures("only_exported")
+def test_a_training_writes_the_example_for_its_files_and_is_exported_without_them(tmp_path, stopgrad):
     run, data = tmp_path / "run", tmp_path / "data"
     sg.pretrain(written("dicom", data), "simclr", run, quiet=True, **SHORT)
     assert "pydicom" in (run / "exported/config.json").read_text()
@@ -186,9 +190,8 @@ def test_a_training_writes_the_example_for_its_files_and_is_exported_without_the
     assert "pydicom" in (run / "exported/config.json").read_text()
 
 
-@pytest.mark.usefixtures("quick_probes")
+@pytest.mark.usefixtures("only_exported")
 def test_the_folder_of_a_run_may_have_any_spelling_or_be_forbidden(tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     run, data, stat = tmp_path / "run", tmp_path / "data", os.stat
     named = written("dicom", data) | {"name": "folder", "dir": str(data)}
     sg.pretrain(named, "simclr", run, quiet=True, **SHORT)

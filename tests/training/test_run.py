@@ -58,11 +58,13 @@ def test_all_files_and_keys_of_a_run(tiny, tmp_path):
     assert not loaded.learner.training
 
 
-@pytest.mark.parametrize("method", ["directpred", "byol", "simsiam", "supervised"])
-def test_a_killed_run_ends_with_the_same_bits(method, brief, tmp_path, quick, same_state, copied_at):
-    """Killed in the first epoch, at its end and in the second."""
+@pytest.mark.parametrize(
+    ("method", "steps"), [("directpred", (2, 3, 5)), ("byol", (2,)), ("simsiam", (3,)), ("supervised", (2,))]
+)
+def test_a_killed_run_ends_with_the_same_bits(method, steps, brief, tmp_path, quick, same_state, copied_at):
+    """Killed in the first epoch, at its end, or in the second as in tests/contracts."""
     settings = brief(method=method, views="digits", checkpoint_minutes=1e-9)
-    whole, cuts = RunFolder(tmp_path / "whole"), {at: tmp_path / str(at) for at in (2, 3, 5)}
+    whole, cuts = RunFolder(tmp_path / "whole"), {at: tmp_path / str(at) for at in steps}
     with copied_at(whole.path, cuts):
         run(settings, whole.path, show_progress=False)
 

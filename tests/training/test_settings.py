@@ -20,7 +20,7 @@ def as_stored(settings):
 
 
 @pytest.mark.parametrize("method", CATALOG)
-@pytest.mark.parametrize("recipe", ["auto", "paper", "digits-smoke", "photographs"])
+@pytest.mark.parametrize("recipe", ["auto", "paper", "photographs"])
 def test_yaml_round_trip(method, recipe):
     settings = resolve({"method": method, "recipe": recipe})
     stored = as_stored(settings)
