@@ -53,6 +53,11 @@ TWO = [
 ]
 
 
+@pytest.fixture
+def _few_patches():
+    """Override that of the folder: this process must compute what those compute that it starts."""
+
+
 def start(command, *more):
     environment = {**os.environ, "OMP_NUM_THREADS": "1"}
     return subprocess.Popen([*map(str, command), *map(str, more)], env=environment, stdout=subprocess.PIPE,
