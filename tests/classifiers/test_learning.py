@@ -170,6 +170,18 @@ def test_a_fold_is_predicted_as_if_it_had_no_labels(support, monkeypatch):
     )
 
 
+@pytest.mark.parametrize("fold", [None, torch.arange(60) ** 2 % 11], ids=["each label", "uneven folds"])
+def test_several_kernels_hold_out_at_once_what_each_does_alone(fold):
+    space, rows = Space(clusters(30, 30)[0]), torch.arange(60)
+    targets, localities, ridges = torch.arange(120.0).reshape(60, 2).sin(), (1.0, 0.2, 0.0), (0.5, 0.2, 0.1)
+    together = ridge.held_out_by_each(space.kernels(rows, localities), targets, ridges, fold)
+    held = rows == 7 if fold is None else fold == fold[7]
+    for scores, locality, penalty in zip(together, localities, ridges, strict=True):
+        alone = space.with_locality(locality)
+        without = ridge.solve(alone, rows[~held], targets[~held], penalty)
+        torch.testing.assert_close(scores[held], without.scores(alone, rows[held]))
+
+
 def test_labels_that_only_follow_the_group_promise_nothing_for_new_groups():
     vectors, group = clusters(*[20] * 16)
     space, groups, labels = Space(vectors), torch.from_numpy(group), labelled(group % 2, range(240))

@@ -65,10 +65,10 @@ def test_the_page_suggests_classes_with_the_chosen_kernel():
 def test_no_label_is_scored_by_a_kernel_that_it_or_its_group_has_chosen(groups):
     truth, rows = torch.arange(100) % 2, torch.arange(100)
 
-    def held_out(some, locality):
+    def held_out(some, localities):
         """The linear kernel wins if and only if the first label has a say."""
-        is_right = (locality == 0) == (0 in some)
-        return torch.eye(2)[truth[some] if is_right else 1 - truth[some]]
+        are_right = ((locality == 0) == (0 in some) for locality in localities)
+        return torch.eye(2)[torch.stack([truth[some] if right else 1 - truth[some] for right in are_right])]
 
     judge = Judge(held_out, SPACE.vectors, truth, torch.ones(100, dtype=torch.bool), groups)
     localities = judge.without_each(rows)

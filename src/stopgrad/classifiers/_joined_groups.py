@@ -39,7 +39,10 @@ def joined_groups(
     compared = np.isin(group_of, group_of[labelled])
     if usable is not None:
         compared &= usable | labelled
-    members = np.stack([group_of[compared], image_numbers(vectors[compared])])
+    images = image_numbers(vectors[compared])
+    if np.bincount(images).max() == 1:  # there is no copy
+        return groups
+    members = np.stack([group_of[compared], images])
     by_images = _connected(_holds(members), LEAST_SHARE, fewest=1)
     # a few blank tiles easily make up a tenth of a scene's labels, or its only one
     by_labels = _connected(_holds(members[:, labelled[compared]]), 0.5, fewest=2)

@@ -4,10 +4,11 @@ The graph and the Gaussian kernel assume that neighbours share a class. Among fi
 models, neighbours share their pose and colour instead. The classes then differ in weak directions of the
 vectors, which a linear kernel with a small ridge finds.
 
-Shapes: N images, D width of their vectors, L labelled ones, T classes.
+Shapes: N images, D width of their vectors, L labelled ones, T classes, K localities.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 import numpy as np
@@ -33,14 +34,14 @@ class Judge(NamedTuple):
     """Compares localities by cross-validation.
 
     Attributes:
-        held_out: returns the scores (L, T) of some rows (L,) at a locality, each from the others among them.
+        held_out: returns the scores (K, L, T) of some rows (L,) at K localities, each from the other rows.
         vectors: (N, D). They decide the folds, so that the order of the images does not.
         truth: (N,), the classes.
         fair: (N,), the images whose labels have not shaped the vectors. No others are scored.
         groups: (N,)
     """
 
-    held_out: Callable[[Tensor, float], Tensor]
+    held_out: Callable[[Tensor, Sequence[float]], Tensor]
     vectors: Tensor
     truth: Tensor
     fair: Tensor
@@ -53,12 +54,11 @@ class Judge(NamedTuple):
         scored = self.fair[rows] & (truth.bincount()[truth] > 1)
         if scored.sum() < FEWEST or len(truth.unique()) < 2:
             return LOCAL
-        hits = {one: _soft_hits(self.held_out(rows, one), truth)[scored] for one in (LOCAL, *OTHERS)}
-        weights = group_weights(self.groups, rows[scored])
-        gains = {one: weights * (hits[one] - hits[LOCAL]) for one in OTHERS}
-        best = max(gains, key=lambda one: float(gains[one].mean()))
-        error = standard_error(gains[best], self._groups_of(rows[scored]))
-        return best if gains[best].mean() > EVIDENCE * error else LOCAL
+        hits, rows = _soft_hits(self.held_out(rows, (LOCAL, *OTHERS)), truth)[:, scored], rows[scored]
+        gains = group_weights(self.groups, rows) * (hits[1:] - hits[0])
+        best = int(gains.mean(1).argmax())
+        error = standard_error(gains[best], self._groups_of(rows))
+        return OTHERS[best] if gains[best].mean() > EVIDENCE * error else LOCAL
 
     def without_each(self, rows: Tensor) -> Tensor:
         """Return for each of ``rows`` (L,) the locality that is best without its fold (nested validation).
@@ -76,17 +76,24 @@ class Judge(NamedTuple):
 
     def _order(self, rows: Tensor) -> Tensor:
         """Return a random order (L,) of some rows that is the same however they are given."""
-        direction = torch.from_numpy(np.random.default_rng(0).normal(size=self.vectors.shape[1]))
+        direction, shuffled = _draws(self.vectors.shape[1], len(rows))
         by_content = (self.vectors[rows].double() @ direction).argsort(stable=True)
-        return by_content[torch.from_numpy(np.random.default_rng(0).permutation(len(rows)))]
+        return by_content[shuffled]
 
     def _groups_of(self, rows: Tensor) -> Tensor | None:
         """Return the groups (L,) of some rows, if there are several."""
         return None if self.groups is None or len(self.groups[rows].unique()) < 2 else self.groups[rows]
 
 
+@lru_cache(maxsize=FOLDS + 1)
+def _draws(width: int, count: int) -> tuple[Tensor, Tensor]:
+    """Return a random direction (width,) and a random order (count,), always the same ones."""
+    direction = np.random.default_rng(0).normal(size=width)
+    return torch.from_numpy(direction), torch.from_numpy(np.random.default_rng(0).permutation(count))
+
+
 def _soft_hits(scores: Tensor, truth: Tensor) -> Tensor:
-    """Return how clearly (L,) each label wins, from 0 to 1. This varies less than a count of the hits."""
-    own = scores.gather(1, truth[:, None])[:, 0]
-    margins = own - scores.scatter(1, truth[:, None], -torch.inf).amax(1)
-    return torch.sigmoid(SHARPNESS * margins / margins.abs().mean().clamp(min=1e-6))
+    """Return how clearly (K, L) each label wins, from 0 to 1. This varies less than a count of the hits."""
+    at_label = truth[:, None].expand(len(scores), -1, -1)
+    margins = scores.gather(2, at_label)[..., 0] - scores.scatter(2, at_label, -torch.inf).amax(2)
+    return torch.sigmoid(SHARPNESS * margins / margins.abs().mean(1, keepdim=True).clamp(min=1e-6))

@@ -3,7 +3,7 @@
 Shapes: N images, D width of their vectors, L labelled images, T classes.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -25,6 +25,7 @@ from stopgrad.classifiers.ridge import (
     Solution,
     from_other_folds,
     group_folds,
+    held_out_by_each,
     in_turns,
     ridge_for,
     solve,
@@ -97,10 +98,10 @@ def _without_islands(space: Space, labels: Labels) -> Space:
 def _judge(space: Space, labels: Labels, unseen: Mask | None, groups: Tensor | None) -> Judge:
     truth = torch.from_numpy(labels.index)
 
-    def held_out(rows: Tensor, locality: float) -> Tensor:
-        task = _Task.of(space.with_locality(locality), labels, rows)
+    def held_out(rows: Tensor, localities: Sequence[float]) -> Tensor:
+        ridges = [ridge_for(len(rows), len(labels.classes), locality) for locality in localities]
         fold = None if groups is None else group_folds(truth[rows], groups[rows])
-        return task.solved().left_out if fold is None else task.by_folds(fold, None)
+        return held_out_by_each(space.kernels(rows, localities), _targets(labels, rows), ridges, fold)
 
     fair = labels.known if unseen is None else unseen
     if labels.earlier is not None:  # a model has one kernel, and that of the prior is the usual one
@@ -147,10 +148,13 @@ class _Task(NamedTuple):
 
 
 def _targets_and_ridge(labels: Labels, rows: Tensor, locality: float) -> tuple[Tensor, float]:
-    ridge = ridge_for(len(rows), len(labels.classes), locality)
+    return _targets(labels, rows), ridge_for(len(rows), len(labels.classes), locality)
+
+
+def _targets(labels: Labels, rows: Tensor) -> Tensor:
     truth = torch.from_numpy(labels.index)[rows]
     weights = truth.bincount()[truth].clamp(max=PLENTY) ** -BALANCE
-    return one_hot(truth, len(labels.classes)) * (weights / weights.mean())[:, None], ridge
+    return one_hot(truth, len(labels.classes)) * (weights / weights.mean())[:, None]
 
 
 def in_unseen_groups(unseen: Mask, groups: Tensor | None) -> Mask:

@@ -4,7 +4,7 @@ Shapes: L labelled images, S of them that support the solution, A anchors, T tar
 Source: Rasmussen and Williams 2006, sections 5.4.2 (leaving one out) and 8.3.1 (a subset of regressors).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 import numpy as np
@@ -64,7 +64,7 @@ class Queries(Protocol):
 
 def ridge_for(labels: int, classes: int, locality: float) -> float:
     """Return the ridge of a classifier with so many labels and classes."""
-    usual = np.clip(RIDGE * labels / classes, *RIDGES)
+    usual = min(max(RIDGE * labels / classes, RIDGES[0]), RIDGES[1])
     return float(np.interp(locality, (0, LOCAL), (LINEAR_RIDGE, usual)))
 
 
@@ -76,9 +76,9 @@ def solve(
     With ``queries``, ``left_out`` is predicted from these.
     """
     targets, support = targets.double(), rows[:SUPPORT]
-    kernel, identity = space.kernel(support, support).double(), torch.eye(len(support))
+    kernel = space.kernel(support, support).double()
     if len(rows) == len(support):
-        inverse = torch.cholesky_inverse(torch.linalg.cholesky(kernel + ridge * identity))
+        inverse = _inverse(kernel, ridge)
         weights = inverse @ targets
         errors = weights / inverse.diag()[:, None]
         if queries is None:
@@ -117,11 +117,10 @@ def from_other_folds(
     space: Space, rows: Tensor, targets: Tensor, ridge: float, fold: Tensor, queries: Queries | None = None
 ) -> Tensor:
     """Return the prediction (L, T) of each target from those outside its ``fold`` (L,), as by `solve`."""
-    held = [fold == number for number in fold.unique()]
     if len(rows) <= SUPPORT:
-        return _without_each(space, rows, targets.double(), ridge, held, queries)
+        return _without_each(space, rows, targets.double(), ridge, fold, queries)
     # one pass gives the sums for all folds; the support is used without its labels
-    support = rows[:SUPPORT]
+    support, held = rows[:SUPPORT], [fold == number for number in fold.unique()]
     sums = [_sums(space, rows[own], targets[own].double(), support) for own in held]
     moments = _penalty(space.kernel(support, support).double(), ridge) + sum(one for one, _ in sums)
     products = sum(one for _, one in sums)
@@ -133,18 +132,52 @@ def from_other_folds(
     return predicted
 
 
-def _without_each(
-    space: Space, rows: Tensor, targets: Tensor, ridge: float, held: list[Tensor], queries: Queries | None
+def held_out_by_each(
+    kernels: Tensor, targets: Tensor, ridges: Sequence[float], fold: Tensor | None
 ) -> Tensor:
-    """Do `from_other_folds` with one inverse: the formula for leaving one out also holds for blocks."""
+    """Do `from_other_folds` for K kernels (K, L, L) at once, and return (K, L, T).
+
+    Each kernel has its own ridge. Without a ``fold``, each target is predicted from all others.
+    """
+    inverses, targets = _inverse(kernels.double(), torch.tensor(ridges)[:, None, None]), targets.double()
+    return (targets - _errors(inverses, inverses @ targets, fold)).float()
+
+
+def _without_each(
+    space: Space, rows: Tensor, targets: Tensor, ridge: float, fold: Tensor, queries: Queries | None
+) -> Tensor:
+    """Do `from_other_folds` with one inverse."""
     kernel = space.kernel(rows, rows).double()
-    inverse = torch.cholesky_inverse(torch.linalg.cholesky(kernel + ridge * torch.eye(len(rows))))
-    weights, asked = inverse @ targets, kernel_at(space, rows, rows, queries).double()
+    inverse = _inverse(kernel, ridge)
+    weights = inverse @ targets
+    errors = _errors(inverse, weights, fold)
+    asked = kernel if queries is None else queries.kernel(space, rows, rows).double()
     predicted = asked @ weights
-    for own in held:
-        errors = torch.linalg.solve(inverse[own][:, own], weights[own])
-        predicted[own] -= asked[own] @ inverse[own].T @ errors
+    for own in _by_size(fold):
+        predicted[own] -= asked[own] @ inverse[own].mT @ errors[own]
     return predicted.float()
+
+
+def _by_size(fold: Tensor) -> list[Tensor]:
+    """Return for each size M the members (F, M) of the F folds that have it."""
+    order, sizes = fold.argsort(stable=True), fold.unique(return_counts=True)[1]
+    size_of = sizes.repeat_interleave(sizes)
+    return [order[size_of == size].view(-1, size) for size in sizes.unique().tolist()]
+
+
+def _inverse(kernel: Tensor, ridge: float | Tensor) -> Tensor:
+    """Return the inverse of a kernel (..., L, L) with a ridge on its diagonal."""
+    return torch.cholesky_inverse(torch.linalg.cholesky(kernel + ridge * torch.eye(kernel.shape[-1])))
+
+
+def _errors(inverse: Tensor, weights: Tensor, fold: Tensor | None) -> Tensor:
+    """Return how far (..., L, T) each target lies from its prediction without its fold, or without itself.
+
+    The formula for leaving one out also holds for blocks. Their equations form one block-diagonal system.
+    """
+    if fold is None:
+        return weights / inverse.diagonal(dim1=-2, dim2=-1)[..., None]
+    return torch.cholesky_solve(weights, torch.linalg.cholesky(inverse * (fold[:, None] == fold)))
 
 
 def kernel_at(space: Space, rows: Tensor, support: Tensor, queries: Queries | None) -> Tensor:

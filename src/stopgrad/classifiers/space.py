@@ -11,6 +11,7 @@ Shapes: N images, D width of their vectors, A anchors.
 """
 
 import copy
+from collections.abc import Sequence
 
 import numpy as np
 import torch
@@ -130,8 +131,12 @@ class Space:
 
     def kernel(self, rows: Tensor, others: Tensor) -> Tensor:
         """Return how alike each of ``rows`` is to each of ``others``. It is positive semi-definite."""
-        over_graph = self.at(rows, self.at(others, self.reach).T)
-        return self._joined(over_graph, self.units[rows] @ self.units[others].T)
+        return _joined(*self._parts(rows, others), self.locality)
+
+    def kernels(self, rows: Tensor, localities: Sequence[float]) -> Tensor:
+        """Return the `kernel` among some rows (L,) at each of K localities, (K, L, L)."""
+        parts = self._parts(rows, rows)
+        return torch.stack([_joined(*parts, locality) for locality in localities])
 
     def kernel_of(self, vectors: Tensor, others: Tensor) -> Tensor:
         """Do `kernel` for vectors that are not among the folder's."""
@@ -139,10 +144,15 @@ class Space:
         attached, weights = self._attach(units)
         reached = self.at(others, self.reach).T.contiguous()
         over_graph = embedding_bag(attached, reached, mode="sum", per_sample_weights=weights)
-        return self._joined(over_graph, units @ self.units[others].T)
+        return _joined(over_graph, units @ self.units[others].T, self.locality)
 
-    def _joined(self, over_graph: Tensor, cosines: Tensor) -> Tensor:
-        return closeness(cosines, self.locality).add_(over_graph, alpha=self.locality)
+    def _parts(self, rows: Tensor, others: Tensor) -> tuple[Tensor, Tensor]:
+        """Return how alike images are over the graph, and their cosines. Neither depends on the locality."""
+        return self.at(rows, self.at(others, self.reach).T), self.units[rows] @ self.units[others].T
+
+
+def _joined(over_graph: Tensor, cosines: Tensor, locality: float) -> Tensor:
+    return closeness(cosines, locality).add_(over_graph, alpha=locality)
 
 
 def _order(units: Tensor) -> Tensor:
