@@ -9,6 +9,7 @@ import unicodedata
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
+from functools import cache, partial
 
 import numpy as np
 
@@ -62,6 +63,7 @@ class FileNames:
         self._exact = _Positions(paths)
         self._deepest = 1 + max((path.count("/") for path in paths), default=0)
         self._endings: dict[tuple[int, int], _Positions] = {}
+        self._folder_names = cache(partial(_folder_names, paths))  # `seen_from` shares the result
 
     def seen_from(self, below: str) -> "FileNames":
         """Return these images for a table in the subfolder ``below``, whose names may begin there."""
@@ -79,8 +81,10 @@ class FileNames:
 
     def lies_in(self, name: str, folder: str) -> bool:
         """Whether a cell names the folder of exactly one image of this name."""
-        row, _ = self._find(f"{folder}/{name}")
         last = _key(folder).rstrip("/").rpartition("/")[2]
+        if last not in self._folder_names():
+            return False
+        row, _ = self._find(f"{folder}/{name}")
         return row >= 0 and last in _key(self._paths[row]).split("/")[:-1]
 
     def rows(self, names: Sequence[str], lines: Sequence[int]) -> list[int]:
@@ -139,6 +143,8 @@ class FileNames:
         """Return the image, and the leading folders of the name that are not in its path."""
         if not name:
             return MISSING, ""
+        if not self._below and (row := self._exact[name]) != MISSING:
+            return row, ""
         path = _normal(name)
         beside = [posixpath.normpath(f"{self._below}/{path}")] if self._below else []
         for whole in (*beside, name, path):
@@ -171,6 +177,12 @@ class FileNames:
             endings = (_ending(path, depth, form) for path in self._paths)
             self._endings[depth, form] = _Positions(endings, self._owners)
         return self._endings[depth, form]
+
+
+def _folder_names(paths: Iterable[str]) -> set[str]:
+    """Return the `_key` of every folder in some paths, at any depth."""
+    parents = {path.replace("\\", "/").rpartition("/")[0] for path in paths}
+    return {name for parent in parents for name in _key(parent).split("/")}
 
 
 def _normal(name: str) -> str:

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import cache, lru_cache
 from itertools import chain
 
 from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
@@ -343,7 +343,7 @@ class _SearchWithNames(_Search):
             return
         if not self.free():
             raise Unusable("has no rows")
-        titles, cells, rank = self.titles, self.cells, self._names_files
+        titles, cells, rank = self.titles, self.cells, cache(self._names_files)
         unnamed = [at for at, title in enumerate(titles) if not title and rank(at)[0]]
         possible = [at for at in self.free() if at not in self.free("label")] or self.free()
         self.places["image"] = best = max([*self.free("image"), *possible, *unnamed], key=rank)
@@ -355,7 +355,7 @@ class _SearchWithNames(_Search):
     def _names_files(self, at: int) -> tuple[bool, bool, int]:
         """Rank a column. Numbers and single words can equal the names of files by chance."""
         cells = self.cells[at]
-        found, usual = set(filter(self.files.knows, cells)), at in self.free("image")
+        found, usual = set(filter(self.files.knows, set(cells))), at in self.free("image")
         suffixed = any(map(_SUFFIX.search, cells if usual else found))
         worded = sum(any(map(str.isalpha, cell)) for cell in map(plain, found))
         return suffixed or 2 * worded > len(cells), usual, len(found)
@@ -365,6 +365,7 @@ class _SearchWithNames(_Search):
         image = self.places["image"]
         rows = [row for row in self.rows if self.files.knows(row[image])]
 
+        @cache
         def fits(at: int) -> tuple[int, bool]:
             return sum(self.files.lies_in(row[image], row[at]) for row in rows), self.keys[at] in _FOLDERS
 
