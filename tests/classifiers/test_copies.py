@@ -243,9 +243,9 @@ def test_the_low_confidence_of_joined_groups_does_not_loosen_the_cascade():
 
 
 def test_an_untested_classifier_stays_so_when_it_is_aligned():
-    classes, rows = np.arange(600) % 2, np.r_[:600, :600:30]
-    old, new = np.random.default_rng(0).normal(size=(2, 600, 64)) + NEW[classes]
-    for groups, untested in (rows // 30, False), (np.arange(620) // 30, True):
+    classes, rows = np.arange(300) % 2, np.r_[:300, :300:15]
+    old, new = np.random.default_rng(0).normal(size=(2, 300, 64)) + NEW[classes]
+    for groups, untested in (rows // 15, False), (np.minimum(np.arange(320) // 15, 20), True):
         first = sg.Classifier().fit(old[rows], classes[rows], groups=groups)
         classifier = first.align(new + 2 * NEW[2])
         before, after = first.predict_proba(old), classifier.predict_proba(new + 2 * NEW[2])

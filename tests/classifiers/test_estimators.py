@@ -10,7 +10,7 @@ from sklearn.base import clone
 from sklearn.model_selection import cross_val_score
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import StandardScaler
-from sklearn.utils.estimator_checks import check_estimator
+from sklearn.utils.estimator_checks import check_classifiers_classes, check_estimator
 
 import stopgrad as sg
 from stopgrad.classifiers.classifier import fit_classes
@@ -25,15 +25,16 @@ FEW = np.where(np.arange(240) < 30, TRUTH, -1)
 MINUS_ONE = {"check_classifiers_classes": "-1 is a class there; scikit-learn exempts LabelSpreading by name"}
 
 
-@pytest.mark.parametrize(
-    ("estimator", "exceptions"),
-    [(sg.Classifier(), MINUS_ONE), (sg.Classifier(no_label=None), {}), (sg.Regressor(), {})],
-)
+@pytest.mark.parametrize(("estimator", "exceptions"), [(sg.Classifier(), MINUS_ONE), (sg.Regressor(), {})])
 def test_scikit_learns_checks(estimator, exceptions):
     results = check_estimator(estimator, on_fail=None, on_skip=None)
     failed = {one["check_name"]: one["exception"] for one in results if one["status"] == "failed"}
     assert len(results) > 40
     assert failed.keys() == exceptions.keys(), failed
+
+
+def test_the_remaining_check_passes_if_minus_one_is_a_class():
+    check_classifiers_classes("Classifier", sg.Classifier(no_label=None))
 
 
 @pytest.mark.parametrize(

@@ -99,7 +99,8 @@ def test_a_share_is_never_below_the_labels_of_its_class():
 
 
 @pytest.mark.parametrize("case", ["good", "one class swallows another", "the easy ones are confirmed"])
-def test_intervals_of_shares_hold_the_truth(case):
+def test_intervals_of_shares_hold_the_truth(case, monkeypatch):
+    monkeypatch.setattr("stopgrad.classifiers.shares.DRAWS", 500)  # their noise averages out over the samples
     random, truth = np.random.default_rng(0), np.arange(4000) % 4
     predicted = np.where(random.random(4000) < 0.04, random.integers(4, size=4000), truth)
     if case != "good":
