@@ -1,7 +1,10 @@
 """Small folders of patients, and what a person does to a table."""
 
 import csv
+import io
 import shutil
+import zipfile
+from functools import cache
 from pathlib import Path
 
 import numpy as np
@@ -24,12 +27,26 @@ def pixels(number):
     return values
 
 
+@cache
+def png(number):
+    Image.fromarray(pixels(number)).save(file := io.BytesIO(), "PNG")
+    return file.getvalue()
+
+
 def paint(folder, numbers, first=None):
     """Write images, named by their numbers or counted from ``first``."""
     Path(folder).mkdir(parents=True, exist_ok=True)
     for at, number in enumerate(numbers):
-        Image.fromarray(pixels(number)).save(Path(folder, f"{number if first is None else first + at}.png"))
+        Path(folder, f"{number if first is None else first + at}.png").write_bytes(png(number))
     return Path(folder)
+
+
+def copy_by_zip(folder, target):
+    """Unlike `shutil.copytree`, this gives the files new times."""
+    with zipfile.ZipFile(io.BytesIO(), "w") as archive:
+        for path in Path(folder).rglob("*"):
+            archive.write(path, path.relative_to(folder))
+        archive.extractall(target)
 
 
 def number_of(file):
@@ -81,9 +98,8 @@ def coin(number):
 
 def adapt(data, out, weights="patches", **more):
     sources = [{"weights": str(weights), "size": 16}]
-    sg.adapt(
-        data, out, sources=sources, ignore="none", choose_by="rule", views=1, width=64, quiet=True, **more
-    )
+    unsearched = {"ignore": "none", "trim": "none", "focus": "none", "choose_by": "rule"}
+    sg.adapt(data, out, sources=sources, views=1, width=64, quiet=True, **unsearched, **more)
     return Path(out)
 
 
@@ -91,6 +107,8 @@ def adapt(data, out, weights="patches", **more):
 def in_scratch(tmp_path, monkeypatch, quick_probes):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)  # only the `study` needs good filters
+    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)  # no symmetry is used
 
 
 @pytest.fixture
@@ -104,7 +122,8 @@ def study(tmp_path_factory):
     folder = tmp_path_factory.mktemp("study")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
-        adapt(paint(folder / "data", range(COUNT)), folder / "run")
+        adapt({"name": paint(folder / "data", range(COUNT)), "workers": 0}, folder / "run")
+        sg.embed(folder / "run", part="all", quiet=True)
     return folder
 
 
@@ -116,4 +135,4 @@ def run(study):
 @pytest.fixture
 def prepared_run(prepared):
     """A run without a network, for its own folder ``data``."""
-    return prepared(paint("data", range(COUNT)).absolute(), "run")
+    return prepared(paint("data", range(COUNT)).absolute(), "run", workers=0)

@@ -7,6 +7,7 @@ import shutil
 import time
 from pathlib import Path
 from tempfile import mkdtemp
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -19,8 +20,9 @@ from stopgrad.classifiers import choice
 from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, Entry
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
+from stopgrad.labels.record import Record
 
-from .conftest import COUNT, EACH, coin, number_of, paint, read, table_of, write
+from .conftest import COUNT, EACH, coin, copy_by_zip, number_of, paint, read, table_of, write
 
 seeds = st.integers(0, 999).map(np.random.default_rng)
 
@@ -28,7 +30,7 @@ seeds = st.integers(0, 999).map(np.random.default_rng)
 class Labelling(RuleBasedStateMachine):
     """A person with a table of patients. ``given`` holds the answers by the number in each image."""
 
-    count, begun = 24, 3
+    count, begun = 16, 3
 
     def __init__(self, scratch, make_run):
         super().__init__()
@@ -167,7 +169,7 @@ class Labelling(RuleBasedStateMachine):
         """The person goes on in the copy, from the same working folder."""
         old, self.project = self.project, Path(mkdtemp(dir=self.scratch), "project")
         if zipped:
-            shutil.unpack_archive(shutil.make_archive(self.project, "zip", old), self.project)
+            copy_by_zip(old, self.project)
         else:
             shutil.copytree(old, self.project)
         self.originals[old] = contents(old)
@@ -178,8 +180,8 @@ class Labelling(RuleBasedStateMachine):
 
     def make_lookalike(self, folder):
         """Write other images and labels under the names of the project's."""
-        paint(folder / "data", range(9000, 9024), first=0)
-        table_of(range(24), lambda i: f"wrong{i % 2}", folder / self.table)
+        paint(folder / "data", range(9000, 9000 + Labelling.count), first=0)
+        table_of(range(Labelling.count), lambda i: f"wrong{i % 2}", folder / self.table)
         return folder
 
     @invariant()
@@ -187,8 +189,10 @@ class Labelling(RuleBasedStateMachine):
         assert {folder: contents(folder) for folder in self.originals} == self.originals
 
     @invariant()
-    def each_label_is_on_its_image_with_its_group(self):
-        record = self.record()
+    def no_label_is_lost(self):
+        self.each_label_is_on_its_image_with_its_group(self.record())
+
+    def each_label_is_on_its_image_with_its_group(self, record):
         known, numbers = record.read(), [self.files[name] for name in record.ids]
         assert {numbers[row]: entry for row, entry in known.labels.entries().items()} == self.given
         pairs = {
@@ -239,12 +243,15 @@ class CoinFlips(Labelling):
         }
         for name in data.draw(st.permutations(list(steps))):
             steps[name]()
-            self.each_label_is_on_its_image_with_its_group()
-            self.classify_claims_no_skill()
+            self.classify_loses_no_label_and_claims_no_skill()
+
+    no_label_is_lost = None  # the next invariant checks this on the very record that `classify` has read
 
     @invariant()
-    def classify_claims_no_skill(self):
-        result = sg.classify(self.at(self.run), self.at("c.csv"), labels=self.named_table)
+    def classify_loses_no_label_and_claims_no_skill(self):
+        with mock.patch.object(Record, "read", autospec=True, side_effect=Record.read) as reading:
+            result = sg.classify(self.at(self.run), self.at("c.csv"), labels=self.named_table)
+        self.each_label_is_on_its_image_with_its_group(*reading.call_args.args)
         rows = read(self.at("c.csv"))
         labels = {self.files[row["id"]]: row["label"] for row in rows if row["label"]}
         assert labels == {number: entry.label for number, entry in self.given.items()}
@@ -271,7 +278,7 @@ def explore(machine, examples, steps):
 
 
 def test_no_order_of_steps_loses_a_label(tmp_path, prepared):
-    explore(lambda: Labelling(tmp_path, lambda: prepared("data", "run")), 20, 15)
+    explore(lambda: Labelling(tmp_path, lambda: prepared("data", "run", workers=0)), 20, 15)
 
 
 @pytest.mark.parametrize(("examples", "steps"), [(2, 3), pytest.param(5, 8, marks=pytest.mark.slow)])

@@ -22,7 +22,7 @@ from stopgrad.runs.seen_labels import Lesson, inherited, keep_inherited
 from stopgrad.runs.whereabouts import present_settings, write_settings
 from stopgrad.stored.run import Run, RunFolder
 
-from .conftest import adapt, labels_of, paint, table_of, write
+from .conftest import adapt, copy_by_zip, labels_of, paint, table_of, write
 
 RUN = "runs/one"
 GIVEN = {f"{i}.png": "ab"[i % 2] for i in range(12)}
@@ -309,7 +309,7 @@ def test_real_runs_move_with_their_vectors(monkeypatch):
         sg.Adapter.load(RUN, quiet=True).save("saved")
         for run in (RUN, "runs/refit", "saved"):
             sg.embed(run, part="all", quiet=True)
-    shutil.unpack_archive(shutil.make_archive("project", "zip", "old"), "new")
+    copy_by_zip("old", "new")
     shutil.rmtree("old")
     monkeypatch.chdir(lookalike("elsewhere"))
     for run in (RUN, "runs/refit", "saved"):

@@ -160,11 +160,26 @@ def test_learned_labels_and_patients_are_remembered(run, study):
     assert learned("again", None, "none") == taught
 
 
-@pytest.mark.parametrize("taught", [COUNT // 2, COUNT])
-def test_a_later_run_is_not_scored_on_inherited_labels(taught, run, study):
-    sg.refit(run, table_of(range(taught), lambda i: coin(i // EACH), "first.csv"), "taught")
+@pytest.fixture(scope="module", params=[COUNT // 2, COUNT])
+def taught(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def teacher(taught, study, tmp_path_factory, quick_probes):
+    """A run that has learned the labels of the first ``taught`` images."""
+    folder = tmp_path_factory.mktemp("teacher")
+    table = table_of(range(taught), lambda i: coin(i // EACH), folder / "first.csv")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+        patch.setattr("stopgrad.adaptation.labels.wins", lambda *_: False)  # or luck may discard the labels
+        sg.refit(study / "run", table, folder / "taught")
+    return str(folder / "taught")
+
+
+def test_a_later_run_is_not_scored_on_inherited_labels(taught, teacher, study):
     table = table_of(range(COUNT), lambda i: coin(i // EACH), split=lambda i: "train" if i % 4 else "test")
-    summary = Run(adapt(study / "data", "heir", weights="taught", labels=table)).summary
+    summary = Run(adapt(study / "data", "heir", weights=teacher, labels=table)).summary
     assert summary["adapted"]["test_images"] == (COUNT - taught) // 4
     if taught == COUNT:
         assert summary["knn"] is summary["linear_probe"] is summary["published"] is None
@@ -175,16 +190,18 @@ def test_a_later_run_is_not_scored_on_inherited_labels(taught, run, study):
         assert figures["linear_probe_20"] is figures["linear_probe_20_raw"] is None
 
 
-@pytest.mark.parametrize("taught", [COUNT // 2, COUNT])
-def test_a_training_is_not_scored_on_its_teachers_labels(taught, run, study):
-    sg.refit(run, table_of(range(taught), lambda i: coin(i // EACH), "first.csv"), "taught")
+@pytest.mark.usefixtures("small_encoder")
+def test_a_training_is_not_scored_on_its_teachers_labels(taught, teacher, study):
     splits = ("test", "val", "train", "train")
     table = table_of(range(COUNT), lambda i: coin(i // EACH), split=lambda i: splits[i % 4])
     summary = sg.pretrain(
         data=study / "data",
         labels=table,
-        teacher={"weights": "taught"},
+        teacher={"weights": teacher},
         model="convnet-s",
+        view_size=16,
+        projector={"hidden": [16], "out": 16},
+        evaluation={"raw": False},
         epochs=1,
         out="student",
         quiet=True,
