@@ -1,29 +1,39 @@
 """A flat folder whose pictures have three colours, and a small run adapted to it."""
 
 import csv
+import io
+import os
 import shutil
+from functools import cache
 
 import numpy as np
 import pytest
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.labels.sheet import csv_text
 
+from ..prepared import load_run, write_run
+
 KINDS = ("red", "=1+1", '<b>grün</b>, "x"')
+PATCHES = 4000
+
+
+@cache
+def png(i):
+    y, x = np.mgrid[:40, :40]
+    blots = Image.fromarray(np.random.default_rng(i).integers(0, 100, (12, 12), np.uint8)).resize((40, 40))
+    grey = np.asarray(blots) + 30 + 12 * np.sin((x, y, x + y)[i % 3] * 1.6 + i)
+    picture = Image.fromarray((grey[..., None] + 90 * np.eye(3)[i % 3]).astype(np.uint8))
+    picture.save(file := io.BytesIO(), "PNG")
+    return file.getvalue()
 
 
 def paint(folder, numbers):
     folder.mkdir(parents=True, exist_ok=True)
     for i in numbers:
-        y, x = np.mgrid[:40, :40]
-        blots = Image.fromarray(np.random.default_rng(i).integers(0, 100, (12, 12), np.uint8)).resize(
-            (40, 40)
-        )
-        grey = np.asarray(blots) + 30 + 12 * np.sin((x, y, x + y)[i % 3] * 1.6 + i)
-        Image.fromarray((grey[..., None] + 90 * np.eye(3)[i % 3]).astype(np.uint8)).save(
-            folder / f"{i:03}.png"
-        )
+        (folder / f"{i:03}.png").write_bytes(png(i))
     return folder
 
 
@@ -41,8 +51,22 @@ def write_rows(path, rows):
 
 
 def adapt(folder, out, **more):
-    sg.adapt(folder, out, sources=[{"weights": "patches", "size": 32}], ignore="none", quiet=True, **more)
+    small = {"sources": [{"weights": "patches", "size": 32}], "ignore": "none", "views": 2, "width": 64}
+    sg.adapt({"name": folder, "workers": 0}, out, quiet=True, **small | more)
     return out
+
+
+@pytest.fixture(scope="module", autouse=True)
+def few_patches():
+    """Three colours need no better filters."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
+        yield
+
+
+@pytest.fixture
+def no_report(monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
 
 
 @pytest.fixture(scope="session")
@@ -52,19 +76,44 @@ def photos(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def first_run(photos, tmp_path_factory):
-    run = adapt(photos, tmp_path_factory.mktemp("runs") / "first")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
+        run = adapt(photos, tmp_path_factory.mktemp("runs") / "first")
     sg.search(run, "000.png", quiet=True)  # embeds them
     return run
 
 
+@pytest.fixture(scope="session")
+def first_prepared_run(photos, tmp_path_factory):
+    run = write_run(photos, tmp_path_factory.mktemp("runs") / "prepared", workers=0)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.jobs.inputs.load_run", load_run)
+        sg.search(run, "000.png", quiet=True)  # embeds them
+    return run
+
+
+@pytest.fixture(scope="session")
+def index_of_photos(photos, tmp_path_factory):
+    """A cache in which each of the photos has been checked."""
+    folder = tmp_path_factory.mktemp("index")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_CACHE_HOME", str(folder))
+        load_all(DataSettings(name=str(photos), workers=0))
+    return folder
+
+
 @pytest.fixture
-def run(first_run, tmp_path, monkeypatch):
+def in_scratch(index_of_photos, tmp_path, monkeypatch):
+    shutil.copytree(index_of_photos, os.environ["XDG_CACHE_HOME"], dirs_exist_ok=True)
     monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def run(first_run, in_scratch, tmp_path):
     return shutil.copytree(first_run, tmp_path / "run")
 
 
 @pytest.fixture
-def prepared_run(prepared, photos, tmp_path, monkeypatch):
+def prepared_run(prepared, first_prepared_run, in_scratch, tmp_path):
     """Like ``run``, without a network."""
-    monkeypatch.chdir(tmp_path)
-    return prepared(photos, tmp_path / "run")
+    return shutil.copytree(first_prepared_run, tmp_path / "run")

@@ -66,7 +66,7 @@ def test_the_saved_classifier_serves_tomorrow(run, tmp_path):
     assert [row["flag"] for row in rows_of("later.csv")] == [""] * 6 + ["unfamiliar"] * 2
 
 
-def test_subfolders_are_labels_and_a_wrong_one_is_marked(run, tmp_path):
+def test_subfolders_are_labels_and_a_wrong_one_is_marked(run, tmp_path, no_report):
     # whether the wrong label misleads another image depends on the encoder, so its rule is pinned
     old, run = run, tmp_path / "pinned"
     sg.adapt(out=run, config=f"{old}/config.yaml", rule=1, fit="crop", trim="none", quiet=True)
@@ -150,7 +150,7 @@ def test_a_label_for_a_missing_file_gets_one_line(head, prepared_run, stopgrad):
     assert out.partition("note: ")[2] == "l.csv: 1 row without a file: gone.png (line 4)\n"
 
 
-def test_the_classifier_of_another_encoder_is_refused(run, tmp_path, stopgrad):
+def test_the_classifier_of_another_encoder_is_refused(run, tmp_path, stopgrad, no_report):
     sg.classify(run, "c.csv", labels=table())
     other = adapt(paint(tmp_path / "few", range(24)), "other")
     ended = stopgrad("classify", other, "--classifier", run, "--out", "c.csv")

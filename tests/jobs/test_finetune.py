@@ -24,7 +24,8 @@ from stopgrad.training.finetuning.comparison import Comparison
 
 from .conftest import kind, paint, write_rows
 
-TINY = {"epochs": 3, "view_size": 16, "model": "convnet-s", "ignore": "none", "quiet": True}
+BRIEF = {"evaluation": {"images": 16, "every": 12}, "quiet": True}
+TINY = {"epochs": 3, "view_size": 16, "model": "convnet-s", "ignore": "none", **BRIEF}
 NAMES = [f"{i:03}.png" for i in range(135)]
 LABELS = {name: kind(name) for name in NAMES[:60]}
 
@@ -33,6 +34,17 @@ LABELS = {name: kind(name) for name in NAMES[:60]}
 def _no_report(request, monkeypatch):
     if "journey" not in request.node.name:
         monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+
+
+@pytest.fixture(scope="module")
+def tuned(first_run, tmp_path_factory):
+    """A run that delivers its network, after ``sg.finetune(run, LABELS, **TINY)``."""
+    out = tmp_path_factory.mktemp("tuned") / "run"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+        patch.setattr(Comparison, "matches", True)
+        sg.finetune(first_run, LABELS, out, **TINY)
+    return out
 
 
 def files_of(folder):
@@ -73,20 +85,19 @@ def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad):
     assert [set(lesson.checksums) for lesson in lessons_of(Run(Path("small")))] == [set(LABELS)]
 
 
-def test_a_withheld_label_changes_neither_teacher_nor_network(run):
-    sg.finetune(run, LABELS, "first", **TINY)
-    (taught,) = learned_by("first")
+def test_a_withheld_label_changes_neither_teacher_nor_network(run, tuned):
+    (taught,) = learned_by(tuned)
     assert len(taught) == 40
     wrong = {name: label if name in taught else "red" for name, label in LABELS.items()}
     sg.finetune(run, wrong, "second", **TINY)
-    torch.testing.assert_close(weights_of("second"), weights_of("first"), rtol=0, atol=0)
+    torch.testing.assert_close(weights_of("second"), weights_of(tuned), rtol=0, atol=0)
 
 
 def test_labels_by_coin_claim_no_skill_also_after_a_second_finetune(run, monkeypatch):
     monkeypatch.setattr(Comparison, "matches", True)
     coins = dict(zip(NAMES[:100], np.random.default_rng(0).choice(["heads", "tails"], 100), strict=False))
     sg.finetune(run, coins, "once", **TINY | {"epochs": 12})
-    about = sg.finetune("once", coins, "twice", epochs=12, quiet=True)["finetuned"]
+    about = sg.finetune("once", coins, "twice", epochs=12, **BRIEF)["finetuned"]
     assert (about["is_continued"], about["may_differ"]) == (True, False)
     assert Run(Path("twice")).settings["encoder"]["weights"] == "once"
     (taught,) = learned_by("twice")
@@ -98,15 +109,14 @@ def test_labels_by_coin_claim_no_skill_also_after_a_second_finetune(run, monkeyp
         assert result.table["confidence"][100:].mean() < 0.7
 
 
-def test_a_stopped_run_resumes_to_the_same_weights(run, dying_at):
-    sg.finetune(run, LABELS, "whole", **TINY)
+def test_a_stopped_run_resumes_to_the_same_weights(run, tuned, dying_at):
     with dying_at(7):
         sg.finetune(run, LABELS, "stopped", **TINY)
     with pytest.raises(UsageError, match="epochs is not as when"):
         sg.finetune(run, None, "stopped", resume=True, **TINY | {"epochs": 4})
     for _ in range(2):
         sg.finetune(run, None, "stopped", resume=True, quiet=True)
-    torch.testing.assert_close(weights_of("stopped"), weights_of("whole"), rtol=0, atol=0)
+    torch.testing.assert_close(weights_of("stopped"), weights_of(tuned), rtol=0, atol=0)
 
 
 def test_a_network_that_does_not_match_leaves_the_teacher_in_charge(run, monkeypatch):
@@ -125,7 +135,7 @@ def test_a_network_that_does_not_match_leaves_the_teacher_in_charge(run, monkeyp
 def test_another_folder_is_learned_with_its_labels(run):
     other = paint(Path("other"), range(300, 340))
     theirs = {f"{i}.png": kind(f"{i}.png") for i in range(300, 306)}
-    about = sg.finetune(run, LABELS, "both", other, data_labels=theirs, **TINY)["finetuned"]
+    about = sg.finetune(run, LABELS, "both", other, data_labels=theirs, **TINY | {"epochs": 1})["finetuned"]
     assert (about["other_images"], about["labels"]["taught_other"]) == (40, 6)
     assert learned_by("both")[1] == set(theirs)
     with pytest.raises(UsageError, match="that the run's images lack"):
@@ -150,8 +160,8 @@ def test_a_folder_of_images_gets_its_run_first(photos, first_run, tmp_path, monk
 
 def test_a_users_own_network_is_continued_and_exported(photos, tmp_path):
     network = nn.Sequential(nn.Conv2d(3, 16, 3), nn.ReLU(), nn.AdaptiveAvgPool2d(1), nn.Flatten())
-    sg.pretrain(photos, model=network, out=tmp_path / "first", epochs=1, view_size=16, quiet=True)
-    summary = sg.finetune(tmp_path / "first", LABELS, tmp_path / "new", model=network, epochs=1, quiet=True)
+    sg.pretrain(photos, model=network, out=tmp_path / "first", epochs=1, view_size=16, **BRIEF)
+    summary = sg.finetune(tmp_path / "first", LABELS, tmp_path / "new", model=network, epochs=1, **BRIEF)
     assert summary["exported"] == "trained"
 
 
@@ -176,11 +186,13 @@ def test_a_resnet_keeps_its_first_stage_and_ends_in_a_focused_layer(run, monkeyp
 
     # a second fine-tuning begins without the first focus
     monkeypatch.setattr("stopgrad.training.finetuning.curriculum.focus", lambda *_: None)
-    sg.finetune("new", LABELS, "again", epochs=1, quiet=True)
+    sg.finetune("new", LABELS, "again", epochs=1, **BRIEF)
     assert torch.equal(weights_of("again")["encoder.body.fc.weight"], torch.eye(128))
 
 
-def test_a_named_column_is_learned_and_a_copy_of_labels_says_that_it_is_one(run, stopgrad, monkeypatch):
+def test_a_named_column_is_learned_and_a_copy_of_labels_says_that_it_is_one(
+    run, tuned, stopgrad, monkeypatch
+):
     monkeypatch.setattr(Comparison, "matches", True)
     rows = ([name, "ab"[at % 2], label] for at, (name, label) in enumerate(LABELS.items()))
     write_rows(Path("both.csv"), [["file", "label", "finding"], *rows])
@@ -189,7 +201,7 @@ def test_a_named_column_is_learned_and_a_copy_of_labels_says_that_it_is_one(run,
     assert ended.status == 0, ended.err
     assert weights_of("named")["classifier.1.bias"].shape == (3,)
 
-    sg.finetune(run, LABELS, "copied", **TINY | {"epochs": 1})
+    shutil.copytree(tuned, "copied")
     assert "as they were at the fine-tuning" in " ".join(sg.classify("copied", quiet=True)["notes"])
 
 
@@ -226,9 +238,8 @@ def test_bad_input_gets_one_line_and_leaves_nothing(run, changes, why):
     assert [path.name for path in Path().iterdir()] == ["run"]
 
 
-def test_large_jpegs_are_decoded_as_for_the_training(run, monkeypatch):
-    monkeypatch.setattr(Comparison, "matches", True)
-    sg.finetune(run, LABELS, "new", **TINY | {"epochs": 1})
+def test_large_jpegs_are_decoded_as_for_the_training(run, tuned):
+    shutil.copytree(tuned, "new")
     Path("large").mkdir()
     Image.effect_noise((256, 256), 80).convert("RGB").save("large/noise.jpg")
     for name, are_same in ((run, False), ("new", True)):

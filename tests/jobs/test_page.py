@@ -138,7 +138,7 @@ def test_other_sites_cannot_write_and_other_files_are_not_given_out(page, photos
     assert not FILE.exists()
 
 
-def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch):
+def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch, no_report):
     monkeypatch.chdir(tmp_path)
     Path("tiles").mkdir()
     tiles = np.random.default_rng(0).integers(0, 4000, (24, 6, 32, 32), np.uint16)
@@ -175,10 +175,11 @@ def members(page, name, **wanted):
     return page.post("members", json={"name": name, **wanted}).json()
 
 
-def test_a_review_shows_the_whole_class_with_a_wrong_label_first(run):
+def test_a_review_shows_the_whole_class_with_a_wrong_label_first(run, no_report):
     page = open_page(run)
-    for number in range(45):
-        save(page, name := f"{number:03}.png", "red" if number == 31 else kind(name))
+    labels = {name: kind(name) for name in map("{:03}.png".format, range(45))} | {"031.png": "red"}
+    answers = [{"id": name, "label": label, "asked": "chosen"} for name, label in labels.items()]
+    page.post("labels", json=answers).raise_for_status()
     first, *others = members(page, "red")["images"]
     assert first == {"id": "031.png", "label": "red", "asked": "chosen", "instead": KINDS[1]}
     assert not any(one["instead"] for one in others)

@@ -60,7 +60,8 @@ def test_a_file_of_the_users_stays_where_it_is(run):
     assert shifted.shift["next"][0].endswith("--align --out classes-lab.csv")
 
 
-def test_a_page_waits_while_another_is_writing(prepared_run):
+def test_a_page_waits_while_another_is_writing(prepared_run, monkeypatch):
+    monkeypatch.setattr("stopgrad.explorer._background.PAUSE", 0.01)
     with FileLock(".classes.csv.lock"):
         assert press_write(prepared_run) is None
 

@@ -52,11 +52,12 @@ def test_batches_in_metadata_are_no_labels_and_hold_beside_any(tmp_path):
         assert known_in(tmp_path, labels, batch="site").batches == list("xxxyyy")
 
 
-def test_a_run_reports_its_batches_and_passes_them_on(photos, tmp_path):
+def test_a_run_reports_its_batches_and_passes_them_on(photos, tmp_path, quick_probes):
     names = sorted(path.name for path in photos.glob("*.png"))
     rows = [(name, kind(name), "<i>lab" if kind(name) == "red" else "other") for name in names]
     write_rows(tmp_path / "t.csv", [("file", "label", "site"), *rows])
-    run = adapt(photos, tmp_path / "run", labels=tmp_path / "t.csv", batch="site", views=1)
+    one_head = {"views": 1, "layers": "textures", "ridge": 0.1, "power": 2}
+    run = adapt(photos, tmp_path / "run", labels=tmp_path / "t.csv", batch="site", **one_head)
     report = (run / "report.html").read_text(encoding="utf-8")
     assert "<td>&lt;i&gt;lab</td>" in report
     assert "With their batch left out, 0 % of 135" in report

@@ -78,7 +78,8 @@ def test_cellpose_outputs(tmp_path):
 
 
 @pytest.mark.usefixtures("quick_probes")
-def test_embed_and_the_export_join_the_channels_of_a_new_folder(tmp_path):
+def test_embed_and_the_export_join_the_channels_of_a_new_folder(tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     for name in ("data", "new"):
         plate(folder := tmp_path / name, "w1,w2", dtype="uint16")
     data = {"name": str(tmp_path / "data"), "channel_files": "w1,w2"}

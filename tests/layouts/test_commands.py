@@ -27,7 +27,7 @@ from .trees import clips, fill, picture, write
 pytestmark = pytest.mark.usefixtures("quick_probes")
 TINY = {
     "method": "simsiam", "model": "convnet-s", "epochs": 1, "batch_size": 8, "view_size": 16, "device": "cpu",
-    "projector": {"hidden": [16], "out": 16}, "evaluation": {"control": False}, "quiet": True,
+    "projector": {"hidden": [16], "out": 16}, "evaluation": {"control": False, "raw": False}, "quiet": True,
 }  # fmt: skip
 
 
@@ -36,6 +36,13 @@ def no_reports():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(jobs.new_runs, "write_report", lambda _: None)
         yield
+
+
+@pytest.fixture(autouse=True)
+def rough_plans(monkeypatch):
+    """No test here reads the measured speed, or the guessed symmetries."""
+    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
+    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
 
 
 def pretrain(data, out, **more):
@@ -52,8 +59,10 @@ def run(tmp_path_factory, quick_probes, no_reports):
 
 @pytest.fixture
 def adapt(run):
-    sources = [{"weights": str(run), "size": 16}]
-    return lambda data, out, **more: sg.adapt(data, out, sources=sources, views=2, quiet=True, **more)
+    """The labels still choose the views and the label matrix."""
+    small = {"sources": [{"weights": str(run), "size": 16}], "views": 2, "width": 16, "quiet": True}
+    given = {"ignore": "none", "trim": "none", "focus": "none", "layers": "objects", "ridge": 0.1, "power": 2}
+    return lambda data, out, **more: sg.adapt(data, out, **small, **given, **more)
 
 
 def stored(run):
@@ -92,7 +101,7 @@ def any_tree(root, seed):
 @pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 18))])
 def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path, monkeypatch):
     truth = any_tree(root := tmp_path / "images", seed)
-    trained, adapted = pretrain(root, tmp_path / "a"), adapt(root, tmp_path / "b")
+    trained, adapted = pretrain(root, tmp_path / "a"), adapt(root, tmp_path / "b", published_share=0.35)
     agreed = stored(tmp_path / "a")
     assert agreed.keys() == truth.keys()
     assert all(agreed[name] == (label, split or agreed[name][1]) for name, (label, split) in truth.items())

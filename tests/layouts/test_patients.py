@@ -72,8 +72,10 @@ def test_a_damaged_header_is_not_quoted(tmp_path):
 
 
 @pytest.mark.usefixtures("quick_probes")
-def test_no_file_of_a_run_names_a_patient(tmp_path):
+def test_no_file_of_a_run_names_a_patient(tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)
     scans(tmp_path / "data")
-    sg.adapt(data=tmp_path / "data", out=(run := tmp_path / "run"), weights="patches", quiet=True)
+    small = {"sources": [{"weights": "patches", "size": 16}], "ignore": "none", "views": 1, "width": 16}
+    sg.adapt(data=tmp_path / "data", out=(run := tmp_path / "run"), quiet=True, **small)
     assert "DICOM headers are groups" in (run / "report.html").read_text("utf-8")
     assert [path for path in run.rglob("*.*") if b"SECRET" in path.read_bytes()] == []

@@ -1,7 +1,9 @@
 """Write folders of small pictures, and read back what a data set makes of them."""
 
+import io
 import os
 import zlib
+from functools import cache
 
 import numpy as np
 from PIL import Image
@@ -15,10 +17,18 @@ def picture(seed):
     return np.array(Image.fromarray(coarse).resize((48, 32), Image.Resampling.BICUBIC))
 
 
+@cache
+def encoded(path):
+    """The same path has the same picture in every tree."""
+    kind = Image.registered_extensions()[os.path.splitext(path)[1].lower()]
+    Image.fromarray(picture(zlib.crc32(os.fsencode(path)))).save(file := io.BytesIO(), kind)
+    return file.getvalue()
+
+
 def write(root, *paths):
     for path in paths:
         (root / path).parent.mkdir(parents=True, exist_ok=True)
-        Image.fromarray(picture(zlib.crc32(os.fsencode(path)))).save(root / path)
+        (root / path).write_bytes(encoded(path))
 
 
 def fill(root, *folders, count=10, prefix=""):
