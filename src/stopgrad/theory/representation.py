@@ -28,6 +28,7 @@ time of the gradient flow: steps times learning rate.
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, Literal, NamedTuple, get_args
 
 import numpy as np
@@ -175,27 +176,35 @@ def expected_cosine(
         raise UsageError("s, lam: the prediction is 0 almost surely, its cosine does not exist")
     # Divide by the largest standard deviations, so that the same nodes fit any scale
     scale_p, scale_z = np.sqrt((lam**2 * s).max() * (1 + q)), np.sqrt(s.max() * (1 + k))
-    step = STEP / max(1.0, np.sqrt(len(s) / 4))
+    square, weights = _quadrature(STEP / max(1.0, np.sqrt(len(s) / 4)))
+    per_lam = np.multiply.outer(lam * s * (1 + q) / scale_p**2, square)
+    p, z = lam[:, None] * per_lam, np.multiply.outer(s * (1 + k) / scale_z**2, square)
+    free = 1 - 1 / ((1 + q) * (1 + k))
+    # det(I + Sigma Q) = 1 + p + z + free p z for each mode's pair (zhat1_m, zhat2_m), with Q the quadratic
+    # form of the exponent. Matrix products fill and sum the grids of nodes, (M, K, K), in one pass each.
+    of_z = np.stack([np.ones_like(z), z], axis=1)
+    inverse = 1 / (np.stack([1 + p, 1 + free * p], axis=2) @ of_z)
+    measure = 2 / (np.pi * scale_p * scale_z) * weights * np.sqrt(inverse.prod(axis=0))
+    flat = inverse.reshape(len(s), -1)
+    total, direct = ((lam * s) @ flat).reshape(measure.shape), s * (flat @ measure.ravel())
+    # lam and mu enter the integral in two places: in the determinants, and as the factors lam_m mu_m
+    through = (2 * lam * s)[:, None, None] * inverse
+    through += total
+    through *= inverse
+    through *= measure
+    plain, times_z = np.moveaxis(through @ of_z.mT, 2, 0)
+    by_z = -((1 + free * p) * times_z).sum(axis=1)
+    by_p = -(per_lam * (plain + free * times_z)).sum(axis=1)
+    return ExpectedCosine(float(lam @ direct), direct + by_p, lam * direct + by_z)
+
+
+@lru_cache(maxsize=8)
+def _quadrature(step: float) -> tuple[np.ndarray, np.ndarray]:
+    """Return the squares of K nodes, (K,), and the weights of all pairs of them, (K, K); see `STEP`."""
     nodes = step * np.arange(int(END / step) + 1)
     weights = step * np.cosh(nodes)
     weights[0] /= 2
-    square = np.sinh(nodes) ** 2
-    p = np.multiply.outer(lam**2 * s * (1 + q) / scale_p**2, square)[:, :, None]
-    z = np.multiply.outer(s * (1 + k) / scale_z**2, square)[:, None, :]
-    free = 1 - 1 / ((1 + q) * (1 + k))
-    # det(I + Sigma Q) for each mode's pair (zhat1_m, zhat2_m), with Q the quadratic form of the exponent
-    det = 1 + p + z + free * p * z
-    decay = np.exp(-np.log(det).sum(axis=0) / 2)
-    measure = 2 / (np.pi * scale_p * scale_z) * np.multiply.outer(weights, weights) * decay
-    inner = s[:, None, None] / det
-    total = np.tensordot(lam, inner, 1)
-    # lam and mu enter the integral in two places: in the determinants, and as the factors lam_m mu_m
-    through = (lam[:, None, None] * inner + total / 2) * measure
-    by_z = -(through * 2 * z * (1 + free * p) / det).sum(axis=(1, 2))
-    per_lam = 2 * (lam * s * (1 + q) / scale_p**2)[:, None, None] * square[None, :, None]
-    by_p = -(through * per_lam * (1 + free * z) / det).sum(axis=(1, 2))
-    direct = (inner * measure).sum(axis=(1, 2))
-    return ExpectedCosine(float((total * measure).sum()), direct + by_p, lam * direct + by_z)
+    return np.sinh(nodes) ** 2, np.multiply.outer(weights, weights)
 
 
 class WeightTrajectory(NamedTuple):

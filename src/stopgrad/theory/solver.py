@@ -387,13 +387,12 @@ def integrate(rates: Callable[[Blocks], Blocks], start: Blocks, t: np.ndarray, r
     """
     sizes = [block.size for block in start]
     places = [slice(low, high) for low, high in pairwise([0, *np.cumsum(sizes).tolist()])]
-
-    def split(y: np.ndarray) -> Blocks:
-        # slices instead of np.split, which takes as long as the rates of a small system
-        return tuple(y[place].reshape(block.shape) for place, block in zip(places, start, strict=True))
+    layout = [(place, block.shape) for place, block in zip(places, start, strict=True)]
 
     def slopes(_: float, y: np.ndarray) -> np.ndarray:
-        return np.concatenate([slope.reshape(-1) for slope in rates(split(y))])
+        # slices instead of np.split, which takes as long as the rates of a small system
+        blocks = [y[place].reshape(shape) for place, shape in layout]
+        return np.concatenate(rates(tuple(blocks)), axis=None)
 
     def bounds(y: np.ndarray) -> np.ndarray:
         largest = np.array([np.abs(y[place]).max() for place in places])

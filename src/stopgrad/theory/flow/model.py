@@ -150,7 +150,7 @@ class Flow:
         learned = (self.W_p,) if self._learned else ()
         return (self.W, *learned, *((self.W_a,) if self.target == "ema" else ()))
 
-    @property
+    @cached_property
     def _learned(self) -> bool:
         return self.predictor in ("linear", "symmetric")
 
@@ -175,16 +175,18 @@ class Flow:
 
     def rates(self, W: np.ndarray, W_p: np.ndarray, W_a: np.ndarray) -> Blocks:
         """Return W', W_p' and W_a'; 0 for a matrix without its own differential equation."""
-        residual = W_a @ self.X - W_p @ W @ self.sigma_s
+        both = W_p @ W
+        residual = W_a @ self.X - both @ self.sigma_s
         dW = W_p.T @ residual - self.eta * W
         if not self.stop_gradient:
-            dW += W_p @ W @ self.X - W @ self.sigma_s
-        dW_p = np.zeros_like(W_p)
+            dW += both @ self.X - W @ self.sigma_s
         if self._learned:
             pull = residual @ W.T
             pull = (pull + pull.T) / 2 if self.predictor == "symmetric" else pull
             dW_p = self.alpha_p * pull - self.decay_p * W_p
-        dW_a = self.beta * (W - W_a) if self.target == "ema" else np.zeros_like(W)
+        else:
+            dW_p = np.zeros(W_p.shape)
+        dW_a = self.beta * (W - W_a) if self.target == "ema" else np.zeros(W.shape)
         return dW, dW_p, dW_a
 
     def trajectory(self, times: Any, *, rtol: float = 1e-12) -> "FlowTrajectory":

@@ -1,5 +1,6 @@
 """A learned linear predictor with stop-gradient."""
 
+from collections.abc import Callable
 from functools import cached_property
 from typing import Any
 
@@ -37,7 +38,9 @@ class Learned(ModeEquations):
         self.c = np.broadcast_to(x.s0 - x.p0**2 / x.alpha_p, self.shape)
         self.against = np.broadcast_to(x.p0 * np.sign(x.l_d) < 0, self.shape)
         self.upper = (self.c > 0) | ((self.c == 0) & ~self.against)
-        self._all_upper = bool(self.upper.all())
+        # the solver needs these at every step
+        self._all_upper, self._any_upper = bool(self.upper.all()), bool(self.upper.any())
+        self._size_of_c, self._sign_of_p = np.abs(self.c), np.sign(x.p0)
         near, far = (root.numpy() for root in roots(x.eta / x.l_s, 0.0, x.l_d / x.l_s))
         self.near, self.far = np.broadcast_to(near, self.shape), np.broadcast_to(far, self.shape)
 
@@ -78,31 +81,42 @@ class Learned(ModeEquations):
     def read(self, t: Any, y: np.ndarray) -> State:
         """Return the state; the larger of w and p / sqrt(alpha_p) is computed from the smaller one."""
         x, upper = self.x, self.upper
-        left = np.abs(self.c) * np.exp(-2 * x.eta * t)
-        above = np.sqrt(y[..., 0] ** 2 / x.alpha_p + left)
+        left = self._size_of_c * np.exp(-2 * x.eta * t)
+        if not self._any_upper:
+            return self._read_below(y, left)
+        first = y[..., 0]
+        above = np.sqrt(first**2 / x.alpha_p + left)
         if self._all_upper:
-            return State(y[..., 0], above, y[..., -1] if x.follows else above)
-        w, w_a = self._weights(y)
+            return State(first, above, y[..., -1] if x.follows else above)
+        p, w, w_a = self._read_below(y, left)
         w = np.where(upper, above, w)
-        p = np.where(upper, y[..., 0], np.sign(x.p0) * np.sqrt(x.alpha_p * (w**2 + left)))
-        return State(p, w, np.where(upper, y[..., -1], w_a) if x.follows else w)
+        return State(np.where(upper, first, p), w, np.where(upper, y[..., -1], w_a) if x.follows else w)
+
+    def _read_below(self, y: np.ndarray, left: np.ndarray) -> State:
+        """Return the state for the unknowns of the base class, if ``left`` remains of |c|."""
+        w, w_a = self._weights(y)
+        return State(self._sign_of_p * np.sqrt(self.x.alpha_p * (w**2 + left)), w, w_a)
 
     def slopes(self, t: float, y: np.ndarray) -> np.ndarray:
         """Return the derivatives of the unknowns: of p and w_a where c > 0. (..., n, K)"""
-        x, (p, w, w_a) = self.x, self.read(t, y)
-        whole = w_a * x.l_d - p * w * x.l_s
-        above = np.empty(y.shape)
-        above[..., 0] = x.alpha_p * w * whole - x.eta * p
+        x, now = self.x, self.read(t, y)
+        if not self._any_upper:
+            return self._slopes_below(y, now)
+        (p, w, w_a), above = now, np.empty(y.shape)
+        above[..., 0] = x.alpha_p * w * (w_a * x.l_d - p * w * x.l_s) - x.eta * p
         if x.follows:
             above[..., 1] = x.beta * (w - w_a)
         if self._all_upper:
             return above
+        return np.where(self.upper[..., None], above, self._slopes_below(y, now))
+
+    def _slopes_below(self, y: np.ndarray, now: State) -> np.ndarray:
+        """Return the derivatives for the unknowns of the base class. (..., n, K)"""
+        x, p, ahead = self.x, now.p, self._ahead(y)
         # p may be tiny and w_a / w huge, but their product is neither
-        ahead = self._ahead(y)
         product = np.exp(np.minimum(np.log(np.abs(p) + 1e-300) + ahead, STEEP))
         falling = np.sign(p) * product * x.l_d - p**2 * x.l_s - x.eta
-        below = self._slopes(p * whole - x.eta * w, falling, ahead, w, w_a)
-        return np.where(self.upper[..., None], above, below)
+        return self._slopes(p, falling, ahead, now)
 
     def survivors(self) -> np.ndarray:
         """Return which modes survive: by a closed form for eta = 0, otherwise by integration. (..., n)"""
@@ -111,9 +125,10 @@ class Learned(ModeEquations):
         alive = still & self._without_decay() if still.any() else np.zeros(self.shape, dtype=bool)
         open_ = ~still & ~np.isnan(self.far) & (self.upper | ~self.against) & (self.w0 > 0)
         if open_.any():
-            _, path = self.course(lambda now: bool((~open_ | (self._fate(now) != 0)).all()), looks=2)
+            fate = self._fates()
+            _, path = self.course(lambda now: bool(fate(now)[open_].all()), looks=2)
             # modes that are still undecided started on the edge, and rest at the near root
-            alive |= open_ & (self._fate(State(*(row[-1] for row in path))) >= 0)
+            alive |= open_ & (fate(State(*(row[-1] for row in path))) >= 0)
         return alive
 
     @cached_property
@@ -134,21 +149,28 @@ class Learned(ModeEquations):
             low, high = np.where(up, theta, low), np.where(up, high, theta)
         return low, roots(x.eta / x.l_s, 0.0, low * x.l_d / x.l_s)[0].numpy()
 
-    def _fate(self, now: State) -> np.ndarray:
-        """Return -1 if a mode is certain to die, 1 if to survive, 0 if not yet known, for eta > 0. (..., n)
+    def _fates(self) -> Callable[[State], np.ndarray]:
+        """Return a function that says which modes are decided in a state, for eta > 0.
+
+        It gives -1 if a mode is certain to die, 1 if to survive, and 0 if this is not yet known. (..., n)
 
         A mode dies if p, sqrt(alpha_p) w and sqrt(alpha_p) w_a are all smaller than the near root. If they
         are at the far root, it survives. If c >= 0, then p^2 <= alpha_p w^2. With w_a >= theta w, p then
         cannot fall below the near root again.
         """
         root, near, far = np.sqrt(self.x.alpha_p), np.abs(self.near), np.abs(self.far)
-        p, w, w_a = np.sign(self.x.l_d) * now.p, np.abs(now.w), np.abs(now.w_a)
-        sizes = np.array([np.abs(p), root * w, root * w_a])
-        theta, held = self._lag
-        climbed = (self.c >= 0) & (p >= np.abs(held)) & (w_a >= theta * w)
-        arrived = np.abs(sizes - far).max(axis=0) <= np.maximum(1e-3 * (far - near), 1e-6 * far)
-        small = sizes.max(axis=0) < near
-        return np.where(small, -1, np.where(climbed | arrived, 1, 0))
+        sign, (theta, held) = np.sign(self.x.l_d), self._lag
+        safe = np.where(self.c >= 0, np.abs(held), np.nan)
+        within = np.maximum(1e-3 * (far - near), 1e-6 * far)
+
+        def fate(now: State) -> np.ndarray:
+            p, w, w_a = sign * now.p, np.abs(now.w), np.abs(now.w_a)
+            sizes = np.array([np.abs(p), root * w, root * w_a])
+            climbed = (p >= safe) & (w_a >= theta * w)
+            arrived = np.abs(sizes - far).max(axis=0) <= within
+            return np.where(sizes.max(axis=0) < near, -1, climbed | arrived)
+
+        return fate
 
     def _without_decay(self) -> np.ndarray:
         """Return which modes survive for eta = 0; an EMA target ends equal to the online network. (..., n)"""

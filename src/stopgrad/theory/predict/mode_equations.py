@@ -158,9 +158,18 @@ class ModeEquations(ABC):
         x, (p, w, w_a) = self.x, self.read(t, y)
         force, ahead = p**self.power, self._ahead(y)
         pull = force * (np.exp(ahead) * x.l_d - p * x.l_s)
-        back = 0.0 if x.stops else p * x.l_d - x.l_s
-        swinging = force * (w_a * x.l_d - p * w * x.l_s) - x.eta * w
-        return self._slopes(swinging, pull + back - x.eta, ahead, w, w_a)
+        if not x.stops:
+            pull = pull + (p * x.l_d - x.l_s)
+        return self._slopes(force, pull - x.eta, ahead, State(p, w, w_a))
+
+    @cached_property
+    def _any_swings(self) -> bool:
+        return bool(self.swings.any())
+
+    @cached_property
+    def _begun(self) -> np.ndarray:
+        """1 for modes whose w does not start at 0, else 0. (..., n)"""
+        return (self.w0 > 0).astype(np.float64)
 
     @cached_property
     def plain(self) -> np.ndarray:
@@ -250,24 +259,31 @@ class ModeEquations(ABC):
 
     def _weights(self, y: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
         """Return w and w_a. (..., n) each"""
-        first, last = y[..., 0], y[..., -1]
-        w = np.exp(np.minimum(first, STEEP)) * (self.w0 > 0)
+        first = y[..., 0]
+        w = np.exp(np.minimum(first, STEEP)) * self._begun
         w_a = w * np.exp(self._ahead(y)) if self.x.follows else w
-        if not self.swings.any():
+        if not self._any_swings:
             return w, w_a
-        return np.where(self.swings, first, w), np.where(self.swings, last, w_a)
+        return np.where(self.swings, first, w), np.where(self.swings, y[..., -1], w_a)
 
     def _ahead(self, y: np.ndarray) -> np.ndarray:
         """ln(w_a / w); meaningless for modes that swing. (..., n)"""
-        return y[..., -1].clip(-STEEP, STEEP) if self.x.follows else np.zeros(y.shape[:-1])
+        if not self.x.follows:
+            return np.zeros(y.shape[:-1])
+        return np.asarray(np.minimum(np.maximum(y[..., -1], -STEEP), STEEP))  # faster than clip
 
-    def _slopes(
-        self, swinging: np.ndarray, falling: np.ndarray, ahead: np.ndarray, w: np.ndarray, w_a: np.ndarray
-    ) -> np.ndarray:
-        """Return the unknowns' derivatives: from w' if a mode swings, otherwise from (ln w)'. (..., n, K)"""
-        slopes = np.empty((*self.shape, 2 if self.x.follows else 1))
-        slopes[..., 0] = np.where(self.swings, swinging, falling)
-        if self.x.follows:
-            beta = self.x.beta
-            slopes[..., 1] = np.where(self.swings, beta * (w - w_a), beta * np.expm1(-ahead) - falling)
+    def _slopes(self, force: np.ndarray, falling: np.ndarray, ahead: np.ndarray, now: State) -> np.ndarray:
+        """Return the unknowns' derivatives. (..., n, K)
+
+        They follow from ``falling``, which is (ln w)'. If a mode swings, they follow from w', in which
+        ``force`` is the factor of the residual.
+        """
+        x, (p, w, w_a) = self.x, now
+        slopes = np.empty((*self.shape, 2 if x.follows else 1))
+        slopes[..., 0] = falling
+        if x.follows:
+            slopes[..., 1] = x.beta * np.expm1(-ahead) - falling
+        if self._any_swings:  # only with a target that follows
+            np.copyto(slopes[..., 0], force * (w_a * x.l_d - p * w * x.l_s) - x.eta * w, where=self.swings)
+            np.copyto(slopes[..., 1], x.beta * (w - w_a), where=self.swings)
         return slopes
