@@ -10,6 +10,7 @@ that `Tuned` keeps its choice, and that checks without an interval keep their ou
 Legend: S simulations, n stored seeds, m new seeds.
 """
 
+from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
@@ -88,6 +89,7 @@ class Outlook:
         self._whole_after = whole_after
         self._rule = self._with_checks(rule, {arm: arm for arm in numbers})
         self._decided: dict[tuple[Outcome, ...], bool] = {}
+        self._simulated: dict[tuple[Check, int], list[int]] = {}
 
     def decides(self, assumed: Mapping[Check, Outcome]) -> bool:
         """Return whether the claim gets a verdict other than "undecided", if some checks end as assumed."""
@@ -105,12 +107,12 @@ class Outlook:
         simulated = {check: self._outcomes(check, new) for check, new in gains.items() if new}
         if not simulated:
             return float(self.decides({}))
-        cases, times = np.unique(np.stack(list(simulated.values()), axis=1), axis=0, return_counts=True)
+        cases = Counter(zip(*simulated.values(), strict=True))
         decided = [
             self.decides({check: OUTCOMES[i] for check, i in zip(simulated, case, strict=True)})
             for case in cases
         ]
-        return float(np.average(decided, weights=times))
+        return float(np.average(decided, weights=list(cases.values())))
 
     def _stored_seeds(self, check: Check) -> int:
         return min(len(self.numbers[arm]) for arm in check.trained)
@@ -119,8 +121,13 @@ class Outlook:
         """Return the new seeds of a check. It reads those that all of its arms have."""
         return min(counts[arm] for arm in check.trained) - self._stored_seeds(check)
 
-    def _outcomes(self, check: Check, new: int) -> NDArray[np.int8]:
-        """Return the simulated outcomes of a check with ``new`` more seeds, (S,) indices of `OUTCOMES`."""
+    def _outcomes(self, check: Check, new: int) -> list[int]:
+        """Return the simulated outcomes of a check with ``new`` more seeds, S indices of `OUTCOMES`."""
+        if (check, new) not in self._simulated:
+            self._simulated[check, new] = self._simulate(check, new).tolist()
+        return self._simulated[check, new]
+
+    def _simulate(self, check: Check, new: int) -> NDArray[np.int8]:
         assert isinstance(check.rule, OfMean)
         assert check.sample is not None
         # checks of the same quantity get the same random numbers

@@ -77,23 +77,22 @@ def interval_of_mean(values: Sequence[float]) -> tuple[float, float]:
 @lru_cache(maxsize=4096)  # rules and pages ask for the same interval many times
 def _interval_of_mean(values: tuple[float, ...], resamples: int) -> tuple[float, float]:
     import numpy as np
-    from scipy.stats import bootstrap, norm, t
+    from scipy.special import ndtr, stdtrit  # scipy.stats takes far longer, to import and for each call
 
     x = np.asarray(values, dtype=np.float64)
     n = len(x)
     if n == 1 or (x == x[0]).all():
         return float(x[0]), float(x[0])
-    quantile = t.ppf((1 + CONFIDENCE) / 2, n - 1)
+    quantile = stdtrit(n - 1, (1 + CONFIDENCE) / 2)
     if n < FEWEST_RESAMPLED:
         half = quantile * x.std(ddof=1) / math.sqrt(n)
         return float(x.mean() - half), float(x.mean() + half)
     wide = math.sqrt(n / (n - 1)) * quantile
-    level = min(1 - 2 * norm.sf(wide), 1 - 1e-12)
-    interval = bootstrap(
-        (x,), np.mean, confidence_level=level, n_resamples=resamples, method="percentile",
-        random_state=np.random.default_rng(GENERATOR),  # SciPy 1.14 has no `rng`
-    ).confidence_interval  # fmt: skip
-    return float(interval.low), float(interval.high)
+    level = min(1 - 2 * ndtr(-wide), 1 - 1e-12)
+    tail = (1 - level) / 2
+    means = x[np.random.default_rng(GENERATOR).integers(0, n, (resamples, n))].mean(axis=1)
+    low, high = np.quantile(means, [tail, 1 - tail])
+    return float(low), float(high)
 
 
 def largest_share(yes: int, n: int) -> float:
