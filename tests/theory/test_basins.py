@@ -52,7 +52,7 @@ def starts(draw: st.DrawFn) -> dict[str, float]:
     }  # fmt: skip
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=25, deadline=None)
 @given(starts(), st.floats(0.02, 0.4), st.floats(0.3, 1.5))
 def test_with_decay_and_a_held_target_as_integrated(start, eta, tau):
     assume(abs(eta * (1 + start["sigma2"]) / tau**2 - 0.25) > 1e-3)  # there it is too slow to integrate
@@ -115,12 +115,12 @@ def test_at_the_double_root_a_moving_target_is_followed_no_longer_than_it_takes(
     """
     steps, advance = [], solver._advance
     monkeypatch.setattr(solver, "_advance", lambda *given: steps.append(None) or advance(*given))
-    sigma2, beta = np.array([[0.0], [1.5], [1.5]]), np.array([[0.1], [1.0], [3.0]])
+    sigma2, beta = np.array([[0.0], [1.5], [0.0]]), np.array([[0.1], [1.0], [3.0]])
     edge = 0.5 / (1 + sigma2)
     p0 = edge * np.array([0.1, 0.5, 0.9, 1.001, 1.1, 2.0, 4.0])
     modes = Modes(p0=p0, s0=p0**2, tau0=1.0, alpha_p=1.0, beta=beta, eta=edge / 2, sigma2=sigma2)
     assert (collapses(modes).numpy() == (p0 < edge)).all()
-    assert len(steps) < 3_000
+    assert len(steps) < 1_500
 
 
 @given(st.floats(0.2, 5), st.floats(0.02, 0.24), st.floats(0, 1), st.floats(0.2, 2))

@@ -81,7 +81,8 @@ def test_sweep(call, tmp_path):
     assert "modes" not in text  # the progress bar goes to stderr
 
 
-def test_predict(call):
+def test_predict(call, monkeypatch):
+    monkeypatch.setattr("stopgrad.theory.predict.remedies.ROUNDS", 0)  # test_remedies.py has the exact ones
     data = ("--distance", "euclidean", "--l-d", "1,0.2", "--l-s", "1.5,1", "--lr", 0.01)
     result = call.json("predict", "--method", "byol-lp", *data, "--eta", 0.3)
     assert (result["closed_form"], result["collapses"], result["cause"]) == (True, True, "eta")

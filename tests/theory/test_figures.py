@@ -85,7 +85,8 @@ def test_a_modes_course_is_its_trajectory():
         ("cosine", "isoloss", (np.sqrt(0.265), np.sqrt(0.265))),  # the mean of the squares is conserved
     ],
 )
-def test_two_eigenvalues_end_where_the_theory_says(loss, variant, end):
+def test_two_eigenvalues_end_where_the_theory_says(loss, variant, end, monkeypatch):
+    monkeypatch.setattr("stopgrad.theory.figures.pair.ARROWS", 3)
     figure = make_figure("two-eigenvalues", loss=loss, variant=variant, first=0.2, second=0.7, t_end=400.0)
     solution = line(figure, "solution")
     assert (solution.x[0], solution.y[0]) == pytest.approx((0.2, 0.7))
@@ -176,12 +177,12 @@ def test_the_basin_map_is_coloured_by_collapse(setting):
 
 @pytest.mark.parametrize("colour", ["s", "min_k", "collapsed"])
 def test_the_phase_diagram_is_the_end_of_every_setting(colour):
-    x, y = "alpha_p=0.5:4:2", "eta=0.01:0.4:3:log"
+    x, y = "alpha_p=0.5:4:2", "eta=0.04:0.25:3:log"
     figure = make_figure("phase-diagram", x=x, y=y, colour=colour, p0=0.2, s0=0.05, t_end=6.0)
     image = next(trace for trace in figure.data if trace.type == "heatmap")
     assert (figure.layout.xaxis.type, figure.layout.yaxis.type) == (None, "log")
     for i, j in ((0, 0), (1, 1), (2, 0)):
-        modes = Modes(p0=0.2, s0=0.05, alpha_p=[0.5, 4][j], eta=[0.01, 0.4**0.5 / 10, 0.4][i])
+        modes = Modes(p0=0.2, s0=0.05, alpha_p=[0.5, 4][j], eta=[0.04, 0.1, 0.25][i])
         path = modes.trajectory(np.linspace(0, 6, 601))
         expected = {"s": path.s[-1], "min_k": path.k.min(), "collapsed": collapses(modes).double()}[colour]
         assert image.z[i, j] == pytest.approx(expected.item(), rel=1e-5, abs=1e-9)

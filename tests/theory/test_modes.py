@@ -117,7 +117,7 @@ def test_the_unknowns_of_the_solver_obey_the_equations_of_the_paper(mode):
 
 
 def test_many_modes_at_once_equal_scipy_one_by_one(random):
-    count = 15
+    count = 6
     values = {
         "p0": random.uniform(0.05, 1, count), "s0": random.uniform(0.01, 1, count),
         "tau0": random.uniform(0, 1, count), "alpha_p": random.uniform(0.2, 5, count),

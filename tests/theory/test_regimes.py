@@ -54,7 +54,7 @@ ETAS = [0.0, 0.03, 0.1, 0.3]
 def test_the_fate_is_where_the_solution_goes(target):
     settings = [(p0, s0, eta) for p0, s0 in STARTS for eta in ETAS]
     p0, s0, eta = zip(*settings, strict=True)
-    ends = Modes(p0, s0, eta=eta, **target).final(1e3)  # all rest since 500
+    ends = Modes(p0, s0, eta=eta, **target).final(500.0)  # all are at rest by then
     for (p0, s0, eta), p, s in zip(settings, ends.p, ends.s, strict=True):
         mode = Modes(p0, s0, eta=eta, **target)
         found = fate(mode)

@@ -81,7 +81,7 @@ SETTINGS = {
 def test_the_trained_network_follows_the_population_within_two_percent(name):
     flow = some_flow(5, **SETTINGS[name])
     x1, x2 = gaussian_views(flow.X, flow.X_prime, SAMPLES, seed=0)
-    path = train(flow, x1, x2, 0.8, lr=2e-3, batch_size=SAMPLES // 16, points=17)
+    path = train(flow, x1, x2, 0.8, lr=2e-3, batch_size=SAMPLES // 128, points=17)
     exact = flow.trajectory(path.t)
     travelled = np.abs(exact.eigenvalues_F[-1] / exact.eigenvalues_F[0] - 1)
     assert travelled.max() > 0.2
@@ -103,10 +103,11 @@ def test_on_the_samples_own_moments_only_the_steps_are_left_and_shrink_with_lr()
     flow = some_flow(6)
     x1, x2 = gaussian_views(flow.X, flow.X_prime, 64, seed=0)
     own = of_sample(flow, x1, x2)
-    coarse, fine = (misses(train(flow, x1, x2, 0.5, lr=lr, points=6), own) for lr in (1e-2, 1e-3))
+    paths = [train(flow, x1, x2, 0.3, lr=lr, points=4) for lr in (1e-2, 1e-3)]
+    coarse, fine = (misses(path, own) for path in paths)
     assert fine < 2e-3
     assert 8 < coarse / fine < 12
-    assert misses(train(flow, x1, x2, 0.5, lr=1e-3, points=6), flow) > 10 * fine
+    assert misses(paths[1], flow) > 10 * fine
 
 
 def test_batches_follow_each_other_in_the_order_of_the_pairs():

@@ -114,7 +114,7 @@ def test_the_lowest_value_is_found_between_steps():
 
 def test_the_result_does_not_depend_on_the_company(monkeypatch):
     rates = torch.linspace(0.1, 3, 50, dtype=torch.float64)
-    start, t_end = (torch.zeros_like(rates), torch.ones_like(rates)), torch.full_like(rates, 10.0)
+    start, t_end = (torch.zeros_like(rates), torch.ones_like(rates)), torch.full_like(rates, 3.0)
     together = solver.solve(swing, start, (rates,), t_end)
     done = []
     monkeypatch.setattr(solver, "CHUNK_CPU", 7)

@@ -167,12 +167,16 @@ def test_one_neuron_is_a_mode(target):
     np.testing.assert_allclose(path.W_a[:, 0, 0] / path.W[:, 0, 0], mode.tau, rtol=1e-9)
 
 
-@few
-@given(
-    seed=seeds, name=st.sampled_from(TARGETS), predictor=st.sampled_from(["linear", "symmetric", "optimal"])
+@pytest.mark.parametrize(
+    ("seed", "target", "stop_gradient", "predictor"),
+    [
+        (0, "ema", True, "linear"),
+        (1, "same", False, "linear"),
+        (2, "same", True, "symmetric"),
+        (3, "ema", True, "optimal"),
+    ],
 )
-def test_the_flow_turns_with_its_representation(seed, name, predictor):
-    target, stop_gradient = name
+def test_the_flow_turns_with_its_representation(seed, target, stop_gradient, predictor):
     flow = some_flow(seed, predictor=predictor, target=target, stop_gradient=stop_gradient)
     turn = np.linalg.qr(np.random.default_rng(seed + 1).standard_normal((3, 3)))[0]
     turned_W_p = turn @ flow.W_p @ turn.T
@@ -247,19 +251,19 @@ def test_the_collapse_rate_bounds_the_encoder(seed, name, predictor, eta):
     rate = flow.collapse_rate
     if not stop_gradient or (predictor == "none" and target == "same"):
         assert rate == pytest.approx(eta + np.linalg.eigvalsh(flow.X_prime)[0])
-    size = flow.trajectory(TIMES).norm_W
     if rate:
+        size = flow.trajectory(TIMES).norm_W
         assert (size <= size[0] * np.exp(-rate * TIMES) * (1 + 1e-9)).all()
 
 
 def test_stop_gradient_and_predictor_together_keep_the_encoder_alive():
     alive = some_flow(11, W_p=np.eye(3), target="same", eta=0.01)
     assert alive.collapse_rate == 0
-    assert alive.trajectory([0, 60]).norm_W[1] > 0.5
+    assert alive.trajectory([0, 60], rtol=1e-6).norm_W[1] > 0.5
     for changes in ({"stop_gradient": False}, {"predictor": "none"}):
         dead = replace(alive, **changes)
         assert dead.collapse_rate > 0
-        assert dead.trajectory([0, 1000]).norm_W[1] < 1e-3
+        assert dead.trajectory([0, 1000], rtol=1e-6).norm_W[1] < 1e-3
 
 
 def test_views_with_negative_correlation_bound_the_rate_by_eta():

@@ -2,7 +2,6 @@
 
 import numpy as np
 import pytest
-import torch
 from scipy.integrate import solve_ivp
 
 from stopgrad.methods.gradient import StraightThrough
@@ -36,6 +35,14 @@ def rotation():
     return _rotation
 
 
+def _directpred(F, rule):
+    """Eq. 18 of Tian et al. 2021, or the form of their code."""
+    s, U = np.linalg.eigh(F)
+    s = np.maximum(s, 0)
+    p = np.sqrt(s / s[-1]) + rule.eps if rule.eps_form == "code" else np.sqrt(s) + rule.eps * s[-1]
+    return U * np.maximum(p, rule.floor) @ U.T
+
+
 class Matrices:
     """The matrix equations of a method, on data in a random basis, from a start in another."""
 
@@ -55,7 +62,7 @@ class Matrices:
         if isinstance(predictor, Identity):
             W_p = np.eye(self.n)
         if isinstance(predictor, Spectral):
-            W_p = predictor.weight(torch.from_numpy(W @ self.sigma_s @ W.T)).numpy()
+            W_p = _directpred(W @ self.sigma_s @ W.T, predictor)
         gap = W_a @ self.X - W_p @ W @ self.sigma_s
         back = np.eye(self.n) if isinstance(self.method.gradient, StraightThrough) else W_p.T
         dW = back @ gap - self.eta * W

@@ -10,7 +10,9 @@ from stopgrad.theory.predict import DataStatistics
 
 def test_codes_largest_mode_shrinks_at_the_rate_of_the_note(found):
     data = DataStatistics([1.0], [1.2])
-    (mode,) = found(Method(predictor=Spectral(eps_form="code"), distance="euclidean"), data, eta=0.01).modes
+    (mode,) = found(
+        Method(predictor=Spectral(eps_form="code"), distance="euclidean"), data, eta=0.01, search=False
+    ).modes
     assert mode.time == pytest.approx(np.log(10) / (1.1 * (1.1 * 1.2 - 1.0) + 0.01), rel=1e-4)
     assert mode.p == pytest.approx(1.1)
 
@@ -21,7 +23,7 @@ def test_text_lifts_weak_modes_by_eps_and_kills_them_with_too_much(found):
     alive = {}
     for eps in (0.0, 0.1, 1.0, 30.0):
         method = Method(predictor=Spectral(eps_form="text", eps=eps), distance="euclidean")
-        prediction = found(method, data, eta=eta, s0=[0.3, 1e-8])
+        prediction = found(method, data, eta=eta, s0=[0.3, 1e-8], search=False)
         alive[eps] = prediction.modes[1].survives
         top = prediction.modes[0]
         small = max(eps * 1.5 * top.s, 1e-4)

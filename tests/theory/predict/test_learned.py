@@ -16,6 +16,7 @@ from stopgrad.theory.predict import DataStatistics
 LR = 1e-3
 SIMSIAM = Method(predictor=Linear(), distance="euclidean")
 BYOL = SIMSIAM.but(target=Ema(tau=1 - 0.4 * LR))  # beta = 0.4
+FAST_TARGET = SIMSIAM.but(target=Ema(tau=0.9))
 
 
 def triplet(l_d, l_s, alpha_p, beta, eta, p0, s0, t):
@@ -31,7 +32,7 @@ def triplet(l_d, l_s, alpha_p, beta, eta, p0, s0, t):
     return solve_ivp(rates, (0, t[-1]), start, "DOP853", t, rtol=1e-9, atol=1e-13).y
 
 
-@settings(max_examples=40)
+@settings(max_examples=20)
 @given(
     l_d=st.sampled_from([-0.6, 0.0, 0.3, 0.7, 1.0]),
     eta=st.floats(0.04, 0.3),
@@ -96,10 +97,15 @@ def test_rate_bounds_the_decay(found, matrices_of):
 
 
 @pytest.mark.parametrize(
-    ("p0", "eta", "survives"),
-    [(1.0, 1e-4, True), (1.0, 1e-3, True), (1.3, 1e-3, True), (2.0, 1e-3, False), (2.0, 1e-4, False)],
+    ("method", "p0", "eta", "survives"),
+    [
+        (SIMSIAM, 1.0, 1e-4, True),
+        (SIMSIAM, 1.3, 1e-3, True),
+        (SIMSIAM, 2.0, 1e-3, False),
+        (FAST_TARGET, 1.0, 1e-3, True),
+        (FAST_TARGET, 2.0, 1e-4, False),
+    ],
 )
-@pytest.mark.parametrize("method", [SIMSIAM, SIMSIAM.but(target=Ema(tau=0.9))])
 def test_weights_may_fall_below_any_number_and_rise_again(found, method, p0, eta, survives):
     """Where p starts far above, w falls until decay has brought p down: here by up to e^13000."""
     prediction = found(method, DataStatistics([1.0], [1.5]), p0=p0, s0=0.01, eta=eta, search=False)

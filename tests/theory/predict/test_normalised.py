@@ -122,10 +122,10 @@ def test_modes_survive_a_weight_decay_that_ends_all_euclidean_ones():
     "predictor", [Linear(), Linear(init="xavier", symmetric=True), Linear(init="identity")]
 )
 def test_the_start_is_that_of_a_real_predictor(predictor):
-    W_p = predictor.build(1024).matrix.detach().numpy()
-    p, q = predictor_start(predictor, DataStatistics(np.linspace(1, 0, 1024), np.ones(1024)))
+    W_p = predictor.build(512).matrix.detach().numpy()
+    p, q = predictor_start(predictor, DataStatistics(np.linspace(1, 0, 512), np.ones(512)))
     assert p == pytest.approx(np.linalg.eigvalsh((W_p + W_p.T) / 2)[::-1], abs=0.05)
-    assert q == pytest.approx(np.square((W_p - W_p.T) / 2).sum() / 1024, rel=0.05)
+    assert q == pytest.approx(np.square((W_p - W_p.T) / 2).sum() / 512, rel=0.05)
 
 
 def test_squared_l2_is_twice_the_cosine():

@@ -20,8 +20,8 @@ def test_the_remedy_of_the_online_target_is_the_threshold_itself(found):
 
 CAUSES = {
     "eta": (SIMSIAM, {"eta": 0.3}),
-    "alpha_p": (SIMSIAM, {"eta": 0.01, "p0": -1.0}),
-    "slow target": (BYOL, {"eta": 0.02, "p0": -1.0}),
+    "alpha_p": (SIMSIAM, {"eta": 0.08, "p0": -1.0}),
+    "slow target": (BYOL, {"eta": 0.08, "p0": -1.0}),
     "no decay": (SIMSIAM, {"p0": 1.5, "alpha_p": 0.5}),
     "text": (SIMSIAM.but(predictor=TEXT), {"eta": 0.1, "s0": 2e-4}),
 }
