@@ -9,8 +9,11 @@ from torch import nn
 from torch.nn import functional
 
 from stopgrad.diagnostics.monitor import Monitor
+from stopgrad.diagnostics.rules import SETTLED_AFTER
 
 WIDTH, HIDDEN, DIM, BATCH = 24, 48, 16, 64
+STEPS = SETTLED_AFTER + 41
+"""The last rules begin to judge at `SETTLED_AFTER`; they get five readings."""
 
 
 def views(step):
@@ -65,7 +68,7 @@ def watch(net, optimizer, loss, fault, steps, after=lambda step: None, **names):
     return monitor
 
 
-def joint(loss, fault="", steps=200):
+def joint(loss, fault="", steps=STEPS):
     """A loss of two projections: SimCLR, Barlow Twins, VICReg."""
     torch.manual_seed(0)
     net = nn.ModuleDict({"backbone": mlp(WIDTH, HIDDEN, HIDDEN), "head": mlp(HIDDEN, HIDDEN, DIM)})
@@ -80,7 +83,7 @@ def joint(loss, fault="", steps=200):
     )
 
 
-def siamese(slow=False, fault="", steps=200, tau=lambda progress: 0.99, **names):
+def siamese(slow=False, fault="", steps=STEPS, tau=lambda progress: 0.99, **names):
     """SimSiam, or with a slow copy BYOL; the copy may be "outside" of the model, or "passed"."""
     torch.manual_seed(0)
     net = nn.ModuleDict({"backbone": mlp(WIDTH, HIDDEN, HIDDEN), "head": mlp(HIDDEN, HIDDEN, DIM)})
@@ -116,4 +119,5 @@ def siamese(slow=False, fault="", steps=200, tau=lambda progress: 0.99, **names)
             for own, other in pairs:
                 own.lerp_(other, 1 - tau(step / steps))
 
-    return watch(net, optimizer, loss, fault, steps, follow, **{"predictor": "predictor", **names})
+    after = follow if slow else lambda step: None
+    return watch(net, optimizer, loss, fault, steps, after, **{"predictor": "predictor", **names})

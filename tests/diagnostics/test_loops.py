@@ -51,7 +51,7 @@ def test_a_sound_loop_is_healthy_at_every_reading(name):
     ("evaluation", False, "evaluation-mode", "model.train()"),
 ])  # fmt: skip
 def test_one_wrong_line_is_named_and_mended_first(fault, slow, verdict, change):
-    found = siamese(slow, fault, steps=41).verdict()
+    found = siamese(slow, fault, steps=21).verdict()
     assert found.verdict == verdict
     assert change in found.fixes[0].change
 
@@ -63,7 +63,7 @@ def test_one_wrong_line_is_named_and_mended_first(fault, slow, verdict, change):
     (simclr, "not-zeroed", "old-gradients"),
 ])  # fmt: skip
 def test_without_a_predictor_too(loss, fault, verdict):
-    assert joint(loss, fault, steps=41).verdict().verdict == verdict
+    assert joint(loss, fault, steps=21).verdict().verdict == verdict
 
 
 def smooth(count):

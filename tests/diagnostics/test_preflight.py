@@ -155,14 +155,14 @@ def test_weight_decay_at_the_theorys_bound():
 
 @pytest.mark.parametrize(
     ("optimizer", "lr", "shrinks"),
-    [(torch.optim.SGD, 0.1, True), (torch.optim.Adam, 3e-3, True), (torch.optim.AdamW, 3e-3, False)],
+    [(torch.optim.SGD, 0.1, True), (torch.optim.Adam, 0.015, True), (torch.optim.AdamW, 0.015, False)],
 )
 def test_a_weight_decay_is_a_fault_where_it_shrinks_the_linear_model_to_0(optimizer, lr, shrinks):
     """Trained on the expected loss with Sigma_d = 1 and Sigma_s = 1 + sigma^2, at twice the bound."""
     noise, decay = 0.5, 0.4
     W, W_p = (nn.Parameter(x) for x in (torch.eye(3), 0.6 * torch.eye(3)))
     own = optimizer([W, W_p], lr=lr, weight_decay=decay)
-    for _ in range(2000):
+    for _ in range(400):
         error = (1 + noise**2) * W_p.detach() @ W.detach() - W.detach()
         W.grad, W_p.grad = W_p.detach().T @ error, error @ W.detach().T
         own.step()

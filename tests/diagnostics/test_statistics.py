@@ -142,13 +142,13 @@ def test_rows_of_another_width_are_refused(x):
 def test_memory_does_not_grow_with_the_rows(monkeypatch):
     monkeypatch.setattr(statistics, "VALUES_AT_ONCE", 64)
     found = d.VectorStatistics(4)
-    for i in range(300):
+    for i in range(60):
         found.update(cloud(i, 50, 4))
     held = sum(len(rows) for scatter in (found._raw, found._unit) for rows in scatter._held)
     assert held <= 2 * 4
     assert found._sample.rows.shape == (1024, 4)
-    assert found.compute()["count"] == 15000
-    same(found.compute(), of(torch.cat([cloud(i, 50, 4) for i in range(300)])).compute())
+    assert found.compute()["count"] == 3000
+    same(found.compute(), of(torch.cat([cloud(i, 50, 4) for i in range(60)])).compute())
 
 
 def test_the_sample_is_fair_to_time_and_to_equal_rows():

@@ -32,9 +32,14 @@ def run(tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
-def client(run, tmp_path_factory):
-    store = tmp_path_factory.mktemp("store")
-    return TestClient(create_app([run], store), base_url=HOME)
+def application(run, tmp_path_factory):
+    return create_app([run], tmp_path_factory.mktemp("store"))
+
+
+@pytest.fixture(scope="module")
+def client(application):
+    with TestClient(application, base_url=HOME) as client:  # or each request starts a thread
+        yield client
 
 
 @pytest.fixture

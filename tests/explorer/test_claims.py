@@ -1,7 +1,6 @@
 """The ledger in the explorer is the ledger's page."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
@@ -10,6 +9,7 @@ from starlette.testclient import TestClient
 from stopgrad.explorer.app import create_app
 from stopgrad.explorer.views import VIEWS
 from stopgrad.lab.ledger.rows import read_row
+from stopgrad.lab.ledger.schema import name_of
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.page import html
 from stopgrad.lab.papers import EXPERIMENTS
@@ -17,7 +17,7 @@ from stopgrad.lab.papers import EXPERIMENTS
 from .conftest import HOME
 
 STORE = Path(__file__).parents[2] / "results" / "ledger"
-SHOWN = ("tian2021-fig3", "tian2021-decoupled", "raft2021-thm4.1", "tian2021-phase-linear-alpha")
+SHOWN = ("tian2021-fig3", "tian2021-fig4", "raft2021-thm4.1", "tian2021-phase-linear-alpha")
 """Three theorems, and a phase diagram."""
 
 
@@ -30,10 +30,16 @@ def rows_of(store, *names):
 def ledger(tmp_path_factory):
     """A client of a store that has the trials of the claims `SHOWN`."""
     store = tmp_path_factory.mktemp("store")
-    for row in rows_of(STORE, *SHOWN):
-        for of_seed in row.records.values():
-            for record in of_seed.values():
-                shutil.copy(STORE / f"{record.name}.json", store)
+    # the files are found by their text, because thousands would take seconds to parse
+    functions = [f'"{name_of(EXPERIMENTS[name].function)}"'.encode() for name in SHOWN]
+    for path in STORE.glob("*.json"):
+        content = path.read_bytes()
+        if any(function in content for function in functions):
+            (store / path.name).write_bytes(content)
+    needed = {record.name for row in rows_of(store, *SHOWN) for record in row.finished}
+    for path in list(store.iterdir()):
+        if path.stem not in needed:  # another claim with the same function
+            path.unlink()
     return TestClient(create_app([], store), base_url=HOME), store
 
 
@@ -50,11 +56,11 @@ def test_every_claim_is_listed(ledger):
 
 def test_a_claim_is_that_of_the_page(ledger):
     client, store = ledger
-    (row,) = rows_of(store, "tian2021-fig3")
-    assert client.get("/api/ledger/tian2021-fig3").json() == {
-        "id": "tian2021-fig3",
+    (row,) = rows_of(store, "tian2021-fig4")
+    assert client.get("/api/ledger/tian2021-fig4").json() == {
+        "id": "tian2021-fig4",
         "html": html.experiment(row),
-        "command": "stopgrad reproduce tian2021-fig3",
+        "command": "stopgrad reproduce tian2021-fig4",
     }
 
 

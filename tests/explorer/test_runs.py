@@ -111,12 +111,19 @@ def test_rows_that_come_later_are_read(folder):
     assert given.describe()["knn"] == 0.7
 
 
+@pytest.fixture
+def often(monkeypatch):
+    """The files of a run are looked at every 10 ms."""
+    monkeypatch.setattr("stopgrad.explorer.runs.EVERY", 0.01)
+
+
+@pytest.mark.usefixtures("often")
 def test_an_event_comes_first_and_whenever_a_file_changes(folder):
     async def listen():
         events = Given("one", folder).events(ending=lambda: False)
         first = await anext(events)
         later = asyncio.ensure_future(anext(events))
-        await asyncio.sleep(0.8)
+        await asyncio.sleep(0.05)
         assert not later.done()
         append(folder, 4)
         return first, await asyncio.wait_for(later, 5)
@@ -125,6 +132,7 @@ def test_an_event_comes_first_and_whenever_a_file_changes(folder):
     assert first < second == (folder / "metrics.jsonl").stat().st_size
 
 
+@pytest.mark.usefixtures("often")
 def test_events_end_with_a_file_that_leads_out(folder, tmp_path):
     async def listen():
         events = Given("one", folder).events(ending=lambda: False)

@@ -149,7 +149,8 @@ def test_two_equal_axes_are_refused_in_one_line(client):
         ("phase-diagram", {"x": "eta=0:0.4:5", "y": "beta=0.01:3:4:log", "colour": "collapsed"}),
     ],
 )
-def test_copies_make_the_same_picture(name, values, tmp_path):
+def test_copies_make_the_same_picture(name, values, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.theory.figures.pair.ARROWS", 3)
     texts = copies(name, values)
     scope = {}
     exec(texts["python"].replace("figure.show()", ""), scope)
@@ -164,8 +165,11 @@ def test_copies_make_the_same_picture(name, values, tmp_path):
             assert trace["x"]["bdata"] in page
 
 
-def test_slow_parts_are_left_out_on_demand():
-    quick, whole = (make_figure("mode-plane", fixed_tau=None, basin=basin) for basin in (False, True))
+def test_slow_parts_are_left_out_on_demand(monkeypatch):
+    monkeypatch.setattr("stopgrad.theory.figures.mode.COARSE", 7)
+    quick, whole = (
+        make_figure("mode-plane", eta=0.1, fixed_tau=None, basin=basin) for basin in (False, True)
+    )
     assert not any(trace.type == "heatmap" for trace in quick.data)
     (shade,) = (trace for trace in whole.data if trace.type == "heatmap")
     assert set(np.unique(shade.z)) == {0.0, 1.0}

@@ -10,7 +10,7 @@ from stopgrad.explorer import app
 from stopgrad.explorer.app import create_app
 from stopgrad.theory import solver
 
-BASIN = {"fixed_tau": "off", "eta": 0.05, "basin": True}
+BASIN = {"fixed_tau": "off", "eta": 0.1, "basin": True}
 
 
 @pytest.fixture
@@ -23,6 +23,7 @@ def steps(monkeypatch):
         return advance(*arguments)
 
     monkeypatch.setattr(solver, "_advance", counted)
+    monkeypatch.setattr("stopgrad.theory.figures.mode.COARSE", 7)
     return taken
 
 
