@@ -4,13 +4,14 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import nullcontext
 from functools import partial
+from pathlib import Path
 
 import pytest
 
 from stopgrad.lab.ledger import executors
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Trial
-from stopgrad.lab.ledger.store import TrialStore
+from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.papers.tian2021.integral import integral
 
 
@@ -43,6 +44,12 @@ def store(tmp_path) -> TrialStore:
     return TrialStore(
         tmp_path / "store", lambda trial: {"training": "a", "exact": "b"}[trial.kind], {"python": "3"}
     )
+
+
+@pytest.fixture(scope="session")
+def committed() -> TrialStore:
+    """The store of the repository, whose thousands of files are read once. Tests must not change it."""
+    return TrialStore(Path(__file__).parents[2] / DEFAULT)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from stopgrad.lab.ledger.control import untrained
 from stopgrad.training.pretrain import run
 
 
-@pytest.mark.usefixtures("quick_probes")
+@pytest.mark.usefixtures("quick_probes", "small_encoder")
 def test_it_is_what_a_run_says_of_its_own_start(tmp_path):
     # of another method than it names none: the encoder is the same
     changes = {

@@ -33,7 +33,7 @@ SMALL = {
     "tian2021-fig9": {"n": 3, "points": 9, "t_end": 30.0},
     "tian2021-fig10": {"points": 5},
     "halvagal2023-fig4": {"points": 31},
-    "halvagal2023-fig5": {"steps": 300, "batch": 10},
+    "halvagal2023-fig5": {"steps": 300, "batch": 60},
     "basin-map": {"points": 21},
     "phase-diagram": {"x": "eta=0:0.3:5", "y": "beta=0.05:1:3", "t_end": 10.0},
     "mode-plane": {"basin": False},
@@ -228,14 +228,16 @@ def test_fig8_the_antisymmetric_part_vanishes_for_every_setting():
 
 
 def test_fig9_grows_only_where_K_has_a_negative_eigenvalue():
-    figure = make_figure("tian2021-fig9", n=4, points=60)
+    figure = make_figure("tian2021-fig9", n=4, points=60, taus=[0.2, 1.0])
     W_p, F = nearly_aligned(4, (0.02, 0.1), 0.01, 0)
     np.testing.assert_allclose(np.linalg.eigvalsh(F), np.sort(np.diag(W_p)) ** 2)
     grown = {}
     for col, eta in ((1, 0.0), (2, 0.01), (3, 0.05)):
         for tau in (0.2, 1.0):
             curve = line(figure, f"τ = {tau:g}", col)
-            path = Reduced(W_p, F, tau=tau, eta=eta, sigma2=0.0009).trajectory(np.concatenate([[0], curve.x]))
+            path = Reduced(W_p, F, tau=tau, eta=eta, sigma2=0.0009).trajectory(
+                np.concatenate([[0], curve.x]), rtol=1e-10
+            )
             norm = path.commutator_norm
             large = norm > 1e-5 * norm[0]
             np.testing.assert_allclose(curve.y[large[1:]], norm[1:][large[1:]] / norm[0], rtol=1e-3)
@@ -326,7 +328,7 @@ def test_halvagal_fig5_draws_every_eigenvalue(drawn):
     figure = drawn["halvagal2023-fig5"]
     assert len(figure.data) == 80
     for col, (loss, variant) in enumerate(halvagal2023.fig5.PANELS.values(), start=1):
-        course = halvagal2023.fig5.descend(loss, variant, steps=300, batch=10, seed=2)
+        course = halvagal2023.fig5.descend(loss, variant, steps=300, batch=60, seed=2)
         names = ("smallest", "between", "largest")
         traces = chain.from_iterable(lines(figure, name, col) for name in names)
         np.testing.assert_array_equal(np.stack([trace.y for trace in traces], axis=1), course.s)
@@ -334,7 +336,9 @@ def test_halvagal_fig5_draws_every_eigenvalue(drawn):
 
 def test_halvagal_fig5_panels():
     descend, panels = halvagal2023.fig5.descend, halvagal2023.fig5.PANELS.values()
-    courses = {(loss, variant): descend(loss, variant, steps=300, batch=60) for loss, variant in panels}
+    courses = {
+        (loss, variant): descend(loss, variant, steps=300, batch=60, seed=2) for loss, variant in panels
+    }
     start = courses["euclidean", "plain"].s[0]
     end = {panel: course.s[-1] for panel, course in courses.items()}
     assert np.abs(end["euclidean", "isoloss"] - 1).mean() < 0.6 * np.abs(start - 1).mean()

@@ -31,7 +31,11 @@ OUTCOMES = {
 }
 
 
-CHEAPER = {"halvagal2023-fig5": {"steps": 300}}  # longer steps over the same time
+# longer steps over the same time
+CHEAPER = {
+    "halvagal2023-fig5": {"steps": 300},
+    "halvagal2023-nopred": {"steps": 100, "lr": 0.25},
+}
 
 
 @cache

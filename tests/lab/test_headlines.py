@@ -1,7 +1,6 @@
 """The headline trials on photographs: what is planned, and how learning rates are chosen."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 from PIL import Image
@@ -143,9 +142,9 @@ def test_on_other_images_every_learning_rate_has_all_seeds(photos):
 
 
 @pytest.mark.parametrize("name", ["tian2021-tbl9", "halvagal2023-isoloss"])
-def test_the_candidates_that_win_in_the_stored_trials_have_their_seeds(name):
+def test_the_candidates_that_win_in_the_stored_trials_have_their_seeds(name, committed):
     claim = EXPERIMENTS[name].at(replace(SCALES["photographs"], images=CHOSEN_ON))
-    row = read_row(claim, TrialStore(Path(__file__).parents[2] / DEFAULT))
+    row = read_row(claim, committed)
     found = row.verdict.statistics
     if "conditional" in found:
         found = found["conditional"]["statistics"]["parts"][0]["statistics"]

@@ -24,6 +24,7 @@ from stopgrad.methods.method import SiameseLearner
 
 TINY = {
     "epochs": 3, "batch_size": 8, "view_size": 16, "data": {"limit": 16}, "device": "cpu",
+    "encoder": {"name": "convnet-s"},
     "projector": {"hidden": (16,), "out": 8}, "evaluation": {"images": 16, "labelled": 16},
 }  # fmt: skip
 
@@ -40,7 +41,7 @@ def finish(store, seed, accuracy):
 
 
 @pytest.fixture
-def command(reproduce, ran, quick_probes, draw, monkeypatch):
+def command(reproduce, ran, quick_probes, small_encoder, draw, monkeypatch):
     """Runs one trial of six steps on photographs, into a store."""
     for i in range(60):
         Path(f"photos/{i % 2}").mkdir(parents=True, exist_ok=True)

@@ -28,7 +28,8 @@ def parts():
     return Labelled(features[:160], labels[:160]), Labelled(features[160:], labels[160:])
 
 
-def test_adam_reaches_the_logistic_regression_of_standardised_features(parts, tmp_path):
+def test_adam_reaches_the_logistic_regression_of_standardised_features(parts, tmp_path, monkeypatch):
+    monkeypatch.setattr(Classifier, "_save", lambda *_: None)  # a file for each epoch takes most of the time
     (train, test), layer = parts, nn.Linear(8, 8)
     protocol = TIAN.but(epochs=150, batch_size=160, lr=0.05, reported="last")
     found = Classifier(protocol, layer, 0, tmp_path / "saved").fit_features(train, test)

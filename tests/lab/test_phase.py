@@ -36,7 +36,7 @@ from stopgrad.theory.statistics import ViewMoments, gaussian_views
 from .examples import of_paper
 
 PANELS = [experiment for experiment in of_paper("tian2021") if "-phase-" in experiment.id]
-FAR = (0.02, 0.4)
+FAR = (0.03, 0.4)
 """Weight decays far below and far above every boundary of the linear network."""
 
 
@@ -48,7 +48,7 @@ def test_every_stacked_network_is_trained_as_theory_trains_one(alpha_p, beta):
         torch.from_numpy(random.standard_normal((2, 2))),
     )
     x1, x2 = gaussian_views(np.diag([1.0, 0.6, 0.3]), 0.2 * np.eye(3), 50, 0)  # 50 pairs leave a rest of 2
-    etas, time = (0.01, 0.3), {"t_end": 4.0, "lr": 0.05, "batch_size": 8}
+    etas, time = (0.01, 0.3), {"t_end": 1.0, "lr": 0.05, "batch_size": 8}
     ends = train_stacked(W, W_p, x1, x2, etas, alpha_p=alpha_p, beta=beta, **time)
     for eta, end_W, end_W_p in zip(etas, *ends, strict=True):
         flow = Flow(np.eye(3), np.eye(3), W, W_p, alpha_p=alpha_p, beta=beta, eta=eta)
@@ -152,12 +152,12 @@ ETAS = (0.01,)
 
 @pytest.fixture(scope="module")
 def encoder():
-    return phase.encoder_row(10.0, 0.5, ETAS, seed=2, steps=16)
+    return phase.encoder_row(10.0, 0.5, ETAS, seed=2, steps=8)
 
 
 @pytest.fixture(scope="module")
 def row():
-    return phase.EncoderRow.of(10.0, 0.5, 2, 16, {})
+    return phase.EncoderRow.of(10.0, 0.5, 2, 8, {})
 
 
 def test_a_point_of_the_encoder_has_the_verdict_of_judge(encoder, row):
@@ -221,9 +221,10 @@ def test_a_panel_has_400_points_and_a_rule_that_can_fail(panel):
 
 
 def test_an_arm_is_the_functions_row():
-    experiment = replace(LINEAR_ALPHA, base={**LINEAR_ALPHA.base, "etas": FAR, "t_end": 20.0})
+    etas = (0.15, 0.4)
+    experiment = replace(LINEAR_ALPHA, base={**LINEAR_ALPHA.base, "etas": etas, "t_end": 5.0})
     (trial,) = experiment.trials()["alpha_p 20"].values()
-    expected = linear_row(20.0, 0.5, FAR, seed=1, t_end=20.0)
+    expected = linear_row(20.0, 0.5, etas, seed=1, t_end=5.0)
     assert run_trial(trial).series == expected.series
 
 

@@ -2,6 +2,7 @@
 
 import math
 from dataclasses import replace
+from functools import cache
 from types import SimpleNamespace
 
 import numpy as np
@@ -278,6 +279,14 @@ def start(settings):
     return exact._initial(settings, counterpart(settings).method, *exact._untrained(settings, facts, images))
 
 
+@pytest.fixture
+def few_images(monkeypatch):
+    """The statistics come from fewer images, but more than h has dimensions."""
+    monkeypatch.setattr(exact, "IMAGES", 384)
+    monkeypatch.setattr(exact, "_images", cache(exact._images.__wrapped__))
+
+
+@pytest.mark.usefixtures("few_images", "small_encoder")
 def test_the_cosine_is_the_euclidean_distance_of_vectors_of_length_one():
     cosine, euclidean = (start(run("byol-lp", distance=name)) for name in ("cosine", "euclidean"))
     square = euclidean.data.l_s / cosine.data.l_s
@@ -293,6 +302,7 @@ def test_the_cosine_is_the_euclidean_distance_of_vectors_of_length_one():
     assert cosine.s0.mean() == pytest.approx(1 / 12, rel=0.1)
 
 
+@pytest.mark.usefixtures("few_images", "small_encoder")
 def test_the_size_of_a_predictor_is_nothing_to_the_cosine(monkeypatch):
     settings = run("byol-lp")
     original = build.build_learner
@@ -312,6 +322,7 @@ def test_the_size_of_a_predictor_is_nothing_to_the_cosine(monkeypatch):
     assert start(run("byol-lp", distance="euclidean")).pace == 1
 
 
+@pytest.mark.usefixtures("few_images", "small_encoder")
 def test_final_batch_normalisation_divides_by_the_deviations(monkeypatch):
     euclidean = start(run("simsiam-np", distance="euclidean"))
     cosine = start(run("simsiam-np"))
@@ -330,6 +341,7 @@ def test_final_batch_normalisation_divides_by_the_deviations(monkeypatch):
     assert other.data.l_s * other.s0 == pytest.approx(cosine.data.l_s * cosine.s0, rel=1e-3)
 
 
+@pytest.mark.usefixtures("few_images", "small_encoder")
 def test_directpreds_eigenvalues_start_where_those_of_the_run_would():
     settings = run("directpred")
     found = start(settings)
@@ -353,6 +365,7 @@ def test_slope_of_an_mlp_is_by_least_squares():
     assert exact._slopes(learner, theory.but(predictor=Identity()), v, z, p).tolist() == [0, 0]
 
 
+@pytest.mark.usefixtures("few_images", "small_encoder")
 def test_the_same_prediction_twice():
     trial = trial_for(run("byol-np"))
     first = run_trial(trial)

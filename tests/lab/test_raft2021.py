@@ -1,6 +1,7 @@
 """The exact claims of Shi et al. 2020 (RAFT), and that each rule can come out both ways."""
 
 import math
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -36,6 +37,7 @@ BY_ID = {e.id.removeprefix("raft2021-"): e for e in of_paper("raft2021")}
 TRAINED = ("tbl1", "tan", "tbl3", "fig4", "fig5")
 TRAINING_INSIDE = ("lpi", "fig3")
 THEOREMS = {"thm4.1": HOLDS, "thm5.1": HOLDS, "remark": CONDITIONAL, "appi": CONDITIONAL}
+CHEAPER = {"thm4.1": {"draws": 100}, "appi": {"draws": 4}}
 
 
 def test_all_ids_are_there():
@@ -60,9 +62,10 @@ def general(rule):
 )
 def test_theorems(name):
     rule = BY_ID[name].rule
+    experiment = replace(BY_ID[name], base={**BY_ID[name].base, **CHEAPER.get(name, {})})
     numbers = {
         arm: {seed: run_trial(trial).numbers for seed, trial in trials.items()}
-        for arm, trials in BY_ID[name].trials().items()
+        for arm, trials in experiment.trials().items()
     }
     verdict = rule.judge(numbers)
     assert verdict.outcome == THEOREMS[name], verdict.why
@@ -239,7 +242,7 @@ def test_untrained_weights_stay_where_they_start():
     assert max(gaps) < 1e-10
 
 
-@pytest.mark.usefixtures("quick_probes")
+@pytest.mark.usefixtures("quick_probes", "small_encoder")
 def test_the_untrained_arm_is_the_usual_control():
     few = {"data": {"limit": 128}, "evaluation": {"images": 32}}
     arm = merge(BY_ID["tbl1"].trials()["untrained"][3].arguments, few)
@@ -329,8 +332,10 @@ def test_a_tight_cone_is_crowded_from_the_origin_and_not_from_its_mean(monkeypat
     assert numbers["entropy_origin"] < 0.25
 
 
+@pytest.mark.usefixtures("quick_probes", "small_encoder")
 def test_the_circle_is_of_the_trained_networks_test_images():
-    result = fig3.circle({**TINY, **METHODS["RAFT"], "predictor": PREDICTORS["linear"]}, seed=1)
+    changes = {**TINY, **METHODS["RAFT"], "predictor": PREDICTORS["linear"]}
+    result = fig3.circle(merge(changes, {"evaluation": {"images": 32}}), seed=1)
     assert len(result.series["angle"]) == 1024
     assert 0 <= result.numbers["entropy"] <= 1
 

@@ -341,6 +341,7 @@ def test_the_list_at_a_scale(reproduce):
 
 
 @pytest.mark.usefixtures("quick_probes")
+@pytest.mark.usefixtures("quick_probes", "small_encoder")
 def test_trials_on_photographs_are_run_and_found_again_wherever_they_lie(
     reproduce, ran, tmp_path, monkeypatch
 ):

@@ -76,7 +76,7 @@ def test_a_key_is_of_spec_source_and_environment(tmp_path):
     assert len({key(TRIAL), *others}) == 5
 
 
-@given(st.dictionaries(st.text(max_size=5), st.integers(-(10**6), 10**6), min_size=1))
+@given(st.dictionaries(st.text('aAb_1 "\\\né字', max_size=5), st.integers(-(10**6), 10**6), min_size=1))
 def test_the_order_of_literals_does_not_matter_their_values_do(tmp_path_factory, arguments):
     key = TrialStore(tmp_path_factory.getbasetemp(), SOURCE, {}).key
     whole = key(Trial("exact", arguments, integral))

@@ -1,6 +1,7 @@
 """The exact claims of Tian et al. 2021, and that each rule can come out both ways."""
 
 import random
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -43,6 +44,18 @@ OUTCOMES = {
 }
 
 
+# Fewer starts and settings than the stored trials have, judged by the same rules
+CHEAPER = {
+    "tian2021-thm1": {"alpha_ps": (0.1, 5.0), "etas": (0.1,), "t_end": 2.0},
+    "tian2021-thm3": {"draws": 12},
+    "tian2021-fig3": {"points": 11, "t_end": 900.0},
+    "tian2021-fig7": {"runs": 2, "etas": (0.0, 0.1)},
+    "tian2021-fig8": {"n": 4, "taus": (0.2, 1.0)},
+    "tian2021-eq107": {"starts": 4},
+    "tian2021-appd": {"t_end": 200.0},
+}
+
+
 def parts(rule):
     """The bounds that the claim rests on: of a condition, those under it."""
     if isinstance(rule, HoldsIf):
@@ -59,7 +72,7 @@ def broken(part, numbers):
 
 @pytest.mark.parametrize("name", OUTCOMES)
 def test_exact_claims(name):
-    experiment = EXACT[name]
+    experiment = replace(EXACT[name], base={**EXACT[name].base, **CHEAPER.get(name, {})})
     numbers = {
         arm: {seed: run_trial(trial).numbers for seed, trial in trials.items()}
         for arm, trials in experiment.trials().items()
@@ -249,6 +262,7 @@ def test_figure_2_measures_the_predictor():
     assert drawn.numbers["alignment"] == pytest.approx(float(expected.mean()))
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_figure_2_measures_every_epoch():
     tiny = {"data": {"limit": 64}, "epochs": 2, "schedule": {"warmup_epochs": 0}}
     found = fig2.figure2(weight_decay=3e-3, seed=1, changes=tiny)

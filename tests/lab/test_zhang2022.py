@@ -28,6 +28,8 @@ PROBE = "linear_probe"
 FINE, LOST = {"healthy": 1.0, "collapsed": 0.0}, {"healthy": 0.0, "collapsed": 1.0}
 NO_BN = ", no final BN"
 SHORT = {"epochs": 1, "data": {"limit": 512}}
+SMALL_BATCHES = {"batch_size": 16, "data": {"limit": 320}}
+"""20 steps in an epoch."""
 
 
 def vectors(flags, nodes=("z", "p")):
@@ -239,7 +241,9 @@ def test_arms_that_papers_share_are_one_trial():
 @pytest.fixture(scope="module")
 def trained():
     """SimSiam after two short epochs, one by one, and the losses of the second."""
-    training = Training.of("simsiam", "plain", 3, {"epochs": 2, "data": {"limit": 512}})
+    training = Training.of(
+        "simsiam", "plain", 3, {"epochs": 2, "data": {"limit": 256}, "evaluation": {"images": 256}}
+    )
     list(training.train(1))
     return training, [float(nodes.loss) for nodes in training.train(1)]
 
@@ -273,16 +277,18 @@ def test_components_of_figure_4():
     assert not torch.equal(drawn, fig4._component("random", Z, noise))
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_figure_4_follows_every_step_and_the_same_seed_gives_the_same_numbers():
-    first, again = (fig4.figure4("random", "none", seed=1, epochs=1) for _ in range(2))
+    first, again = (fig4.figure4("random", "none", seed=1, epochs=1, changes=SMALL_BATCHES) for _ in range(2))
     assert first == again
     m_o, m_r = (torch.tensor(first.series[name]) for name in ("m_o", "m_r"))
-    assert len(m_o) == 32
+    assert len(m_o) == 20
     # means over the views: 1 up to how far the views differ
     torch.testing.assert_close(m_o**2 + m_r**2, torch.ones_like(m_o), atol=5e-3, rtol=0)
-    assert first.numbers["m_o_change"] == pytest.approx(float(m_o[16:].mean() - m_o[0]), abs=1e-6)
+    assert first.numbers["m_o_change"] == pytest.approx(float(m_o[-16:].mean() - m_o[0]), abs=1e-6)
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_figure_5a_keeps_its_identities():
     numbers = fig5a.figure5a("plain", seed=2, changes=SHORT).numbers
     assert numbers["crossing_error"] < 1e-9
@@ -309,6 +315,7 @@ def test_cosines_of_figure_5c_against_autograd():
     assert fig5c._alike(z_a, z_b, 0.3) == pytest.approx(expected, abs=1e-12)
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_covariance_is_that_of_standardised_columns_and_starts_before_training():
     result = covariance.correlation("infonce", seed=2, temperature=0.5, changes=SHORT)
     v = Training.of("infonce", "plain", 2, SHORT).vectors()
@@ -333,6 +340,7 @@ def test_the_bias_of_a_run_is_compared_with_the_centre():
     assert 0 <= numbers["m_o"] <= 1
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_the_change_of_a_bias_leaves_out_its_random_start(monkeypatch):
     def finish(training):
         tbl6._last_bias(training.session.learner.predictor).mul_(0.75)
@@ -344,14 +352,15 @@ def test_the_change_of_a_bias_leaves_out_its_random_start(monkeypatch):
     assert numbers["cosine_of_change"] == pytest.approx(-numbers["cosine"], abs=1e-6)
 
 
+@pytest.mark.usefixtures("small_encoder")
 def test_phases_of_figure_5b(monkeypatch):
     read = []
     monkeypatch.setattr(
         fig5b, "Decorrelation", lambda **how: read.append(how) or (lambda q, k: -(q * k).mean())
     )
-    result = fig5b.figure5b("l2", "plain", seed=1, learn=0, collapse=1, recover=1)
+    result = fig5b.figure5b("l2", "plain", seed=1, learn=0, collapse=1, recover=1, changes=SHORT)
     assert read == [{"normalise": "l2"}]
-    assert len(result.series["m_r"]) == 64
+    assert len(result.series["m_r"]) == 16
     numbers = result.numbers
     assert numbers["gain"] == numbers["m_r_recovered"] - numbers["m_r_collapsed"]
     assert numbers["m_r_learnt"] != numbers["m_r_collapsed"]
