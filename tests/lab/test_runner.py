@@ -4,14 +4,15 @@ import json
 import os
 import signal
 import time
+from functools import partial
 
 import pytest
 from threadpoolctl import threadpool_limits
 
 from stopgrad._utils.progress import Phase
 from stopgrad.errors import UsageError
-from stopgrad.evaluation import probes
-from stopgrad.lab.ledger import executors, runner
+from stopgrad.evaluation import linear, probes
+from stopgrad.lab.ledger import executors, prediction, runner
 from stopgrad.lab.ledger.control import control, untrained
 from stopgrad.lab.ledger.rows import read_row
 from stopgrad.lab.ledger.rules import FAILS, HOLDS, Always, Greater
@@ -175,6 +176,24 @@ TINY = {
 }  # fmt: skip
 
 
+BEGIN = """
+from stopgrad.evaluation import linear
+from stopgrad.lab.ledger import executors, prediction
+
+executors._begin()
+linear.GRID, linear.MAX_ITERATIONS, prediction.MODES = {}
+"""
+
+
+@pytest.fixture
+def quick_trials(quick_probes, monkeypatch):
+    """Quick probes and predictions of few modes, here and in new workers."""
+    monkeypatch.setattr(prediction, "MODES", 4)
+    begin = BEGIN.format((linear.GRID, linear.MAX_ITERATIONS, prediction.MODES))
+    monkeypatch.setattr(executors, "_begin", partial(exec, begin, {}))  # a worker cannot import this file
+
+
+@pytest.mark.usefixtures("quick_trials")
 def test_another_process_gives_the_same_bits_in_another_order_and_failures_stop_neither(tmp_path, experiment):
     arms = (Arm("zero", {"c": "zero"}), Arm("free", {"c": "free"}), Arm("bad", {"c": "free", "t_end": -1}))
     trained = experiment(
