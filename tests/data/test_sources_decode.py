@@ -282,3 +282,11 @@ def test_files_are_shrunk_for_crops_and_whole_for_evaluation(tmp_path: Path, mon
     asked.clear()
     list(evaluation_batches(part, 32, workers=0))
     assert asked == [None] * 8
+
+
+def test_a_jpeg_with_the_name_of_a_png_is_the_same_image(tmp_path: Path, draw):
+    jpeg, png = str(tmp_path / "a.jpg"), str(tmp_path / "a.png")
+    for path in (jpeg, png):
+        Image.fromarray(draw(24, 30, 0)).save(path, "JPEG")
+    assert decode.read_header(png) == decode.read_header(jpeg)
+    assert np.array_equal(decode.read_image(png, 3), decode.read_image(jpeg, 3))

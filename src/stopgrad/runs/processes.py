@@ -167,7 +167,8 @@ def make_fabric(device: str, precision: str, **processes: Any) -> Fabric:
     """Create Fabric for a device and a precision ("fp32", "bf16" or "fp16"), by default for one process."""
     processes = processes or {"devices": 1, "plugins": environments.LightningEnvironment()}
     # Fabric reports its precision on stderr, where an error message should be the only line
-    logging.getLogger("lightning_fabric").setLevel(logging.WARNING)
+    if (logger := logging.getLogger("lightning_fabric")).level != logging.WARNING:
+        logger.setLevel(logging.WARNING)  # it visits every logger of the process
     return Fabric(accelerator=resolve_device(device), precision=FABRIC[precision], **processes)
 
 

@@ -79,6 +79,8 @@ Header = tuple[int, int, Form, tuple[int, ...]]
 _UNKNOWN_SIZE = 1 << 26  # values that are assumed before the header is read: WebP takes its memory for that
 _SMALL = 1 << 16  # for files up to this many bytes, Pillow's header takes about as long as the decoding
 _SMALL_PIXELS = 1 << 22  # a small file that claims more pixels is left to Pillow, which limits their number
+_SELDOM_JPEG = (".png", ".tif", ".tiff", ".bmp", ".pgm", ".ppm", ".npy", ".dcm")
+"""Such files are opened only once. If one holds a JPEG after all, Pillow finds that out."""
 
 
 class UnreadableImage(Exception):
@@ -309,7 +311,7 @@ def _turned(pixels: Pixels, orientation: object) -> Pixels:
 
 def _small_jpeg(source: str | IO[bytes]) -> tuple[bytes, tuple[int, int]] | None:
     """Return the content of a small, complete JPEG, and its height and width. None if Pillow is needed."""
-    if not isinstance(source, str):
+    if not isinstance(source, str) or source.endswith(_SELDOM_JPEG):
         return None
     try:
         if stamp_of(source).size > _SMALL:

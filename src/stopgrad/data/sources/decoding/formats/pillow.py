@@ -149,8 +149,10 @@ def is_whole(file: IO[bytes], kind: str | None) -> bool:
 
 def eight_bit(image: "Image", channels: int) -> Pixels:
     """Convert an image to upright uint8 (1 or 3, H, W) with Pillow alone."""
-    operations: Any = require("PIL.ImageOps", "vision")
-    image = operations.exif_transpose(image)
+    image.load()  # a PNG may have its orientation after the pixels
+    if image.getexif().get(ORIENTATION, 1) != 1:  # Pillow would copy an upright image
+        operations: Any = require("PIL.ImageOps", "vision")
+        image = operations.exif_transpose(image)
     if image.mode in _DEEP:
         return np.repeat(_to_8_bit(np.asarray(image))[None], channels, axis=0)
     if image.has_transparency_data:
