@@ -5,7 +5,10 @@ import os
 import shutil
 import socket
 import threading
+from contextlib import suppress
 from functools import cache
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
 from typing import NamedTuple
 
 import botocore.session
@@ -16,7 +19,7 @@ from moto.core import DEFAULT_ACCOUNT_ID
 from moto.s3.models import s3_backends
 from moto.server import create_backend_app
 from PIL import Image
-from werkzeug.serving import WSGIRequestHandler, make_server
+from werkzeug.test import EnvironBuilder, run_wsgi_app
 
 import stopgrad as sg
 from stopgrad.data.sources import listed_once
@@ -38,9 +41,40 @@ class Request(NamedTuple):
     range: str | None
 
 
-class Quiet(WSGIRequestHandler):
-    def log(self, *_):
-        pass
+class Connection(BaseHTTPRequestHandler):
+    """It stays open, as those of S3 do. Werkzeug's server needs a socket and a thread for each request."""
+
+    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+
+    def handle(self):
+        self.server.connections.append(self.connection)
+        with suppress(OSError):  # either side has broken off
+            super().handle()
+
+    def respond(self):
+        path, _, query = self.path.partition("?")
+        content = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        host, given = f"http://{self.headers['Host']}", self.headers.items()
+        environ = EnvironBuilder(path, host, query, self.command, headers=given, data=content).get_environ()
+        environ["RAW_URI"] = environ["REQUEST_URI"] = self.path
+        pieces, status, headers = run_wsgi_app(self.server.answer, environ, buffered=True)
+        body = b"".join(pieces)
+        headers.setdefault("Content-Length", len(body))
+        self.send_response_only(int(status[:3]))
+        for header in headers:
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(b"" if self.command == "HEAD" else body)
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = respond
+
+
+class Server(ThreadingTCPServer):
+    allow_reuse_address, daemon_threads, request_queue_size = True, True, 128
+
+    def __init__(self, port, answer):
+        super().__init__(("127.0.0.1", port), Connection)
+        self.answer, self.connections = answer, []
 
 
 class Bucket:
@@ -57,8 +91,8 @@ class Bucket:
 
     def start(self):
         self.before, self._stopped = lambda request: None, False
-        self._server = make_server("127.0.0.1", self.port, self._answer, threaded=True, request_handler=Quiet)
-        self.port = self._server.port
+        self._server = Server(self.port, self._answer)
+        self.port = self._server.server_address[1]
         threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
 
     def stop(self):
@@ -66,6 +100,9 @@ class Bucket:
         self._stopped = True
         self._server.shutdown()
         self._server.server_close()
+        for connection in self._server.connections:
+            with suppress(OSError):  # it is closed already
+                connection.shutdown(socket.SHUT_RDWR)
 
     def _answer(self, environ, respond):
         key = environ["PATH_INFO"].encode("latin-1").decode().removeprefix(f"/{self.name}")[1:]
@@ -73,7 +110,6 @@ class Bucket:
         self.requests.append(request)
         error = self.before(request)
         if self._stopped:
-            environ["werkzeug.socket"].shutdown(socket.SHUT_RDWR)
             raise ConnectionError
         if error is None:
             return self._app(environ, respond)

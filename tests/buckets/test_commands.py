@@ -100,6 +100,7 @@ def test_an_object_that_is_archived_after_its_check_is_skipped(bucket, run, adap
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
+    monkeypatch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (1e-3, 1e-3))
     url = bucket.fill(few_photos)
     with listed_once():
         assert len(load_all(DataSettings(name=url)).images) == 18
