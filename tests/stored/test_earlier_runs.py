@@ -6,6 +6,7 @@ import json
 import lzma
 import shutil
 import sys
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -43,6 +44,13 @@ TRAININGS = [
     (FOURTH, "shrunk"),
     (FIFTH, "shrunk"),
 ]
+EVALUATED = [
+    *((commit, "shrunk") for commit in (FIRST, SECOND, THIRD, FOURTH, FIFTH)),
+    (BETWEEN, "memory"),
+    (SECOND, "distilled"),
+    (SECOND, "taught"),
+]
+"""Resumed to their very end: a training of each commit, and those whose evaluation needs a teacher."""
 RELEASED_ADAPTATIONS = [
     *((THIRD, name) for name in ("adapted", "chosen", "patches")),
     *((FOURTH, name) for name in ("adapted", "chosen", "fast")),
@@ -65,6 +73,23 @@ def quick(monkeypatch):
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda folder: None)
     monkeypatch.setattr("stopgrad.evaluation.linear.GRID", (1.0,))
     monkeypatch.setattr("stopgrad.evaluation.linear.MAX_ITERATIONS", 2)
+
+
+@contextmanager
+def ending_before(function):
+    """Stop a job where it would call this function, because the test asks nothing about the rest."""
+
+    class Reached(BaseException):
+        pass
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(f"stopgrad.{function}", Mock(side_effect=Reached))
+        with pytest.raises(Reached):
+            yield
+
+
+def only_training():
+    return ending_before("training.pretrain.finish")
 
 
 @pytest.fixture
@@ -123,12 +148,14 @@ def assert_same_state(now, then):
 
 
 def assert_encodes(name, encoder, *others):
-    """The encoders transform images alike, and give the stored vectors."""
+    """The encoders transform images alike, and give the stored vectors. Returns the images by their ids."""
     assert all(other.transform == encoder.transform for other in others)
     with np.load(f"{name}-results/images.npz") as then, torch.no_grad():
-        images = torch.stack([encoder.transform(f"images/{file}") for file in then["ids"]])
+        ids = then["ids"]
+        images = torch.stack([encoder.transform(f"images/{file}") for file in ids])
         for one in (encoder, *others):
             assert_same(one(images), then["vectors"], name)
+    return dict(zip(ids, images, strict=True))
 
 
 @pytest.mark.parametrize(("commit", "name"), RUNS)
@@ -148,7 +175,13 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
         else:
             assert_same(now["vectors"][known], then["vectors"], name)
     sg.export(name, out="again")
-    assert_encodes(name, *map(sg.load_encoder, (name, f"{name}/exported", "again")))
+    own, exported, again = map(sg.load_encoder, (name, f"{name}/exported", "again"))
+    images = assert_encodes(name, own, exported, again)
+    if (commit, name) in RELEASED_ADAPTATIONS:  # in float64, these too are right to six digits
+        then = embedding(Path(f"{name}-results/float64.npz"))
+        batch = torch.stack([images[file] for file in then["ids"]]).double()
+        for encoder in (own, exported):
+            assert_same(encoder.double()(batch).detach(), then["vectors"])
     cache = Path(name, "known-vectors")  # `embed` adds to it; all that the release wrote stays as it is
     now = [file for file in Path(name).rglob("*") if file.is_file()]
     assert files == {file: file.read_bytes() for file in now if file in files or cache not in file.parents}
@@ -160,7 +193,7 @@ def test_a_stopped_run_ends_with_the_weights_of_the_whole_one(commit, name, writ
     stopped = Path(f"{name}-stopped")
     before, logged = validate(read_yaml(stopped / "config.yaml")), Run(stopped).steps
     saved = torch.load(stopped / "checkpoints/last.ckpt")
-    with few_held_out():
+    with few_held_out(), nullcontext() if (commit, name) in EVALUATED else only_training():
         sg.pretrain(out=stopped, resume=True, quiet=True)
     assert_same_state(restored, saved)
     assert_same_weights(stopped, name)
@@ -172,22 +205,12 @@ def test_both_comparisons_find_a_lost_optimiser_state(written_by, quick, restore
     written_by(SECOND, "folder")
     saved = torch.load("folder-stopped/checkpoints/last.ckpt")
     monkeypatch.setattr(torch.optim.Optimizer, "load_state_dict", lambda *_: None)
-    sg.pretrain(out="folder-stopped", resume=True, quiet=True)
+    with only_training():
+        sg.pretrain(out="folder-stopped", resume=True, quiet=True)
     with pytest.raises(AssertionError, match="keys of the mappings"):
         assert_same_state(restored, saved)
     with pytest.raises(AssertionError, match="not close"):
         assert_same_weights("folder-stopped", "folder")
-
-
-@pytest.mark.parametrize(("commit", "name"), RELEASED_ADAPTATIONS)
-def test_an_adapted_encoder_gives_its_vectors_to_six_digits_in_float64(commit, name, written_by, embedding):
-    written_by(commit, name)
-    then = embedding(Path(f"{name}-results/float64.npz"))
-    own, exported = (sg.load_encoder(path).double() for path in (name, f"{name}/exported"))
-    assert own.transform == exported.transform
-    images = torch.stack([own.transform(f"images/{file}") for file in then["ids"]])
-    for encoder in (own, exported):
-        assert_same(encoder(images.double()).detach(), then["vectors"])
 
 
 def assert_same_adaptation(run, name):
@@ -200,20 +223,19 @@ def assert_same_adaptation(run, name):
 @pytest.mark.parametrize(
     ("commit", "name", "stop"), [*((*run, "stopped") for run in ADAPTATIONS), (FIFTH, "adapted", "early")]
 )
-def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_by, quick):
+def test_a_stopped_adaptation_ends_as_the_whole_one(commit, name, stop, written_by, quick, monkeypatch):
     written_by(commit, name, "shrunk/", "vit/")
+    if (commit, stop) != (FIFTH, "stopped"):  # the first test exports the encoders of all these runs
+        monkeypatch.setattr("stopgrad.adaptation.results.save_export", lambda *_: None)
     sg.adapt(out=f"{name}-{stop}", resume=True, quiet=True)
     assert_same_adaptation(f"{name}-{stop}", name)
 
 
 @pytest.mark.parametrize(("commit", "name"), [run for run in RELEASED_ADAPTATIONS if run[0] != FIFTH])
-def test_an_adaptation_that_stopped_early_finds_the_encoder_of_the_whole_one(
-    commit, name, written_by, monkeypatch
-):
-    """It goes on until it has its checkpoint. The test above evaluates and exports the same runs."""
+def test_an_adaptation_that_stopped_early_finds_the_encoder_of_the_whole_one(commit, name, written_by):
+    """It goes on until it has its checkpoint. The test above evaluates the same runs."""
     written_by(commit, name, "shrunk/", "vit/")
-    monkeypatch.setattr("stopgrad.adaptation.results.save_export", Mock(side_effect=KeyboardInterrupt))
-    with pytest.raises(KeyboardInterrupt):
+    with ending_before("adaptation.results.save_export"):
         sg.adapt(out=f"{name}-early", resume=True, quiet=True)
     assert_same_adaptation(f"{name}-early", name)
 
@@ -241,13 +263,15 @@ def test_the_first_command_resumes_although_defaults_have_changed(commit, in_a_f
         arguments = {"config": "mine.yaml"}
     with pytest.raises(UsageError, match=r"seed \(0 then, 1 now\)"):
         sg.pretrain(out="shrunk-stopped", resume=True, quiet=True, seed=1, **arguments)
-    sg.pretrain(out="shrunk-stopped", resume=True, quiet=True, **arguments)
+    with only_training():
+        sg.pretrain(out="shrunk-stopped", resume=True, quiet=True, **arguments)
     assert_same_weights("shrunk-stopped", "shrunk")
 
 
 def test_the_first_release_did_not_store_its_starting_weights(written_by, quick):
     written_by(FIRST, "shrunk")
-    sg.pretrain(out="shrunk-stopped", resume=True, weights="shrunk", quiet=True)
+    with only_training():
+        sg.pretrain(out="shrunk-stopped", resume=True, weights="shrunk", quiet=True)
     assert_same_weights("shrunk-stopped", "shrunk")
 
 
