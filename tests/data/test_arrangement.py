@@ -74,8 +74,11 @@ def test_scenes_are_varied_if_their_backgrounds_differ():
     [("cell", "mild-turned", 1.5), ("letter", "mild-unflipped", 1.5), ("landscape", "moderate", 0)],
 )
 def test_the_defaults_follow_it_unless_the_user_chooses(tmp_path, kind, views, centre, monkeypatch):
-    for i, image in enumerate(images(kind)[:, 0].mul(255).byte().numpy()):
+    count = COUNT if kind == "landscape" else 260  # the value of `alone` depends on it
+    for i, image in enumerate(images(kind, count)[:, 0].mul(255).byte().numpy()):
         Image.fromarray(image).save(tmp_path / f"{i}.pgm")
+    if count < COUNT:
+        monkeypatch.setattr(inspection, "SOLVABLE", 128)
     monkeypatch.setattr(inspection, "_arrangement", cache(inspection._arrangement))  # the images stay
     given = {"data": {"name": str(tmp_path)}}
     own = resolve(given)

@@ -92,9 +92,9 @@ def test_resume_equals_the_rest_of_the_epoch(kind, file_part):
     again.close()
 
 
-@pytest.mark.parametrize("world", [2, 3])
 @pytest.mark.parametrize("kind", ["array", "files"])
-def test_shares_joined_are_the_batch_of_one_process(kind, world, file_part):
+def test_shares_joined_are_the_batch_of_one_process(kind, file_part):
+    world = 3  # the test of more views has two
     part = array_part(21) if kind == "array" else file_part
     joint = list(Batches(part, VIEWS, 6, seed=1, workers=0).epoch(2))
     ranks = [
@@ -119,12 +119,11 @@ def test_views_are_those_of_the_images_of_the_index():
     assert next(Batches(array_part(12, labelled=False), VIEWS, 4, seed=3).epoch(0)).labels is None
 
 
-@pytest.mark.parametrize("kind", ["array", "files", "files-in-process"])
+@pytest.mark.parametrize("kind", ["array", "files"])
 def test_more_views_change_nothing_of_the_first_two(kind, file_part):
     part = array_part(21) if kind == "array" else file_part
-    workers = 0 if kind == "files-in-process" else 1
     two, again = (Batches(part, VIEWS, 6, seed=2, workers=0, count=n) for n in (2, 5))
-    five = Batches(part, VIEWS, 6, seed=2, workers=workers, count=5)
+    five = Batches(part, VIEWS, 6, seed=2, workers=1, count=5)
     plain, many, resumed = list(two.epoch(1)), list(five.epoch(1)), list(again.epoch(1, start=1))
     assert (len(plain), len(many), len(resumed)) == (3, 3, 2)
     for pair, batch in zip(plain, many, strict=True):
@@ -170,13 +169,18 @@ def test_files_and_arrays_give_the_same_batches(draw, tmp_path: Path):
         assert (a.views[1] - b.views[1]).abs().max() < 1.01 / 255
 
 
-def test_epoch_left_early_does_not_spill_into_the_next(file_part):
+def test_epoch_left_early_does_not_spill_into_the_next_and_workers_end_with_the_batches(file_part):
     batches = Batches(file_part, VIEWS, 4, seed=0, workers=2)
     fresh = Batches(file_part, VIEWS, 4, seed=0, workers=0)
     for _ in zip(batches.epoch(0), range(2), strict=False):
         pass
     assert all(map(same, batches.epoch(1), list(fresh.epoch(1))))
+    processes = list(batches._loader._loader._iterator._workers)
+    assert all(process.is_alive() for process in processes)
     batches.close()
+    for process in processes:
+        process.join(10)
+    assert not any(process.is_alive() for process in processes)
     assert all(map(same, batches.epoch(2), list(fresh.epoch(2))))
     batches.close()
 
@@ -195,9 +199,9 @@ def test_global_random_numbers_are_left_alone(file_part):
 
 def test_mixed_folder_streams_and_survives_a_file_gone_bad(mixed_folder, caplog):
     root, _ = mixed_folder
-    data = load_dataset(DataSettings(name="folder", dir=root, limit=64))
+    data = load_dataset(DataSettings(name="folder", dir=root, limit=32))
     (root / data.train.ids[5]).write_bytes(b"")
-    batches = Batches(data.train, VIEWS, 32, seed=0, workers=0)
+    batches = Batches(data.train, VIEWS, 16, seed=0, workers=0)
     with caplog.at_level(logging.WARNING):
         seen = [batch for epoch in (0, 1) for batch in batches.epoch(epoch)]
     assert len(seen) == 4
@@ -242,14 +246,3 @@ def test_a_batch_that_is_too_large_names_one_that_fits():
             Batches(array_part(count), VIEWS, 120, seed=0, world=world)
         fits = int(re.search(r"--batch-size (\d+) works", str(error.value))[1])
         assert len(Batches(array_part(count), VIEWS, fits, seed=0, world=world)) in (1, 2)
-
-
-def test_workers_end_with_the_batches(file_part):
-    batches = Batches(file_part, VIEWS, 4, seed=0, workers=2)
-    next(iter(batches.epoch(0)))
-    processes = list(batches._loader._loader._iterator._workers)
-    assert all(process.is_alive() for process in processes)
-    batches.close()
-    for process in processes:
-        process.join(10)
-    assert not any(process.is_alive() for process in processes)

@@ -19,7 +19,8 @@ from stopgrad.errors import ReadFailure
 def paint(file, seed):
     """Write an image. An earlier one keeps its size and its time of modification."""
     before = file.stat() if file.exists() else None
-    time.sleep(0.02)  # the times of files are coarse
+    if before:
+        time.sleep(0.02)  # the times of files are coarse
     tifffile.imwrite(file, np.random.default_rng(seed).integers(0, 255, (32, 32, 3), np.uint8))
     if before:
         os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))

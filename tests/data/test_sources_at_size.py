@@ -34,6 +34,7 @@ DAMAGED = {5: b"no picture at all", 31: None}  # None: the first half of its fil
 CROP = (RandomResizedCrop(size=8),)
 VIEWS = Views(first=CROP, second=CROP, size=8)
 KINDS = ("folder", "webdataset", "hf-disk", "hf-parquet", "hf-images", "hf-stream")
+OWN_READERS = ("webdataset", "hf-disk", "hf-stream")
 
 
 def encoded(i: int) -> bytes:
@@ -103,15 +104,20 @@ WRITE: dict[str, Callable[[Path], DataSettings]] = dict(
 
 
 @pytest.fixture(params=KINDS)
-def settings(request, tmp_path: Path, monkeypatch) -> DataSettings:
-    if request.param.startswith("hf"):
+def kind(request) -> str:
+    return request.param
+
+
+@pytest.fixture
+def settings(kind, tmp_path: Path, monkeypatch) -> DataSettings:
+    if kind.startswith("hf"):
         library = pytest.importorskip("datasets")
         monkeypatch.setattr(library.config, "HF_DATASETS_CACHE", tmp_path / "hf")
         library.disable_progress_bars()
         monkeypatch.setattr(huggingface, "NEAR", 7)
         monkeypatch.setattr(huggingface.Stream, "near", 7)
         monkeypatch.setattr(huggingface, "_AT_ONCE", 3)
-    return WRITE[request.param](tmp_path / "data").model_copy(update={"workers": 1})
+    return WRITE[kind](tmp_path / "data").model_copy(update={"workers": 1})
 
 
 def shown(batch: Batch) -> list[int]:
@@ -125,7 +131,7 @@ def samples(part) -> list[int]:
     return [round(float(part[i].float().mean()) / 5) for i in range(len(part))]
 
 
-def test_each_sample_once_an_epoch_over_ranks_and_workers(settings):
+def test_each_sample_once_an_epoch_over_ranks_and_workers(kind, settings):
     part = load_dataset(settings).train
     assert isinstance(part, FilePart)
     everything = samples(part)
@@ -133,7 +139,10 @@ def test_each_sample_once_an_epoch_over_ranks_and_workers(settings):
         assert len(set(everything)) == len(part)
         assert not set(everything) & set(DAMAGED)
     orders = set()
-    for epoch, workers_by_rank in enumerate([(0,), (0,), (0, 2)]):
+    # the others are read as one of these, or as the files of test_batches.py
+    forked = 2 if kind in OWN_READERS else 0
+    epochs = [(0,), (0,), (0, forked)] if settings.streaming else [(0,), (0, forked)]
+    for epoch, workers_by_rank in enumerate(epochs):
         ranks = [
             Batches(part, VIEWS, 4, seed=3, rank=rank, world=len(workers_by_rank), workers=workers)
             for rank, workers in enumerate(workers_by_rank)
@@ -147,9 +156,10 @@ def test_each_sample_once_an_epoch_over_ranks_and_workers(settings):
         orders.add(tuple(indices))
         for batches in ranks:
             batches.close()
-    assert len(orders) == 3
+    assert len(orders) == len(epochs)
 
 
+@pytest.mark.parametrize("kind", ["webdataset", "hf-stream"])  # the others too are read by their rows
 def test_resume_equals_the_rest_of_the_epoch(settings):
     part = load_dataset(settings).train
     whole = [list(Batches(part, VIEWS, 4, seed=1, workers=0).epoch(epoch)) for epoch in (0, 1)]
@@ -204,7 +214,7 @@ def test_labels_of_a_stream_are_those_of_what_is_held_back(tmp_path, monkeypatch
 def test_parts_are_the_same_in_a_process_that_starts_afresh(settings):
     part = load_dataset(settings).train
     again = pickle.loads(pickle.dumps(part))
-    assert samples(again) == samples(part)
+    assert samples(again) == samples(part) == samples(load_dataset(settings).train)
     assert [index.tolist() for index, _ in evaluation_batches(again, 8, 16, workers=0)] == [
         list(range(start, min(start + 16, len(part)))) for start in range(0, len(part), 16)
     ]

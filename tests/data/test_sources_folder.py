@@ -69,14 +69,11 @@ def test_mixed_folder_trains_without_its_damaged_files(mixed_folder):
     assert all_ids(load_dataset(settings(root))) == all_ids(data)
 
 
-def test_grey_on_demand(mixed_folder):
+def test_mixed_images_become_grey_or_an_array_on_demand(mixed_folder):
     data = load_dataset(settings(mixed_folder[0], channels=1))
     assert data.channels == 1
     assert len(data.mean) == 1
     assert {data.train[i].shape[0] for i in range(30)} == {1}
-
-
-def test_image_size_makes_an_array_of_mixed_images(mixed_folder):
     data = load_dataset(settings(mixed_folder[0], image_size=16, limit=50))
     assert isinstance(data.train, ArrayPart)
     assert data.train.images.shape == (50, 3, 16, 16)

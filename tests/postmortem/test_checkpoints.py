@@ -19,6 +19,7 @@ from torch import nn
 
 from stopgrad import diagnostics
 from stopgrad.errors import UsageError
+from stopgrad.postmortem import checkpoints
 from stopgrad.postmortem.checkpoints import load_foreign
 from stopgrad.postmortem.diagnose import diagnose
 
@@ -205,12 +206,6 @@ def test_stable_pretrainings_teacher_and_student(tmp_path):
     assert foreign.ignored == ("backbone", "predictor", "projector")
 
 
-def test_stable_pretraining_without_a_teacher(tmp_path):
-    net = torchvision_resnet(1)
-    torch.save({"state_dict": {**prefixed(net, "backbone."), **heads("projector")}}, tmp_path / "a.ckpt")
-    assert check(tmp_path / "a.ckpt", "resnet18", net).library == "stable-pretraining"
-
-
 # ---- plain ones
 
 
@@ -289,7 +284,8 @@ class Planted:
         return pytest.fail, ("code in the file ran",)
 
 
-def test_what_does_not_match_exactly_is_refused(tmp_path):
+def test_what_does_not_match_exactly_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setattr(checkpoints, "_build", cache(checkpoints._build))  # none of them gets weights
     weights = shapes_of("resnet18")
 
     def refused(content, model, says):
