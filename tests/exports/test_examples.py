@@ -23,6 +23,12 @@ from stopgrad.exports.examples import example_for
 from stopgrad.exports.file_readers import OWN_RANGE
 from stopgrad.exports.raw_input import RawInput
 
+from ..jobs.savings import (
+    leave_out_the_measures_of_epochs,
+    leave_out_the_report,
+    list_onnx_operators_once,
+)
+
 
 def stripes(i, bands=1):
     (y, x), noise = np.mgrid[:20, :26], np.random.default_rng(i).normal(0, 0.08, (20, 26, bands))
@@ -155,7 +161,8 @@ def test_an_example_for_photographs_refuses_16_bits(tmp_path):
 @pytest.mark.usefixtures("quick_probes")
 @pytest.mark.parametrize("kind", list(KINDS)[:6])
 def test_the_example_gives_the_vectors_of_embed(kind, tmp_path, monkeypatch, embedding):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    leave_out_the_report(monkeypatch)
+    list_onnx_operators_once(monkeypatch)
     run, data = tmp_path / "run", tmp_path / "data"
     sg.adapt(written(kind, data), run, sources=[{"weights": "patches", "size": 16}], views=2, quiet=True)
     sg.embed(run, tmp_path / "v.npz", data, quiet=True)
@@ -171,30 +178,14 @@ def test_the_example_gives_the_vectors_of_embed(kind, tmp_path, monkeypatch, emb
         assert np.linalg.norm(names["vectors"][0] - vector) < 0.01 * np.linalg.norm(vector)
 
 
-@pytest.fixture
-def only_exported(monkeypatch):
-    """Leave out the report of a training, and the evaluations of its epochs."""
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
-    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
-
-
-@pytest.mark.usefixtures("only_exported")
-def test_a_training_writes_the_example_for_its_files_and_is_exported_without_them(tmp_path, stopgrad):
-    run, data = tmp_path / "run", tmp_path / "data"
-    sg.pretrain(written("dicom", data), "simclr", run, quiet=True, **SHORT)
-    assert "pydicom" in (run / "exported/config.json").read_text()
-    moved = shutil.move(data, tmp_path / "moved")
-    assert "--data" in stopgrad("export", run).out
-    assert stopgrad("export", run, "--data", data).status == 2
-    assert stopgrad("export", run, "--data", moved, "--json").json["notes"] == []
-    assert "pydicom" in (run / "exported/config.json").read_text()
-
-
-@pytest.mark.usefixtures("only_exported")
-def test_the_folder_of_a_run_may_have_any_spelling_or_be_forbidden(tmp_path, monkeypatch):
+def test_a_training_writes_the_example_for_its_files_and_is_exported_without_them(
+    tmp_path, stopgrad, monkeypatch
+):
+    leave_out_the_report(monkeypatch)
+    leave_out_the_measures_of_epochs(monkeypatch)
     run, data, stat = tmp_path / "run", tmp_path / "data", os.stat
-    named = written("dicom", data) | {"name": "folder", "dir": str(data)}
-    sg.pretrain(named, "simclr", run, quiet=True, **SHORT)
+    spelled_otherwise = written("dicom", data) | {"name": "folder", "dir": str(data)}
+    sg.pretrain(spelled_otherwise, "simclr", run, quiet=True, **SHORT)
     assert "pydicom" in (run / "exported/config.json").read_text()
     assert sg.export(run)["notes"] == []
 
@@ -203,5 +194,12 @@ def test_the_folder_of_a_run_may_have_any_spelling_or_be_forbidden(tmp_path, mon
             raise PermissionError(errno.EACCES, "Permission denied", str(path))
         return stat(path, **options)
 
-    monkeypatch.setattr(os, "stat", of_another_user)
-    assert "none of your files" in sg.export(run)["notes"][0]
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "stat", of_another_user)
+        assert "none of your files" in sg.export(run)["notes"][0]
+
+    moved = shutil.move(data, tmp_path / "moved")
+    assert "--data" in stopgrad("export", run).out
+    assert stopgrad("export", run, "--data", data).status == 2
+    assert stopgrad("export", run, "--data", moved, "--json").json["notes"] == []
+    assert "pydicom" in (run / "exported/config.json").read_text()

@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import sys
+from functools import partial
 
 import numpy as np
 import pytest
@@ -21,6 +22,8 @@ from stopgrad.exports.examples import LOADERS
 from stopgrad.exports.models import WRITERS
 from stopgrad.networks.encoders import EncoderSettings, build_encoder
 
+from ..jobs.savings import list_onnx_operators_once
+
 INFO = {"mean": [0.4], "std": [0.2], "method": "byol"}
 PHOTOS = {"small.jpg": (24, 40), "large.jpg": (301, 200), "turned.jpg": (70, 51)}
 
@@ -33,6 +36,11 @@ def trained(name="convnet-s", channels=1, image_size=16, **settings):
         for _ in range(3):
             encoder(2.0 * torch.randn(16, channels, image_size, image_size) + 0.5)
     return encoder
+
+
+@pytest.fixture
+def quick_onnx(monkeypatch):
+    list_onnx_operators_once(monkeypatch)
 
 
 @pytest.fixture(scope="module")
@@ -158,7 +166,7 @@ def checked_here(monkeypatch):
     ids=str,
 )
 @pytest.mark.ci
-def test_programs_take_any_batch_of_any_size(resize, tmp_path, checked_here, capsys):
+def test_programs_take_any_batch_of_any_size(resize, tmp_path, checked_here, quick_onnx, capsys):
     onnxruntime, encoder = pytest.importorskip("onnxruntime"), trained(resize=resize)
     program = torch.export.load(export_encoder(encoder, tmp_path, "torch", INFO).model).module()
     session = onnxruntime.InferenceSession(export_encoder(encoder, tmp_path, "onnx", INFO).model)
@@ -198,7 +206,9 @@ def test_timm_does_not_load_what_it_would_resize_wrongly(resize, says, tmp_path)
         pytest.importorskip("timm").create_model(f"local-dir:{tmp_path}")
 
 
-def test_a_large_onnx_model_keeps_its_weights(encoder, images, features, tmp_path, monkeypatch):
+def test_a_large_onnx_model_keeps_its_weights(small_encoder, quick_onnx, images, tmp_path, monkeypatch):
+    encoder = trained(resize={"fit": "squeeze"}).eval()  # a crop takes long to trace
+    features = encoder((images / 255 - 0.4) / 0.2).detach()
     with monkeypatch.context() as patch:
         patch.setattr("torch.onnx._internal.exporter._onnx_program._LARGE_MODEL_THRESHOLD", 1000)
         (tmp_path / "onnxruntime.py").write_text("raise ImportError")
@@ -227,7 +237,9 @@ def test_safetensors_gives_the_encoder_back(encoder, images, features, tmp_path)
     assert json.loads(result.description.read_text())["stopgrad"]["method"] == "byol"
 
 
-def test_a_cifar_stem_survives(tmp_path):
+def test_a_cifar_stem_survives(tmp_path, monkeypatch):
+    narrow = partial(pytest.importorskip("timm").create_model, channels=(64, 8, 8, 8))
+    monkeypatch.setattr("timm.create_model", narrow)
     encoder = trained("resnet18", channels=3, image_size=8)
     assert encoder.settings.stem == "cifar"
     export_encoder(encoder, tmp_path, "safetensors", {"mean": [0.5] * 3, "std": [0.5] * 3})

@@ -20,6 +20,8 @@ from stopgrad.starting_weights import read_start
 from stopgrad.stored.settings import migrate_settings
 from stopgrad.training.teacher import fill_teacher
 
+from ..jobs.savings import adapt_briefly, leave_out_the_report
+
 SHAPE = {"embed_dim": 16, "depth": 1, "num_heads": 2}
 NAME = "timm/vit_small_patch16_224(depth=1,embed_dim=16,num_heads=2)"
 GATED = {"mlp_layer": timm.layers.SwiGLUPacked, "act_layer": torch.nn.SiLU}
@@ -121,7 +123,8 @@ def test_adapt_names_weights_that_it_leaves_out(tmp_path, capsys):
 
 @pytest.mark.usefixtures("quick_probes")
 def test_a_guessed_normalisation_is_announced_and_can_be_set(tmp_path, stopgrad, draw, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    leave_out_the_report(monkeypatch)
+    adapt_briefly(monkeypatch)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     monkeypatch.chdir(tmp_path)
     saved("dino.pt")

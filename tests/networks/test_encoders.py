@@ -63,14 +63,16 @@ def test_resnets_are_those_of_torchvision_without_a_classifier():
     torchvision = pytest.importorskip("torchvision")
     for name, classifier in (("resnet18", 512 * 1000 + 1000), ("resnet50", 2048 * 1000 + 1000)):
         encoder = unset_encoder(EncoderSettings(name=name, stem="imagenet"), channels=3, image_size=32)
-        assert weights(encoder) == weights(getattr(torchvision.models, name)()) - classifier
+        with torch.device("meta"):
+            theirs = getattr(torchvision.models, name)()
+        assert weights(encoder) == weights(theirs) - classifier
         assert encoder.width == classifier // 1000 - 1
 
 
 # mobilenetv3 returns other features than `num_features` says; the ViT needs to be told the image size
 @pytest.mark.parametrize("name", ["resnet10t", "vit_tiny_patch16_224", "mobilenetv3_small_050"])
 def test_timm_models_give_one_vector_an_image(name):
-    encoder = build_encoder(EncoderSettings(name=f"timm/{name}"), channels=1, image_size=32)
+    encoder = unset_encoder(EncoderSettings(name=f"timm/{name}"), channels=1, image_size=32)
     assert encoder(torch.rand(2, 1, 32, 32)).shape == (2, encoder.width)
     assert encoder.training
 
@@ -78,7 +80,7 @@ def test_timm_models_give_one_vector_an_image(name):
 def test_the_same_seed_gives_the_same_weights():
     def drawn(seed):
         torch.manual_seed(seed)
-        return build_encoder(EncoderSettings(name="resnet18"), 3, 32).body.conv1.weight
+        return build_encoder(EncoderSettings(name="resnet-p"), 3, 32).body.conv1.weight
 
     first = drawn(1)
     assert torch.equal(first, drawn(1))
@@ -103,7 +105,7 @@ def test_building_leaves_the_batch_norms_untouched():
 )
 def test_what_cannot_be_built_is_named_in_one_line(settings, size, says):
     with pytest.raises(UsageError, match=says) as error:
-        build_encoder(settings, channels=3, image_size=size)
+        unset_encoder(settings, channels=3, image_size=size)
     assert "\n" not in str(error.value)
 
 

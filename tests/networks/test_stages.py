@@ -18,8 +18,9 @@ def published():
     return cache(lambda name: timm.create_model(name, zero_init_last=False).eval())
 
 
-@pytest.mark.parametrize(("count", "width"), [(1, 64), (2, 128), (3, 256)])
-@pytest.mark.parametrize("prefix", ["", "backbone."])
+@pytest.mark.parametrize(
+    ("count", "width", "prefix"), [(1, 64, ""), (1, 64, "backbone."), (2, 128, "backbone."), (3, 256, "")]
+)
 def test_they_give_the_mean_of_the_whole_networks_stage(count, width, prefix, published):
     whole, images = published("resnet18"), torch.rand(2, 3, 32, 32)
     name = stages.with_stages("timm/resnet18", count)

@@ -19,6 +19,8 @@ from stopgrad.networks.encoders import EncoderSettings, build_encoder
 from stopgrad.networks.structure import is_transformer
 from stopgrad.postmortem.checkpoints import load_foreign
 
+from ..jobs.savings import leave_out_the_measures_of_epochs, leave_out_the_report
+
 ARGUMENTS = {"act_layer": "silu", "channels": [8, 8, 8, 16]}
 NAME = "timm/resnet18(act_layer='silu',channels=[8, 8, 8, 16])"
 
@@ -65,7 +67,8 @@ def test_stored_settings_keep_the_network_that_was_trained(silu, photos):
 
 
 def test_the_same_command_resumes_and_its_run_can_be_continued(silu, photos, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+    leave_out_the_report(monkeypatch)
+    leave_out_the_measures_of_epochs(monkeypatch)
     monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
     short = {"epochs": 1, "view_size": 32, "resume": True, "quiet": True}
     for _ in range(2):

@@ -15,7 +15,7 @@ from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.errors import UsageError
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.descriptions import input_of
-from stopgrad.networks.encoders import EncoderSettings, build_encoder
+from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.networks.hub import locate
 from stopgrad.networks.weight_files import file_in, read_weights
 from stopgrad.networks.weights import fill, timm_weights
@@ -25,7 +25,7 @@ SIDE = 32
 
 def encoder_of(name, channels=3, size=SIDE):
     stem = "imagenet" if name == "resnet18" else "auto"
-    return build_encoder(EncoderSettings(name=name, stem=stem), channels, size).eval()
+    return unset_encoder(EncoderSettings(name=name, stem=stem), channels, size).eval()
 
 
 def encoder_in(folder, size=SIDE):
