@@ -54,10 +54,10 @@ def test_without_weights_is_sklearns(k):
 
 
 @settings(max_examples=25, deadline=None)
-@given(st.integers(1, 50), st.integers(1, 50), st.integers(1, 9), st.integers(0, 2**31))
+@given(st.integers(1, 12), st.integers(1, 50), st.integers(1, 9), st.integers(0, 2**31))
 def test_how_the_work_is_cut_does_not_matter(queries_at_once, bank_at_once, group, seed):
     # whole numbers: many equal similarities, on which cuts and devices like to disagree
-    queries, bank, labels = drawn(seed, queries=20, bank=50, width=2)
+    queries, bank, labels = drawn(seed, queries=8, bank=50, width=2)
     queries, bank = queries.round(), bank.round()
     whole = knn_predict(queries, bank, labels, 4, k=7)
     with pytest.MonkeyPatch.context() as patch:

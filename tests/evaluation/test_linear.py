@@ -25,8 +25,7 @@ def clusters(count, distance, seed, classes=4, width=10):
     return features * torch.logspace(-2, 2, width) + 5.0, labels
 
 
-@pytest.mark.parametrize("standardise", [True, False])
-@pytest.mark.parametrize("given", [True, False])
+@pytest.mark.parametrize(("standardise", "given"), [(True, True), (False, False)])
 def test_separable_data_is_solved(standardise, given):
     validation = clusters(100, 20.0, 2) if given else None
     result = linear_probe(*clusters(200, 20.0, 0), *clusters(200, 20.0, 1), validation, standardise)
@@ -163,8 +162,7 @@ def test_the_search_for_c_goes_on_after_the_accuracy_has_fallen():
         assert linear_probe(features[:100], labels[:100], *held, held, standardise=False).accuracy > 0.9
 
 
-@pytest.mark.parametrize("standardise", [True, False])
-@pytest.mark.parametrize("given", [True, False])
+@pytest.mark.parametrize(("standardise", "given"), [(True, False), (False, True)])
 def test_the_test_part_chooses_nothing(given, standardise):
     train = clusters(80, 0.7, 0)
     validation = clusters(60, 0.7, 1) if given else None

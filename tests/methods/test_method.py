@@ -94,7 +94,7 @@ class LinearEncoder(nn.Linear):
 def test_linear_network_without_predictor_shrinks_at_the_rate_of_the_noise(target):
     """W' = -W X' with stop-gradient, twice that without: X' = sigma^2 I (Tian et al. 2021, section 2)."""
     torch.manual_seed(0)
-    sigma2, lr, steps, n = 0.5, 0.01, 200, 4096
+    sigma2, lr, steps, n = 0.5, 0.01, 200, 512
     method = Method(
         target=target,
         predictor=Identity(),

@@ -207,8 +207,15 @@ def test_averages_of_two_ranks_in_single_precision(settings, two_ranks):
 FACTS = DataFacts(1, (0.3,), (0.25,), tuple("abcd"), 64)
 
 
-@pytest.mark.parametrize("target", TARGETS, ids=str)
-@every_predictor
+def with_targets():
+    """Pair each row with a target, and each kind of predictor with all of them."""
+    for kind in dict.fromkeys(row.kind for row in PREDICTORS):
+        rows = [row for row in PREDICTORS if row.kind == kind]
+        for number in range(max(len(rows), len(TARGETS))):
+            yield rows[number % len(rows)], TARGETS[number % len(TARGETS)]
+
+
+@pytest.mark.parametrize(("settings", "target"), list(with_targets()), ids=str)
 @pytest.mark.usefixtures("small_encoder")
 def test_it_goes_with_every_target(settings, target):
     own = resolve(

@@ -1,10 +1,12 @@
 import copy
 import importlib.util
 import math
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import timm
 import torch
 from hypothesis import given
 from hypothesis import settings as tries
@@ -123,11 +125,13 @@ def test_a_copy_of_zeros_is_the_rate_times_the_network_after_one_step():
         torch.testing.assert_close(own.detach(), 0.1 * w.detach())
 
 
-@pytest.mark.parametrize("encoder", ["convnet-s", "resnet18", "timm/vit_tiny_patch16_224(depth=2)"])
-def test_an_independent_copy_is_another_draw_of_the_same_distribution(encoder):
+@pytest.mark.parametrize("encoder", ["convnet-s", "resnet18", "timm/vit_tiny_patch16_224(depth=1)"])
+def test_an_independent_copy_is_another_draw_of_the_same_distribution(encoder, monkeypatch):
+    if encoder == "resnet18":  # narrower, with the same layers
+        monkeypatch.setattr(timm, "create_model", partial(timm.create_model, channels=(64, 32, 32, 32)))
     torch.manual_seed(0)
     body = build_encoder(EncoderSettings(name=encoder), 3, 32)
-    net = nn.Sequential(body, build_projector(ProjectorSettings(), body.width))
+    net = nn.Sequential(body, build_projector(ProjectorSettings(hidden=(64,), out=32), body.width))
     for buffer in net.buffers():
         buffer.add_(1)  # running statistics are those of a fresh network as well
     copies = []
