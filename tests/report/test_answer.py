@@ -78,6 +78,26 @@ def test_a_run_that_made_its_starting_weights_worse_says_that_these_were_exporte
     assert "--set optimizer.lr=" in next_steps(run)[0].command
 
 
+@pytest.mark.parametrize(
+    ("last", "says"),
+    [
+        (0.4, "although accuracy did not rise in the last quarter"),
+        (0.5, "although accuracy did not rise in the last quarter"),
+        (0.6, "accuracy rose by 10.0 points in the last quarter"),
+    ],
+)
+def test_more_epochs_come_after_another_method_unless_accuracy_still_rose(last, says, tmp_path):
+    run = run_of(tmp_path, knn=last, learned=learned(True, 0.1))
+    with run.folder.metrics.open("a") as log:
+        for epoch, knn in enumerate((0.2, 0.3, 0.4, 0.5, last)):
+            log.write(json.dumps({"kind": "epoch", "step": 5 * epoch, "epoch": epoch, "knn": knn}) + "\n")
+    steps = next_steps(run)
+    (longer,) = (at for at, step in enumerate(steps) if "--weights" in step.command)
+    (other,) = (at for at, step in enumerate(steps) if "--method" in step.command)
+    assert says in steps[longer].why
+    assert (longer < other) == (last > 0.5)
+
+
 def test_without_labels_it_is_said_how_to_know_more(tmp_path):
     run = run_of(tmp_path, knn=None, untrained={"knn": None}, learned={"better": None, "interval": None})
     said = answer(run)
