@@ -1,5 +1,6 @@
 from itertools import chain, repeat
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -63,15 +64,29 @@ def two_folders(tmp_path, draw):
 
 
 @pytest.fixture
-def quick(monkeypatch):
-    """Leave out the evaluation at the end."""
-    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
+def unwatched(monkeypatch):
+    """Leave out what a run writes only to be looked at: the events of TensorBoard and the sheet of views."""
+    no_sheet = SimpleNamespace(facts={}, show=lambda path: None)
+    monkeypatch.setattr("stopgrad.training.setup.Sample", SimpleNamespace(of=lambda *_: no_sheet))
+    monkeypatch.setattr("stopgrad.training.metrics_log._tensorboard", lambda *_: None)
+
+
+@pytest.fixture
+def quick(unwatched, monkeypatch):
+    """Leave out the evaluation at the end too."""
+    monkeypatch.setattr("stopgrad.training.pretrain.finish", lambda *_, **ended: ended)
 
 
 @pytest.fixture
 def unmeasured(quick, monkeypatch):
     """Leave out the evaluations of the epochs too."""
     monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
+
+
+@pytest.fixture
+def in_one_thread(monkeypatch):
+    """One view after the other: for the networks of `brief`, a twin and a thread cost more than they save."""
+    monkeypatch.setattr("stopgrad.training.setup.runs_side_by_side", lambda *_: False)
 
 
 @pytest.fixture

@@ -24,13 +24,15 @@ from stopgrad.training.trainer import Diverged
     ("level", "specks"),
     [(0, 0), *(pytest.param(*case, marks=pytest.mark.slow) for case in [(115, 1), (7, 40)])],
 )
+@pytest.mark.usefixtures("quick_probes")
 def test_blank_images_give_a_finite_loss_and_are_named(level, specks, tmp_path):
     (tmp_path / "images").mkdir()
     for i in range(40):
         pixels = np.full((16, 16), level, np.uint8)
         pixels.flat[5 * i] += i < specks
         Image.fromarray(pixels).save(tmp_path / f"images/{i}.png")
-    summary = sg.pretrain(tmp_path / "images", out=tmp_path / "run", epochs=2, device="cpu", quiet=True)
+    small = {"view_size": 16, "projector": {"hidden": (32,)}, "epochs": 2}
+    summary = sg.pretrain(tmp_path / "images", out=tmp_path / "run", device="cpu", quiet=True, **small)
     run = Run(tmp_path / "run")
     assert summary["diverged_at_step"] is None
     assert math.isfinite(summary["loss"])

@@ -24,6 +24,8 @@ from stopgrad.training.progress import Progress
 from stopgrad.training.trainer import Trainer
 
 IMAGES = 24
+FEW_LAYERS = {"projector": {"hidden": ()}, "predictor": {"kind": "linear"}}
+"""Tracing takes its time for each layer."""
 compile_with_inductor = torch.compile
 
 
@@ -55,8 +57,8 @@ def compiler(monkeypatch):
     return use
 
 
-def learner(method):
-    settings = resolve({"data": {"name": "digits"}, "method": method})
+def learner(method, **changes):
+    settings = resolve({"data": {"name": "digits"}, "method": method, **changes})
     return build_learner(settings, DataFacts(1, (0,), (1,), tuple("abc"), 64)).double()
 
 
@@ -77,7 +79,7 @@ def test_a_compiled_step_is_the_eager_one(method, backend, compiler, request):
     if backend != "inductor":  # which writes code of its own for each layer
         request.getfixturevalue("small_encoder")
     compiler(backend)
-    net = learner(method)
+    net = learner(method) if backend == "inductor" else learner(method, **FEW_LAYERS)
     twin = copy.deepcopy(net)
     names = [*net.state_dict()]
     code = compiled(net)
@@ -103,7 +105,8 @@ def test_a_compiled_run_goes_on_with_the_same_bits(
 ):
     compiler(backend)
     few = {"checkpoint_minutes": 1e-9, "data": {"limit": 48}}  # two steps an epoch
-    settings = brief(method="byol", compile="default", threads=1, **few)
+    heads = {} if backend == "inductor" else FEW_LAYERS
+    settings = brief(method="byol", compile="default", threads=1, **few, **heads)
     with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         whole = run(settings, tmp_path / "whole", show_progress=False)
     assert whole["compiled"] == "default"
@@ -145,6 +148,7 @@ def test_views_without_a_gradient(brief, tmp_path, compiler, unmeasured):
         compile="default",
         epochs=1,
         data={"limit": 48},
+        **FEW_LAYERS,
     )
     assert run(settings, tmp_path, show_progress=False)["compiled"] == "default"
     assert backend.calls == 2
@@ -152,13 +156,11 @@ def test_views_without_a_gradient(brief, tmp_path, compiler, unmeasured):
 
 @pytest.mark.parametrize("direction", ["forth", "back"])
 def test_where_compiling_fails_the_run_is_the_eager_one(
-    direction, brief, tmp_path, compiler, unmeasured, capsys, monkeypatch
+    direction, brief, tmp_path, compiler, unmeasured, capsys, in_one_thread
 ):
+    """Two threads would sum in another order."""
     compiler(refuse if direction == "forth" else aot_autograd(fw_compiler=as_it_is, bw_compiler=refuse))
-    monkeypatch.setattr(
-        "stopgrad.training.setup.runs_side_by_side", lambda *_: False
-    )  # which sums in another order
-    settings = brief(method="byol", epochs=1, threads=1, data={"limit": 48})
+    settings = brief(method="byol", epochs=1, threads=1, data={"limit": 48}, **FEW_LAYERS)
     run(settings, tmp_path / "eager", show_progress=False)
     before = capsys.readouterr().err
     summary = run(settings.but(compile="default"), tmp_path / "failed", show_progress=False)

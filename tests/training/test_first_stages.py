@@ -12,8 +12,9 @@ from stopgrad.stored.run import Run
 
 
 def test_the_first_stage_stays_the_second_learns_and_the_last_layer_is_solved(
-    two_folders, tmp_path, monkeypatch, quick_probes
+    two_folders, tmp_path, monkeypatch, quick_probes, unwatched
 ):
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
     monkeypatch.setattr("stopgrad.config.inspection.SOLVABLE", 8)
     monkeypatch.setattr("stopgrad.training.results.published_start", lambda _: None)
     monkeypatch.setattr("stopgrad.training.results._best", lambda *_: "trained")

@@ -12,7 +12,8 @@ from stopgrad.stored.run import Run
 
 
 @pytest.fixture
-def plain_runs(small_encoder, quick_probes, monkeypatch):
+def plain_runs(small_encoder, quick_probes, unwatched, monkeypatch):
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
 
 
@@ -38,7 +39,7 @@ def test_images_are_loaded_as_the_encoder_makes_them_square(size, memory, pages,
 
 
 def test_the_training_embed_and_the_export_agree(pages, stopgrad, plain_runs, tmp_path):
-    flags = "--fit squeeze --recipe digits-smoke --epochs 1 --batch-size 4 --set data.image_size=16 --quiet"
+    flags = "--fit squeeze --recipe digits-smoke --epochs 1 --batch-size 8 --set data.image_size=16 --quiet"
     assert stopgrad("pretrain", "--data", pages, "--out", tmp_path, *flags.split()).status == 0
     shown, encoder = Run(tmp_path).evaluation, sg.load_encoder(tmp_path / "exported")
     wanted = encoder(torch.stack([encoder.transform(pages / name) for name in shown.ids])).detach()
@@ -55,7 +56,7 @@ def test_the_training_embed_and_the_export_agree(pages, stopgrad, plain_runs, tm
 def test_content_at_the_edge(fit, pages, plain_runs, tmp_path):
     """The pages differ only in their heads. A crop says that it loses them, and its advice works."""
     summary = sg.pretrain(
-        pages, out=tmp_path, fit=fit, recipe="digits-smoke", epochs=1, batch_size=4, quiet=True
+        pages, out=tmp_path, fit=fit, recipe="digits-smoke", epochs=1, batch_size=8, quiet=True
     )
     embedded = sg.embed(tmp_path, tmp_path / "v.npz", pages, quiet=True)
     for notes in (summary["read"]["notes"], embedded["notes"]):

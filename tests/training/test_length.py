@@ -10,9 +10,18 @@ from hypothesis import strategies as st
 from stopgrad.config.optimizer import ScheduleSettings
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.length import Length
-from stopgrad.training.plan import Plan, TimeLimit
+from stopgrad.training.plan import Pace, Plan, TimeLimit
 from stopgrad.training.plateau import PATIENCE, Plateau
 from stopgrad.training.pretrain import run
+
+pytestmark = pytest.mark.usefixtures("in_one_thread")
+
+
+@pytest.fixture
+def unplanned(monkeypatch):
+    """The speed is not measured, and the plan changes no setting."""
+    monkeypatch.setattr("stopgrad.training.pretrain.measure_pace", lambda *_: (Pace(0.01, 1e-4), 1000))
+    monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
 
 
 def noise(seed):
@@ -86,17 +95,16 @@ def test_a_machine_that_becomes_slower_or_faster_takes_the_requested_time(first,
 
 @pytest.mark.parametrize(
     ("epochs", "images", "cut", "rows"),
-    [(6, 32, 15, [0, 1, 2, 2.25]), (1, 256, 29, [0, 0.5])],
-    ids=["after an epoch of 8 steps", "within the only epoch of 64 steps"],
+    [(6, 32, 15, [0, 1, 2, 2.25]), (1, 168, 19, [0, 0.5])],
+    ids=["after an epoch of 8 steps", "within the only epoch of 42 steps"],
 )
 def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
-    epochs, images, cut, rows, brief, tmp_path, monkeypatch, quick, same_state, copied_at
+    epochs, images, cut, rows, brief, tmp_path, monkeypatch, quick, unplanned, same_state, copied_at
 ):
     """The plan is wrong: there is no time left at the first check. A few more steps end the schedules."""
-    monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
     monkeypatch.setattr(Plan, "limit", lambda plan, seconds, started: TimeLimit(0, 0))
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
-    few = {"data": {"limit": images}, "batch_size": 4, "checkpoint_minutes": 1e-9}
+    monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 10)
+    few = {"data": {"limit": images}, "batch_size": 4, "checkpoint_minutes": 1e-9, "evaluation": {"every": 9}}
     settings = brief(method="byol", epochs=epochs, schedule={"warmup_epochs": 0}, **few)
     with copied_at(tmp_path / "whole", {cut: tmp_path / "cut"}):
         run(settings, tmp_path / "whole", show_progress=False, seconds=100)
@@ -109,25 +117,23 @@ def test_a_run_keeps_to_its_time_limit_and_resumes_to_the_same_bits(
 
 
 def test_an_epoch_that_was_shortened_after_a_slow_start_grows_to_use_the_time(
-    brief, tmp_path, monkeypatch, unmeasured
+    brief, tmp_path, monkeypatch, unmeasured, unplanned
 ):
-    fitting = iter([15, 16, 6])  # the steps that fit after 10, 20 and 32
-    monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 10)
-    monkeypatch.setattr(Plan, "fitted", lambda plan, seconds: {})
+    fitting = iter([10, 8, 4])  # the steps that fit after 5, 10 and 16
+    monkeypatch.setattr("stopgrad.training.trainer.LOG_EVERY", 5)
     monkeypatch.setattr(TimeLimit, "steps", lambda *_: next(fitting))
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
-    settings = brief(method="byol", epochs=1, batch_size=4, data={"limit": 128})
+    settings = brief(method="byol", epochs=1, batch_size=4, data={"limit": 64})
     run(settings, tmp_path / "run", show_progress=False, seconds=100)
-    assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 32, 38]
+    assert [row["step"] for row in Run(tmp_path / "run").epochs] == [0, 16, 20]
 
 
 def test_a_run_that_ends_early_resumes_to_the_same_bits(
     brief, tmp_path, monkeypatch, quick, same_state, copied_at
 ):
     monkeypatch.setattr("stopgrad.training.plateau.PATIENCE", 0)  # flat at the first evaluation
-    few = {"data": {"limit": 64}, "batch_size": 8, "checkpoint_minutes": 1e-9}
+    few = {"data": {"limit": 48}, "batch_size": 8, "checkpoint_minutes": 1e-9}
     settings = brief(method="byol", epochs=6, schedule={"warmup_epochs": 0}, stop_when_flat=True, **few)
-    cuts = {step: tmp_path / f"cut-{step}" for step in (3, 13)}
+    cuts = {step: tmp_path / f"cut-{step}" for step in (5, 9)}
     with copied_at(tmp_path / "whole", cuts):
         run(settings, tmp_path / "whole", show_progress=False)
     whole = Run(tmp_path / "whole")

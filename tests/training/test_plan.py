@@ -21,7 +21,7 @@ from stopgrad.stored.run import RunFolder
 from stopgrad.training import pretrain
 from stopgrad.training.plan import PAIR, Pace, Plan
 
-pytestmark = pytest.mark.usefixtures("small_encoder")
+pytestmark = pytest.mark.usefixtures("small_encoder", "unwatched")
 TINY = {
     "recipe": "digits-smoke", "data": {"name": "digits", "limit": 256}, "projector": {"hidden": (16,)},
     "evaluation": {"images": 16, "control": False},
@@ -35,10 +35,12 @@ def _few_steps_timed(monkeypatch):
 
 @pytest.fixture(scope="module")
 def noise(tmp_path_factory):
-    """Two folders of 400 images, by whether they have labels."""
+    """Two folders, by whether they have labels. Each part has more images than the count may be off by."""
     root = tmp_path_factory.mktemp("noise")
-    for i, pixels in enumerate(np.random.default_rng(0).integers(256, size=(400, 8, 8, 3), dtype=np.uint8)):
-        for folder in (root / "labelled" / str(i % 2), root / "plain"):
+    parts = 56 * ["train"] + 32 * ["val"] + 40 * ["test"]
+    images = np.random.default_rng(0).integers(256, size=(len(parts), 8, 8, 3), dtype=np.uint8)
+    for i, (part, pixels) in enumerate(zip(parts, images, strict=True)):
+        for folder in (root / "labelled" / part / str(i % 2), root / "plain" / part):
             folder.mkdir(parents=True, exist_ok=True)
             Image.fromarray(pixels).save(folder / f"{i}.png")
     return {True: root / "labelled", False: root / "plain"}
@@ -62,6 +64,8 @@ def test_a_teacher_looks_at_every_image_once():
 @pytest.mark.usefixtures("quick_probes")
 def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, noise, tmp_path, monkeypatch):
     """For a large pretrained network, these take more time than a short training."""
+    for module in ("plan", "session"):  # fewer than there are training images
+        monkeypatch.setattr(f"stopgrad.training.{module}.CALIBRATED", 48)
     encoder = {"name": "convnet-s", "first_layer": "random"}
     if started:
         torch.save(build_encoder(EncoderSettings(), 3, 8).body.state_dict(), tmp_path / "weights.pth")
@@ -69,7 +73,7 @@ def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, noise, 
     settings = resolve({
         "method": "simclr", "data": {"name": str(noise[labelled])}, "encoder": encoder, "epochs": 1,
         "view_size": 8, "views": "digits", "projector": {"hidden": (16,), "out": 8},
-        "optimizer": {"name": "sgd", "lr": 0.1},
+        "optimizer": {"name": "sgd", "lr": 0.1}, "batch_size": 32,
     })  # fmt: skip
     planned = pretrain.plan(settings)
     counted, forward = [], Encoder.forward
@@ -81,6 +85,7 @@ def test_the_plan_counts_the_images_that_a_run_embeds(labelled, started, noise, 
     monkeypatch.setattr(Encoder, "forward", counting)
     # the comparison with the frozen network is planned in seconds, and takes the images that fit
     monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
+    monkeypatch.setattr("stopgrad.training.results.save_export", lambda *_: None)
     assert (planned.seconds > replace(planned, comparison=0).seconds) == started
     pretrain.run(settings, tmp_path / "run", show_progress=False)
     slow, free = (replace(planned, pace=replace(planned.pace, image=seconds)) for seconds in (1, 0))
@@ -130,7 +135,7 @@ def test_what_is_no_length_of_time(text):
         seconds_of(text)
 
 
-def test_measuring_the_speed_leaves_no_trace(tmp_path, quick):
+def test_measuring_the_speed_leaves_no_trace(tmp_path, unmeasured):
     """With a plan on stderr the run has the same bits as without one."""
     weights = []
     for show in (True, False):

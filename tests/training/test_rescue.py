@@ -27,6 +27,7 @@ from stopgrad.training.pretrain import run
 from stopgrad.training.rescue import first_fix, read_rescues, transplant
 from stopgrad.training.state import TrainState
 
+pytestmark = pytest.mark.usefixtures("in_one_thread")
 # without its stop-gradient BYOL collapses within a few epochs
 COLLAPSING = {
     "method": "byol-nosg", "optimizer": {"lr": 0.3}, "schedule": {"warmup_epochs": 0}, "epochs": 6,
@@ -41,10 +42,9 @@ def found(verdict, since=None):
 @pytest.mark.parametrize("method", CATALOG)
 def test_a_rescue_changes_the_settings_and_they_stay_valid(method):
     settings = resolve({"method": method})
-    for verdict in VERDICTS:
-        fix = first_fix(found(verdict), settings)
-        if fix is not None:
-            assert apply_changes(settings, fix[1]) != settings
+    fixes = filter(None, (first_fix(found(verdict), settings) for verdict in VERDICTS))
+    for changes in {repr(changes): changes for _, changes in fixes}.values():  # verdicts share remedies
+        assert apply_changes(settings, changes) != settings
 
 
 @given(method=st.sampled_from(list(CATALOG)), verdict=st.sampled_from(VERDICTS))
@@ -79,7 +79,7 @@ def test_the_first_remedy_that_the_settings_can_take(verdict, changes, expected)
 @pytest.mark.parametrize("method", CATALOG)
 def test_the_flags_of_every_remedy_can_be_pasted(method):
     settings = resolve({"method": method})
-    config = yaml.safe_load(settings.to_yaml())
+    config = yaml.load(settings.to_yaml(), yaml.CSafeLoader)
     facts = {**facts_of(settings), "settings": config}
     for flags in {fix.flags for verdict in FIXES for fix in fixes_for(verdict, None, facts)}:
         words = shlex.split(flags)

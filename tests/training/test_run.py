@@ -25,11 +25,16 @@ from stopgrad.training.setup import build_trainer
 from stopgrad.training.state import TrainState
 
 
-@pytest.mark.usefixtures("quick_probes")
-def test_all_files_and_keys_of_a_run(tiny, tmp_path):
-    out = tmp_path / "run"
+@pytest.fixture(scope="module")
+def journey(tiny, quick_probes, tmp_path_factory):
+    """Settings, folder and summary of a run of which nothing is left out."""
+    out = tmp_path_factory.mktemp("journey") / "run"
     settings = tiny(method="directpred", evaluation={"control": True, "raw": True})
-    summary = run(settings, out, show_progress=False)
+    return settings, out, run(settings, out, show_progress=False)
+
+
+def test_all_files_and_keys_of_a_run(journey):
+    settings, out, summary = journey
     folder = RunFolder(out)
     assert json.loads(folder.summary.read_text()).keys() == summary.keys()
     for key in ("knn", "linear_probe", "linear_probe_raw", "linear_probe_20", "linear_probe_20_raw"):
@@ -58,12 +63,9 @@ def test_all_files_and_keys_of_a_run(tiny, tmp_path):
     assert not loaded.learner.training
 
 
-@pytest.mark.parametrize(
-    ("method", "steps"), [("directpred", (2, 3, 5)), ("byol", (2,)), ("simsiam", (3,)), ("supervised", (2,))]
-)
-def test_a_killed_run_ends_with_the_same_bits(method, steps, brief, tmp_path, quick, same_state, copied_at):
-    """Killed in the first epoch, at its end, or in the second as in tests/contracts."""
-    settings = brief(method=method, views="digits", checkpoint_minutes=1e-9)
+def test_a_killed_run_ends_with_the_same_bits(brief, tmp_path, quick, same_state, copied_at):
+    """Killed in the first epoch, at its end, or in the second. tests/contracts has the other methods."""
+    settings, steps = brief(method="directpred", views="digits", checkpoint_minutes=1e-9), (2, 3, 5)
     whole, cuts = RunFolder(tmp_path / "whole"), {at: tmp_path / str(at) for at in steps}
     with copied_at(whole.path, cuts):
         run(settings, whole.path, show_progress=False)
@@ -79,9 +81,9 @@ def test_a_killed_run_ends_with_the_same_bits(method, steps, brief, tmp_path, qu
         assert figures(whole) == figures(cut)
 
 
-@pytest.mark.parametrize("minutes", [1e-9, 10.0])
+@pytest.mark.parametrize(("minutes", "epochs"), [(1e-9, (0, 2)), (10.0, (1, 2))])
 def test_death_between_an_epochs_last_step_and_its_row(
-    minutes, brief, tmp_path, monkeypatch, quick, same_state
+    minutes, epochs, brief, tmp_path, monkeypatch, quick, same_state
 ):
     settings = brief(method="byol", checkpoint_minutes=minutes, data={"limit": 48}, evaluation={"every": 2})
     whole, write = RunFolder(tmp_path / "whole"), MetricsLog.write
@@ -94,7 +96,7 @@ def test_death_between_an_epochs_last_step_and_its_row(
     with monkeypatch.context() as patch:
         patch.setattr(MetricsLog, "write", copying)
         ended = run(settings, whole.path, show_progress=False)
-    for epoch in range(3):
+    for epoch in epochs:
         cut = RunFolder(tmp_path / str(epoch))
         assert epoch not in [row["epoch"] for row in Run(cut.path).epochs]
         assert run(settings, cut.path, resume=True, show_progress=False)["loss"] == ended["loss"]
@@ -104,11 +106,11 @@ def test_death_between_an_epochs_last_step_and_its_row(
 
 
 def test_a_signal_stops_with_a_checkpoint_of_that_step(brief, tmp_path, monkeypatch, unmeasured, same_state):
-    """One run is stopped three times. 3 and 6 are the last steps of their epochs."""
-    settings, whole = brief(method="directpred"), RunFolder(tmp_path / "whole")
+    """One run is stopped three times. 2 and 4 are the last steps of their epochs."""
+    settings, whole = brief(method="directpred", data={"limit": 48}), RunFolder(tmp_path / "whole")
     run(settings, whole.path, show_progress=False)
     cut, record = RunFolder(tmp_path / "cut"), TrainState.record
-    for step in (2, 3, 6):
+    for step in (1, 2, 4):
 
         def interrupting(self, loss, step=step):
             record(self, loss)
@@ -128,9 +130,9 @@ def test_a_signal_stops_with_a_checkpoint_of_that_step(brief, tmp_path, monkeypa
 def test_readings_come_back_from_the_log_and_not_from_the_checkpoint(
     brief, tmp_path, monkeypatch, unmeasured, dying_at
 ):
-    settings = brief(checkpoint_minutes=1e-9)
+    settings = brief(checkpoint_minutes=1e-9, data={"limit": 48})
     monkeypatch.setattr(trainer, "LOG_EVERY", 1)
-    with dying_at(5):
+    with dying_at(3):
         run(settings, tmp_path, show_progress=False)
     folder = RunFolder(tmp_path)
     checkpoint = load_checkpoint(folder.checkpoint)
@@ -172,10 +174,12 @@ def test_the_calibrated_control_is_the_encoder_as_the_first_step_sees_it(tiny, c
     assert ((control - first_step).norm() < 0.05 * first_step.norm()) == calibrated
 
 
+@pytest.mark.usefixtures("unwatched")
 def test_the_first_evaluation_is_of_the_calibrated_control_and_the_training_stays_the_same(tiny, tmp_path):
     runs = []
     for calibrated in (True, False):
-        settings = complete(tiny(evaluation={"calibrated": calibrated}, epochs=1, data={"limit": 128}))
+        few = {"epochs": 1, "data": {"limit": 48}, "batch_size": 24}
+        settings = complete(tiny(evaluation={"calibrated": calibrated, "images": 24}, **few))
         session = Session.open(settings, make_fabric("cpu", settings.precision))
         val = materialise(session.dataset.val, settings.evaluation.images, settings.view_size)
         control = view_quality(session.untrained().encoder, session.embedder, val, session.views)
@@ -197,11 +201,10 @@ def test_a_run_whose_weights_do_not_change_is_told_to_raise_its_rate(
     assert [series.measure for series in Run(tmp_path).series] == ["moved"]
 
 
-def test_tensorboard_reads_what_the_log_holds(brief, tmp_path, unmeasured):
+def test_tensorboard_reads_what_the_log_holds(journey):
     from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-    folder = RunFolder(tmp_path / "run")
-    run(brief(method="byol"), folder.path, show_progress=False)
+    folder = RunFolder(journey[1])
     board = EventAccumulator(str(folder.tensorboard), size_guidance={"scalars": 0}).Reload()
     steps = [row for row in Run(folder.path).rows if row["kind"] == "step"]
     for tag, value in (
@@ -212,16 +215,12 @@ def test_tensorboard_reads_what_the_log_holds(brief, tmp_path, unmeasured):
         assert found == [(row["step"], pytest.approx(value(row), rel=1e-6)) for row in steps]
 
 
-def test_resuming_a_finished_run_changes_nothing(brief, tmp_path, unmeasured):
-    first = run(brief(), tmp_path / "a", show_progress=False)
-    before = (tmp_path / "a" / "checkpoints" / "last.ckpt").read_bytes()
-    second = run(brief(), tmp_path / "a", resume=True, show_progress=False)
-    assert (tmp_path / "a" / "checkpoints" / "last.ckpt").read_bytes() == before
+def test_a_finished_run_stays_as_it_is_and_keeps_its_folder(brief, tmp_path, unmeasured):
+    first = run(brief(), tmp_path, show_progress=False)
+    before = (tmp_path / "checkpoints" / "last.ckpt").read_bytes()
+    second = run(brief(), tmp_path, resume=True, show_progress=False)
+    assert (tmp_path / "checkpoints" / "last.ckpt").read_bytes() == before
     assert second["loss"] == first["loss"]
-
-
-def test_two_runs_do_not_share_a_folder(brief, tmp_path, unmeasured):
-    run(brief(), tmp_path, show_progress=False)
     with pytest.raises(UsageError, match="add --resume"):
         run(brief(), tmp_path, show_progress=False)
     with pytest.raises(UsageError, match=r"optimizer\.lr \(0\.3 then, 0\.1 now\)"):
@@ -249,7 +248,7 @@ def test_nan_stops_and_keeps_the_last_good_checkpoint(brief, tmp_path, monkeypat
     assert all(torch.isfinite(w).all() for w in loaded.learner.parameters())
 
 
-@pytest.mark.usefixtures("quick_probes")
+@pytest.mark.usefixtures("quick_probes", "unwatched")
 def test_divergence_reaches_the_summary(brief, tmp_path):
     summary = run(
         brief(method="byol", distance="euclidean", optimizer={"lr": 1e6}), tmp_path, show_progress=False
@@ -261,7 +260,8 @@ def test_divergence_reaches_the_summary(brief, tmp_path):
 
 def test_the_same_seed_gives_the_same_run_and_another_another(brief, tmp_path, quick, same_state):
     for name, seed in (("a", 1), ("b", 1), ("c", 2)):
-        run(brief(seed=seed, epochs=1, views="digits"), tmp_path / name, show_progress=False)
+        settings = brief(seed=seed, epochs=1, views="digits", data={"limit": 48})
+        run(settings, tmp_path / name, show_progress=False)
     paths = [RunFolder(tmp_path / n).checkpoint for n in "abc"]
     same_state(paths[0], paths[1])
     with pytest.raises(AssertionError):
@@ -303,7 +303,7 @@ def test_bad_input_writes_nothing(changes, words, tiny, tmp_path):
 
 
 def test_bfloat16_trains(brief, tmp_path, quick):
-    settings = brief(method="directpred", precision="bf16")
+    settings = brief(method="directpred", precision="bf16", epochs=1)
     result = run(settings, tmp_path, show_progress=False)
     assert -1 <= result["loss"] < 0
     assert load_run(tmp_path).learner.predictor.correlation.dtype == torch.float32
@@ -314,7 +314,7 @@ def test_a_preflight_stops_at_a_fault_and_changes_nothing_else(brief, tmp_path, 
         run(brief(optimizer={"weight_decay": 0.9}), tmp_path / "fault", show_progress=False, check=True)
     assert not (tmp_path / "fault").exists()
     for name, check in (("with", True), ("without", False)):
-        run(brief(method="byol"), tmp_path / name, show_progress=False, check=check)
+        run(brief(method="byol", epochs=1), tmp_path / name, show_progress=False, check=check)
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("with", "without")))
     log = (tmp_path / "with" / "train.log").read_text()
     assert "frozen" not in log

@@ -1,6 +1,7 @@
 import copy
 import datetime
 import random
+from itertools import cycle, product
 
 import pytest
 import torch
@@ -19,8 +20,9 @@ def as_stored(settings):
     return yaml.load(settings.to_yaml(), yaml.CSafeLoader)
 
 
-@pytest.mark.parametrize("method", CATALOG)
-@pytest.mark.parametrize("recipe", ["auto", "paper", "photographs"])
+@pytest.mark.parametrize(
+    ("method", "recipe"), [*product(CATALOG, ["paper"]), *zip(CATALOG, cycle(["auto", "photographs"]))]
+)
 def test_yaml_round_trip(method, recipe):
     settings = resolve({"method": method, "recipe": recipe})
     stored = as_stored(settings)

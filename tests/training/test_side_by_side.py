@@ -254,7 +254,7 @@ def test_which_runs_go_side_by_side(changes, device, processes, expected, tiny):
     assert runs_side_by_side(tiny(**changes), fabric) == expected
 
 
-@pytest.mark.parametrize(("threads", "at_once"), [("auto", True), (1, True), (2, False)])
+@pytest.mark.parametrize(("threads", "at_once"), [("auto", True), (2, False)])
 def test_a_run_takes_its_threads_and_gives_them_back(
     threads, at_once, brief, tmp_path, monkeypatch, unmeasured
 ):

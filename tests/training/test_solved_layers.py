@@ -116,7 +116,7 @@ def test_the_projections_stay_the_same(tiny, hidden):
     torch.testing.assert_close(after.z, before.z, atol=1e-4, rtol=0)
 
 
-@pytest.mark.usefixtures("quick_probes")
+@pytest.mark.usefixtures("quick_probes", "unwatched")
 def test_a_run_keeps_its_first_layer_exports_its_last_and_resumes_exactly(
     brief, tmp_path, monkeypatch, same_state, copied_at
 ):

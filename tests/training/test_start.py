@@ -23,11 +23,11 @@ from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.pretrain import run
 from stopgrad.training.trainer import Trainer
 
-pytestmark = pytest.mark.usefixtures("quick_probes")
+pytestmark = pytest.mark.usefixtures("quick_probes", "unwatched")
 STILL = {"lr": 1e-12, "weight_decay": 0}
 """An optimiser that moves nothing."""
-SHORT = {"data": {"limit": 48}, "batch_size": 24, "epochs": 1, "evaluation": {"images": 16, "control": False}}
-"""Two steps. Unlike `brief`, it leaves the projector to the weights."""
+SHORT = {"data": {"limit": 24}, "batch_size": 24, "epochs": 1, "evaluation": {"images": 16, "control": False}}
+"""One step. Unlike `brief`, it leaves the projector to the weights."""
 
 
 @pytest.fixture
@@ -47,12 +47,13 @@ def trained(tiny, quick_probes, tmp_path_factory):
 @pytest.mark.usefixtures("small_encoder")
 def test_a_run_goes_on_from_the_encoder_and_projector_of_another(tiny, tmp_path, unmeasured):
     run(tiny(method="byol", projector={"out": 48}, **SHORT), tmp_path / "a", show_progress=False)
+    before = load_run(tmp_path / "a").learner
     for source in (tmp_path / "a", tmp_path / "a" / "checkpoints" / "last.ckpt"):
         weights = {"encoder": {"weights": str(source)}}
         out = tmp_path / f"from-{source.name}"
         still = tiny(method="byol", optimizer=STILL, target={"tau": 0.5}, **weights, **SHORT)
         run(still, out, show_progress=False)
-        before, after = load_run(tmp_path / "a").learner, load_run(out).learner
+        after = load_run(out).learner
         for name, w in before.online.named_parameters():
             torch.testing.assert_close(after.online.get_parameter(name), w)
             torch.testing.assert_close(after.target.network.get_parameter(name), w)  # a copy of the start
@@ -74,6 +75,13 @@ def test_isoloss_goes_on_from_a_run_without_a_projector(tiny, tmp_path, unmeasur
         torch.testing.assert_close(after.get_parameter(name), w)
 
 
+class Narrow(ResNet):
+    """torchvision's network with a sixteenth of the channels in each stage."""
+
+    def _make_layer(self, block, planes, *arguments, **named):
+        return super()._make_layer(block, planes // 16, *arguments, **named)
+
+
 def published(library, monkeypatch):
     """The name of a network, the network, and what its library does to a picture, by the size."""
     if library == "timm":
@@ -81,8 +89,9 @@ def published(library, monkeypatch):
         config = timm.data.resolve_model_data_config(net)
         return "timm/test_resnet", net, lambda s: timm.data.create_transform(**{**config, "input_size": s})
     blocks = (1, 1, 1, 1)  # tests/networks compares the whole ResNet-18 with torchvision's
-    monkeypatch.setattr(timm, "create_model", partial(timm.create_model, layers=blocks))
-    net, preset = ResNet(BasicBlock, blocks), torchvision.models.ResNet18_Weights.DEFAULT.transforms
+    narrow = partial(timm.create_model, layers=blocks, channels=(4, 8, 16, 32))
+    monkeypatch.setattr(timm, "create_model", narrow)
+    net, preset = Narrow(BasicBlock, blocks), torchvision.models.ResNet18_Weights.DEFAULT.transforms
     net.fc = torch.nn.Identity()
     return "resnet18", net, lambda s: preset(crop_size=s, resize_size=s * 256 // 224)
 
@@ -92,7 +101,6 @@ def test_a_photograph_has_the_features_that_the_library_of_the_weights_gives_it(
     library, tmp_path, photographs, monkeypatch, unmeasured
 ):
     """Resizing, crop and normalisation included: in the run, in its export, and for its teacher."""
-    monkeypatch.setattr("stopgrad.training.pretrain.finish", lambda *a, **k: {})
     name, net, transform = published(library, monkeypatch)
     torch.save(net.eval().state_dict(), tmp_path / "a.pth")
     settings = resolve({
@@ -181,7 +189,8 @@ def test_a_run_resumes_without_the_file_it_started_from(brief, tmp_path, unmeasu
     same_state(*(RunFolder(tmp_path / name).checkpoint for name in ("whole", "cut")))
 
 
-def test_where_nothing_beats_the_start_it_is_exported(tiny, trained, tmp_path):
+def test_where_nothing_beats_the_start_it_is_exported(tiny, trained, tmp_path, monkeypatch):
+    monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
     wrecked = {"optimizer": {"lr": 30.0}, "schedule": {"name": "constant", "warmup_epochs": 0}, "epochs": 1}
     out = tmp_path / "b"
     settings = tiny(method="simclr", encoder={"weights": str(trained)}, **wrecked)
@@ -207,25 +216,15 @@ def test_where_nothing_beats_the_start_it_is_exported(tiny, trained, tmp_path):
     assert "--lr 3 " in next_steps(Run(out))[0].command or answer(Run(out)).tone == "bad"
 
 
-def test_the_progress_shows_the_start_beside_each_later_accuracy(tiny, trained, tmp_path, monkeypatch, quick):
-    shown = []
-    monkeypatch.setattr(Phase, "show", lambda _, figures: shown.append(figures))
-    settings = tiny(method="simclr", encoder={"weights": str(trained)}, **SHORT | {"epochs": 2})
-    run(settings, tmp_path, show_progress=False)
-    start, *later = Run(tmp_path).epochs
-    assert later
-    for row in later:
-        assert any(f"kNN {row['knn']:.3f} (start {start['knn']:.3f})" in line for line in shown)
-    assert f"(start {start['quality']:.1f})" in shown[-1]
-
-
-def test_of_all_epochs_the_best_is_exported(tiny, trained, tmp_path, monkeypatch):
+def test_of_all_epochs_the_best_is_exported_and_each_is_shown_beside_the_start(
+    tiny, trained, tmp_path, monkeypatch
+):
     """It begins and ends with an encoder that gives the same vector for every image; only epoch 1 is good."""
     good = load_encoder(trained).body.state_dict()
     scale, shift = list(good)[-5:-3]  # of the last normalisation
     bad = good | {scale: torch.zeros_like(good[scale]), shift: torch.ones_like(good[shift])}
     torch.save(bad, tmp_path / "bad.pth")
-    steps = Trainer.steps
+    steps, shown = Trainer.steps, []
 
     def good_after_the_first(trainer):
         body = trainer.state.bare_learner.encoder.body
@@ -234,11 +233,17 @@ def test_of_all_epochs_the_best_is_exported(tiny, trained, tmp_path, monkeypatch
             yield nodes
 
     monkeypatch.setattr(Trainer, "steps", good_after_the_first)
+    monkeypatch.setattr(Phase, "show", lambda _, figures: shown.append(figures))
     monkeypatch.setattr("stopgrad.training.results.compare_with_published", lambda *_: None)
     encoder = {"weights": str(tmp_path / "bad.pth")}
-    settings = tiny(method="simclr", encoder=encoder, optimizer=STILL, data={"limit": 256})
+    settings = tiny(method="simclr", encoder=encoder, optimizer=STILL, data={"limit": 128})
     assert run(settings, tmp_path / "b", show_progress=False)["exported"] == "best"
     for path in (tmp_path / "b", tmp_path / "b" / "exported"):
         for key, w in load_encoder(path).body.named_parameters():
             assert torch.equal(w, good[key]), key
     assert "best after epoch 1" in answer(Run(tmp_path / "b")).learned
+    start, *later = Run(tmp_path / "b").epochs
+    assert later
+    for row in later:
+        assert any(f"kNN {row['knn']:.3f} (start {start['knn']:.3f})" in line for line in shown)
+    assert f"(start {start['quality']:.1f})" in shown[-1]

@@ -22,7 +22,7 @@ from stopgrad.training.session import Session
 from stopgrad.training.setup import build_trainer
 from stopgrad.training.teacher import SHRINKAGE, fit_projector
 
-pytestmark = pytest.mark.usefixtures("quick_probes", "small_encoder")
+pytestmark = pytest.mark.usefixtures("quick_probes", "small_encoder", "unwatched")
 SIZE = 32
 
 
@@ -55,7 +55,7 @@ def distil(tmp_path, photographs):
         own = {"name": "timm/test_resnet", "weights": str(tmp_path / "teacher.pth"), "size": SIZE, **target}
         return resolve({
             "method": "distil", "data": {"name": str(photographs)}, "target": own, "epochs": 2,
-            "batch_size": 4, "encoder": {"name": "convnet-s"}, "evaluation": {"images": 8}, "device": "cpu",
+            "batch_size": 6, "encoder": {"name": "convnet-s"}, "evaluation": {"images": 8}, "device": "cpu",
             "view_size": 16, "optimizer": {"name": "sgd", "lr": 0.1},
             "threads": 1, "precision": "fp32", "checkpoint_minutes": 1e-9,
         })  # fmt: skip
@@ -98,7 +98,7 @@ def test_the_teacher_stays_as_it_is_and_a_resumed_run_needs_no_file(
     sees, distil, tmp_path, teacher, unmeasured, same_state, copied_at
 ):
     settings = distil(sees=sees)
-    with copied_at(tmp_path / "whole", {4: tmp_path / "cut"}):
+    with copied_at(tmp_path / "whole", {3: tmp_path / "cut"}):
         run(settings, tmp_path / "whole", show_progress=False)
     (tmp_path / "teacher.pth").unlink()
     run(settings, tmp_path / "cut", resume=True, show_progress=False)
@@ -111,11 +111,13 @@ def test_the_teacher_stays_as_it_is_and_a_resumed_run_needs_no_file(
 
 @pytest.mark.parametrize("method", ["distil", "byol"])
 def test_a_teacher_that_does_not_change_is_no_fault(method, tmp_path, photographs, teacher, unmeasured):
+    small_heads = {"projector": {"hidden": (16,), "out": 8}, "predictor": {"hidden": 16}}
     settings = resolve({
         "method": method, "data": {"name": str(photographs)}, "view_size": SIZE, "device": "cpu",
         "encoder": {"name": "timm/test_resnet", "weights": str(tmp_path / "teacher.pth")},
         "batch_size": 8, "epochs": 2, "evaluation": {"control": False}, "precision": "fp32",
-        "target" if method == "distil" else "teacher": {"size": SIZE},
+        "target" if method == "distil" else "teacher": {"size": SIZE}, "views": "digits",
+        **(small_heads if method == "byol" else {}),
     })  # fmt: skip
     session = Session.open(settings, make_fabric("cpu", "fp32"), read_start(settings))
     assert check_first_batch(session) == []
@@ -164,7 +166,9 @@ def test_the_summary_has_the_teacher_as_the_start_and_exports_the_student(distil
 def test_patterns_of_the_images_teach_an_encoder_to_tell_them_apart(
     method, tiny, tmp_path, monkeypatch, same_state, copied_at
 ):
-    settings = tiny(**method, epochs=1, batch_size=128, checkpoint_minutes=1e-9)
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)  # the end measures the same
+    few = {"data": {"limit": 192}, "evaluation": {"images": 16, "scored": 96}}
+    settings = tiny(**method, **few, epochs=1, checkpoint_minutes=1e-9)
     with copied_at(tmp_path / "whole", {2: tmp_path / "cut"}):
         summary = run(settings, tmp_path / "whole", show_progress=False)
     assert summary["start"]["knn"] > 0.5  # of ten classes
@@ -233,12 +237,14 @@ def test_what_is_not_chosen_follows_the_teachers_weights(distil):
     assert resolve(own.model_dump()) == own
 
 
-def test_an_encoder_that_starts_from_weights_is_its_own_teacher(tmp_path, photographs, teacher):
+def test_an_encoder_that_starts_from_weights_is_its_own_teacher(tmp_path, photographs, teacher, monkeypatch):
     """Its targets are what it gives the clean image, and its projector already meets them at the start."""
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
+    monkeypatch.setattr("stopgrad.training.results.published_start", lambda _: None)
     weights = str(tmp_path / "teacher.pth")
     given = {
         "data": {"name": str(photographs)}, "encoder": {"name": "timm/test_resnet", "weights": weights},
-        "view_size": SIZE, "batch_size": 4, "epochs": 1, "device": "cpu", "evaluation": {"images": 8},
+        "view_size": SIZE, "batch_size": 8, "epochs": 1, "device": "cpu", "evaluation": {"images": 8},
         "optimizer": {"lr": 1e-12, "weight_decay": 0}, "precision": "fp32",
     }  # fmt: skip
     settings = resolve(given)
