@@ -47,9 +47,12 @@ def test_vectors_that_embed_cannot_reuse_are_a_fault(monkeypatch, quick_probes):
 def test_faults_are_found(stopgrad, monkeypatch, quick_probes):
     order, epochs, load = Batches.order, count(), jobs.load_encoder
     monkeypatch.setattr(selftest, "SIDE", 16)
+    monkeypatch.setattr(selftest, "STEPS", 1)
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)
     monkeypatch.setattr(selftest, "IMAGES", 32)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     small = {"batch_size": 8, "projector": {"hidden": (32,), "out": 16}, "evaluation": {"control": False}}
+    small |= {"epochs": 1, "view_size": 16}
     monkeypatch.setattr(selftest._Trial, "_settings", partialmethod(selftest._Trial._settings, **small))
     only(monkeypatch, "steps", "resume", "export")
     # other images on the first device, a lost momentum, and an export in the wrong mode

@@ -2,6 +2,7 @@
 
 import json
 import math
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -25,6 +26,7 @@ from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.optimizer import build_optimizer
 from stopgrad.training.pretrain import run
+from stopgrad.training.validation import evaluator
 
 from .methods import BY_MODULE
 
@@ -46,7 +48,7 @@ def settings(name: str, **changes) -> RunSettings:
             "batch_size": 24,
             "projector": {"hidden": (16,), **out},
             "epochs": 1,
-            "evaluation": {"every": 9, "images": 24, "control": False},
+            "evaluation": {"images": 24, "control": False, "calibrated": False},
             **changes,
         }
     )
@@ -213,9 +215,19 @@ def test_every_weight_learns_or_follows(name):
 
 
 @pytest.fixture
-def quick(monkeypatch):
-    """Leave out the evaluation at the end."""
-    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *a, **k: dict(k))
+def evaluations(monkeypatch):
+    """Runs only train and save. Returns, for each run, the evaluation of an epoch that it has left out."""
+    left_out, no_sheet = [], SimpleNamespace(facts={}, show=lambda path: None)
+
+    def postponed(*given):
+        left_out.append(lambda: evaluator(*given)())
+        return dict
+
+    monkeypatch.setattr("stopgrad.training.setup.evaluator", postponed)
+    monkeypatch.setattr("stopgrad.training.setup.Sample", SimpleNamespace(of=lambda *_: no_sheet))
+    monkeypatch.setattr("stopgrad.training.metrics_log._tensorboard", lambda *_: None)
+    monkeypatch.setattr("stopgrad.training.pretrain.finish", lambda *_, **ended: ended)
+    return left_out
 
 
 def contents(path) -> dict[str, Tensor]:
@@ -237,7 +249,7 @@ def contents(path) -> dict[str, Tensor]:
 
 
 @pytest.mark.parametrize("name", BY_MODULE)
-def test_it_trains_and_resumes_exactly(name, tmp_path, quick, copied_at, monkeypatch):
+def test_it_trains_and_resumes_exactly(name, tmp_path, evaluations, copied_at, monkeypatch):
     """Two epochs of two steps, cut in the middle of the second, against the same without a cut."""
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 4000)
     own = settings(name, epochs=2, checkpoint_minutes=1e-9, views=CROPS.model_dump())
@@ -245,6 +257,7 @@ def test_it_trains_and_resumes_exactly(name, tmp_path, quick, copied_at, monkeyp
         result = run(own, tmp_path / "whole", show_progress=False)
     assert math.isfinite(result["loss"])
     assert result["diverged_at"] is None
+    assert 0 <= evaluations[0]()["knn"] <= 1
 
     assert torch.load(RunFolder(tmp_path / "cut").checkpoint, weights_only=True)["step"] == 3
     again = run(own, tmp_path / "cut", resume=True, show_progress=False)

@@ -22,9 +22,10 @@ from torch.utils._pytree import tree_leaves, tree_map
 
 from stopgrad.config.resolve import resolve
 from stopgrad.data import batches
+from stopgrad.data.augment import HorizontalFlip
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart
-from stopgrad.data.views import preset
+from stopgrad.data.views import Views, preset
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.methods.catalog import CATALOG
 from stopgrad.runs.build import DataFacts, build_learner
@@ -41,6 +42,8 @@ ALIKE = ["directpred", "simsiam-moving-average", "watched"]
 IMAGE = 1 / 1024
 """Share of a test image: one on the border between two classes falls on either side of a float32 probe's."""
 SIZE, IMAGES, BATCH = 8, 48, 24
+FLIPS = Views(first=(HorizontalFlip(),), second=(HorizontalFlip(),), size=SIZE)
+"""For the steps. The usual views have a test of their own."""
 
 
 @pytest.fixture(autouse=True)
@@ -141,7 +144,7 @@ def trainer(settings):
         META,
     )
     own = Batches(
-        images(1, SIZE), settings.make_views(), BATCH, seed=0, device=META,
+        images(1, SIZE), FLIPS, BATCH, seed=0, device=META,
         count=getattr(settings.full_method, "views", 2),
     )  # fmt: skip
     without = dict.fromkeys(("folder", "evaluate", "metrics", "monitor"))

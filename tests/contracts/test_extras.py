@@ -22,20 +22,28 @@ import atexit, gc, io, json, sys
 gc.disable()  # it would visit all that is imported, again and again
 atexit.register(gc.freeze)
 from contextlib import redirect_stderr, redirect_stdout
-from functools import cache
+from functools import cache, partial
 from importlib.machinery import PathFinder
 from pathlib import Path
-find, absent = PathFinder.find_spec, set(sys.argv[2:])
+find, absent, refused = PathFinder.find_spec, set(sys.argv[2:]), []
 def find_spec(cls, name, path=None, target=None):
-    return None if name in absent else find(name, path, target)
+    return refused.append(name) if name in absent else find(name, path, target)
 PathFinder.find_spec = classmethod(find_spec)
+import torch
+before = set(sys.modules)
+refused.clear()
+from stopgrad import diagnostics
+z = torch.randn(16, 4)
+diagnostics.embedding_std(z), diagnostics.effective_rank(z), diagnostics.spectrum(z, 4)
+Path("diagnostics.json").write_text(json.dumps([*set(sys.modules) - before, *refused]))
 from stopgrad.cli import main
 from stopgrad.data import sources
 made = cache(sources.load_digits)
 sources.DATASETS["digits"] = lambda settings: made()  # once for all commands
-from stopgrad.evaluation import linear
+from stopgrad.evaluation import linear, neighbours
 from stopgrad.networks import patches
 linear.GRID, linear.MAX_ITERATIONS, patches.DRAWN = (1.0,), 5, 4000  # less of the same work
+neighbours.embedding_map = partial(neighbours.embedding_map, limit=32)
 ended = []
 for arguments in json.loads(sys.argv[1]):
     sys.argv = ["stopgrad", *arguments]
@@ -48,7 +56,7 @@ Path("ended.json").write_text(json.dumps(ended))
 """
 TRAINED = [
     *("pretrain", "--recipe", "digits-smoke", "--epochs", "1", "--out", "run", "--quiet"),
-    *("--set", "data.limit=128", "--set", "evaluation.control=false", "--set", "evaluation.raw=false"),
+    *("--set", "data.limit=64", "--set", "evaluation.control=false", "--set", "evaluation.raw=false"),
     *("--set", "evaluation.images=32", "--set", "evaluation.scored=64"),
 ]
 ADAPTED = [
@@ -112,6 +120,15 @@ def ended(folder):
     return dict(
         zip(["pretrain", "adapt", *MISSING], json.loads((folder / "ended.json").read_text()), strict=True)
     )
+
+
+def test_diagnostics_need_torch_alone(folder):
+    """What they import after torch, or try to, before the first command."""
+    new = json.loads((folder / "diagnostics.json").read_text())
+    names = [n for n in new if not n.startswith("torch.") and n.split(".")[0] not in sys.stdlib_module_names]
+    assert "stopgrad.diagnostics" in names
+    light = ("stopgrad.diagnostics", "stopgrad._compat", "stopgrad._utils.shell", "stopgrad.version")
+    assert [n for n in names if n not in ("stopgrad", "stopgrad._utils") and not n.startswith(light)] == []
 
 
 def test_the_base_install_trains_probes_and_exports(folder, ended):

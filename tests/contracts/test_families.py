@@ -30,9 +30,11 @@ def trained(request, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
         patch.setattr("stopgrad.training.setup.evaluator", lambda *_: dict)  # the end measures the same
+        patch.setattr("stopgrad.training.metrics_log._tensorboard", lambda *_: None)
         sg.pretrain(
             folder / "photos", "simclr", folder / RUN, model=FAMILIES[request.param], view_size=32, epochs=1,
-            batch_size=8, projector={"hidden": (16,), "out": 8}, evaluation={"control": False},
+            batch_size=8, projector={"hidden": (16,), "out": 8}, views="digits",
+            evaluation={"control": False, "calibrated": False, "images": 8},
             optimizer={"name": "sgd", "lr": 0.01}, device="cpu", precision="fp32", quiet=True,
         )  # fmt: skip
     sg.embed(folder / RUN, folder / "vectors.npz", folder / "photos", device="cpu")

@@ -222,39 +222,6 @@ def test_help_is_quick():
     assert any(seconds() < 0.5 for _ in range(3))
 
 
-def test_diagnostics_need_torch_alone():
-    loaded = python(
-        "import sys, torch\n"
-        "before = set(sys.modules)\n"
-        "from stopgrad import diagnostics\n"
-        "z = torch.randn(16, 4)\n"
-        "diagnostics.embedding_std(z), diagnostics.effective_rank(z), diagnostics.spectrum(z, 4)\n"
-        "new = {name for name in set(sys.modules) - before if not name.startswith('torch.')}\n"
-        "print(sorted(n for n in new if n.partition('.')[0] not in sys.stdlib_module_names))"
-    )
-    names = ast.literal_eval(loaded)
-    assert "stopgrad.diagnostics" in names
-    light = ("stopgrad.diagnostics", "stopgrad._compat", "stopgrad._utils.shell", "stopgrad.version")
-    assert [n for n in names if n not in ("stopgrad", "stopgrad._utils") and not n.startswith(light)] == []
-
-
-def test_the_explorers_page_is_there_before_the_theory():
-    loaded = python(
-        "import sys\n"
-        "from pathlib import Path\n"
-        "from starlette.testclient import TestClient\n"
-        "from stopgrad.explorer import app\n"
-        "client = TestClient(app.create_app([], Path('none')), base_url='http://127.0.0.1')\n"
-        "heavy = lambda: set(sys.modules) & {'torch', 'scipy', 'sklearn', 'plotly', 'lightning_fabric'}\n"
-        "sent = []\n"
-        "app._ready = lambda _: sent.append(heavy())\n"
-        "for path in ('/', '/api/views', '/page.css', '/api/views/mode'):\n"
-        "    assert client.get(path).status_code == 200, path\n"
-        "print(sent, heavy())"
-    )
-    assert loaded == "[set()] set()"  # the imports begin once the page is sent
-
-
 def write_run(folder):
     """A run whose z has collapsed."""
     read = {"nodes": {"z": {"std": 0.01, "effective_rank": 9.0}}, "scalars": {}}
@@ -279,20 +246,28 @@ def test_a_run_is_read_and_judged_without_torch(tmp_path):
     assert said == "byol complete-collapse 1 complete-collapse"
 
 
-def test_the_first_charts_of_a_run_are_there_before_torch(tmp_path):
+def test_the_explorers_page_and_the_first_charts_of_a_run_are_there_before_torch(tmp_path):
     write_run(tmp_path)
-    loaded = python(
+    page, charts = python(
         "import sys\n"
         "from pathlib import Path\n"
         "from starlette.testclient import TestClient\n"
         "from stopgrad.explorer import app\n"
-        f"client = TestClient(app.create_app([Path({str(tmp_path)!r})], Path('none')),"
-        " base_url='http://127.0.0.1')\n"
-        f"for path in ('/runs/{tmp_path.name}', '/api/runs/{tmp_path.name}'):\n"
-        "    assert client.get(path).status_code == 200, path\n"
-        "print(set(sys.modules) & {'torch', 'scipy', 'sklearn', 'pandas', 'lightning_fabric'})"
-    )
-    assert loaded in ("{'pandas'}", "set()")
+        "def get(runs, *paths):\n"
+        "    client = TestClient(app.create_app(runs, Path('none')), base_url='http://127.0.0.1')\n"
+        "    for path in paths:\n"
+        "        assert client.get(path).status_code == 200, path\n"
+        "heavy = lambda more: set(sys.modules) & {'torch', 'scipy', 'sklearn', 'lightning_fabric', more}\n"
+        "sent, ready = [], app._ready\n"
+        "app._ready = lambda _: sent.append(heavy('plotly'))\n"
+        "get([], '/', '/api/views', '/page.css', '/api/views/mode')\n"
+        "print(sent, heavy('plotly'))\n"
+        "app._ready = ready\n"
+        f"get([Path({str(tmp_path)!r})], '/runs/{tmp_path.name}', '/api/runs/{tmp_path.name}')\n"
+        "print(heavy('pandas'))"
+    ).splitlines()
+    assert page == "[set()] set()"  # the imports begin once the page is sent
+    assert charts in ("{'pandas'}", "set()")
 
 
 def test_a_chart_waits_for_what_another_thread_imports(tmp_path):

@@ -139,11 +139,16 @@ def evaluated_in_shares(launcher, world, folder):
     return [torch.load(file, weights_only=True) for file in files]
 
 
+@pytest.fixture(scope="module")
+def alone():
+    with threads_of_an_operation(1):
+        return script.evaluate(ALONE)
+
+
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system cannot fork")
 @pytest.mark.parametrize(("launcher", "world"), [("torchrun", 2), ("srun", 4)])
-def test_evaluation_in_shares_gives_every_process_the_numbers_of_one(launcher, world, tmp_path):
+def test_evaluation_in_shares_gives_every_process_the_numbers_of_one(launcher, world, alone, tmp_path):
     with threads_of_an_operation(1):  # a forked process would wait for threads that it does not have
-        alone = script.evaluate(ALONE)
         found = evaluated_in_shares(launcher, world, tmp_path)
     for rank in found:
         for name in ("h", "few", "quality"):
