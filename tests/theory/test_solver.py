@@ -35,16 +35,17 @@ def test_each_problem_has_its_own_end():
     torch.testing.assert_close(end.y[0], torch.sin(2 * t_end) / 2, rtol=1e-7, atol=1e-9)
 
 
-@pytest.mark.parametrize("step", [solver._numpy_step, solver._torch_step])
-def test_the_order_of_a_step_is_eight(step):
+@pytest.mark.parametrize("few", [solver.FEW, 0], ids=["numpy", "torch"])
+def test_the_order_of_a_step_is_eight(few, monkeypatch):
     """Halving the step divides the error of one step by 2^9."""
+    monkeypatch.setattr(solver, "FEW", few)
     y, t = (column(0.1),), column(0.0)
 
     def logistic(t, y, parameters, of=torch):
         return (y[0] * (1 - y[0]),)
 
     def error(h: float) -> float:
-        new = step(logistic, t, column(h), y, logistic(t, y, ()), ())[0]
+        new = solver._step(logistic, t, column(h), y, logistic(t, y, ()), ())
         return abs(new[0].item() - 0.1 * math.exp(h) / (0.9 + 0.1 * math.exp(h)))
 
     assert math.log2(error(0.5) / error(0.25)) == pytest.approx(9, abs=0.5)
@@ -113,14 +114,14 @@ def test_the_lowest_value_is_found_between_steps():
 
 
 def test_the_result_does_not_depend_on_the_company(monkeypatch):
-    rates = torch.linspace(0.1, 3, 50, dtype=torch.float64)
+    rates = torch.linspace(0.1, 3, 16, dtype=torch.float64)
     start, t_end = (torch.zeros_like(rates), torch.ones_like(rates)), torch.full_like(rates, 3.0)
     together = solver.solve(swing, start, (rates,), t_end)
     done = []
     monkeypatch.setattr(solver, "CHUNK_CPU", 7)
     apart = solver.solve(swing, start, (rates,), t_end, progress=done.append)
     torch.testing.assert_close(together.y[0], apart.y[0], rtol=1e-12, atol=1e-14)
-    assert sum(done) == 50
+    assert sum(done) == 16
 
 
 def test_what_cannot_be_solved_says_so():

@@ -91,17 +91,18 @@ def rates(
     if variant == "no-predictor":
         lam = np.ones_like(lam)
     p = lam * z1
+    stops = variant != "no-stop-gradient"
     if loss == "euclidean":
         by_p = z2 - p
-        by_z2 = -by_p
+        by_z2 = np.zeros_like(by_p) if stops else -by_p
     else:
         unit_p, per_p = _unit(p)
         unit_z, per_z = _unit(z2)
         cosine = (unit_p * unit_z).sum(axis=1, keepdims=True)
         by_p = (unit_z - cosine * unit_p) * per_p
-        by_z2 = (unit_p - cosine * unit_z) * per_z
+        by_z2 = np.zeros_like(by_p) if stops else (unit_p - cosine * unit_z) * per_z
     by_z1 = by_p if variant == "isoloss" else lam * by_p
-    return by_z1, by_z2 if variant == "no-stop-gradient" else np.zeros_like(by_z2)
+    return by_z1, by_z2
 
 
 def _unit(v: np.ndarray) -> tuple[np.ndarray, np.ndarray]:

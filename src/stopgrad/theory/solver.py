@@ -11,11 +11,12 @@ Shapes: B problems; a state is a tuple of tensors of shape (B,), one for each un
 
 import functools
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Any
 
 import numpy as np
 import torch
@@ -25,6 +26,7 @@ from torch import Tensor
 from stopgrad.errors import UsageError
 
 State = tuple[Tensor, ...]
+Arrays = list[np.ndarray]
 Rates = Callable[..., State]
 """(t, y, parameters, of=torch) -> dy/dt; elementwise over the batch. ``of`` is the source of exp, sqrt and
 where. Small batches are passed as arrays with NumPy, and :func:`course` passes numbers with `Numbers`."""
@@ -140,7 +142,7 @@ def solve(
     batch = t_end.numel()
     if compiled is None:
         compiled = batch >= WORTH_COMPILING
-    advance = _compiled_advance(rates, stop) if compiled else functools.partial(_advance, _step, rates, stop)
+    advance = _compiled_advance(rates, stop) if compiled else functools.partial(_advance, rates, stop)
     chunk = CHUNK_CUDA if t_end.is_cuda else CHUNK_CPU
     parts = []
     for begin in range(0, batch, chunk):
@@ -255,10 +257,16 @@ def _sum(terms: Terms, slopes: list[State], i: int) -> Tensor:
     return total
 
 
-def _step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State) -> Stepped:
-    """Take one step of size h from y, where the slope is f. NumPy and torch differ only by rounding."""
-    few = t.is_cpu and len(t) <= FEW and not any(value.requires_grad for value in (t, h, *f, *y, *parameters))
-    return (_numpy_step if few else _torch_step)(rates, t, h, y, f, parameters)
+def _are_few(t: Tensor, *others: Tensor) -> bool:
+    """Return whether NumPy computes the step of a batch. NumPy and torch differ only by rounding."""
+    return t.is_cpu and len(t) <= FEW and not any(value.requires_grad for value in (t, *others))
+
+
+def _step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State) -> State:
+    """Return the state after one step of size h from y, where the slope is f."""
+    if not _are_few(t, h, *y, *f, *parameters):
+        return _torch_step(rates, t, h, y, f, parameters)[0]
+    return _tensors(_numpy_step(rates, t.numpy(), h.numpy(), _arrays(y), _arrays(f), _arrays(parameters))[0])
 
 
 def _torch_step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State) -> Stepped:
@@ -274,61 +282,84 @@ def _torch_step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, paramete
 
 
 @np.errstate(all="ignore")  # a step that is too long may overflow, and is then rejected
-def _numpy_step(rates: Rates, t: Tensor, h: Tensor, y: State, f: State, parameters: State) -> Stepped:
-    now, size = t.numpy(), h.numpy()
-    start = np.array([value.numpy() for value in y])
-    given = [value.numpy() for value in parameters]
+def _numpy_step(
+    rates: Rates, t: np.ndarray, h: np.ndarray, y: Arrays, f: Arrays, parameters: Arrays
+) -> tuple[np.ndarray, np.ndarray, np.ndarray, np.ndarray]:
+    """Return the parts of `Stepped`, each with a row for each unknown."""
+    start = np.array(y)
+    times = t + DOP853.C[:, None] * h
     slopes = np.empty((DOP853.n_stages + 1, *start.shape))
-    slopes[0] = [value.numpy() for value in f]
+    slopes[0] = f
 
     def weighted(weights: np.ndarray) -> np.ndarray:
         # unlike a matrix product, einsum rounds alike at every place of the batch
         return np.einsum("s,sub->ub", weights, slopes[: len(weights)])
 
     for stage in range(1, DOP853.n_stages):
-        state = start + size * weighted(DOP853.A[stage, :stage])
-        slopes[stage] = rates(now + DOP853.C[stage] * size, state, given, np)
-    new = start + size * weighted(DOP853.B)
-    slopes[-1] = rates(now + size, new, given, np)
-    return _rows(new), _rows(slopes[-1]), _rows(weighted(DOP853.E5)), _rows(weighted(DOP853.E3))
+        state = start + h * weighted(DOP853.A[stage, :stage])
+        slopes[stage] = rates(times[stage], state, parameters, np)
+    new = start + h * weighted(DOP853.B)
+    slopes[-1] = rates(t + h, new, parameters, np)
+    return new, slopes[-1], weighted(DOP853.E5), weighted(DOP853.E3)
 
 
-def _rows(values: np.ndarray) -> State:
-    return tuple(torch.from_numpy(row) for row in values)
+def _arrays(values: State) -> Arrays:
+    return [value.numpy() for value in values]
+
+
+def _tensors(values: Iterable[np.ndarray]) -> State:
+    return tuple(map(torch.from_numpy, values))
 
 
 def _advance(
-    step: Callable[..., Stepped],
     rates: Rates,
     stop: Stop | None,
     front: Front,
     parameters: State,
     t_end: Tensor,
     rtol: float,
+    compiled: bool = False,
 ) -> Front:
     """Try one step for every problem, and accept it where its error is within bounds."""
     t, h, y, f = front
-    new, slope, error_5, error_3 = step(rates, t, h, y, f, parameters)
-    square_5 = square_3 = torch.zeros_like(t)
-    for i in range(len(y)):
-        scale = torch.maximum(y[i].abs(), new[i].abs()) * rtol + ATOL
-        square_5 = square_5 + (error_5[i] / scale).square()
-        square_3 = square_3 + (error_3[i] / scale).square()
-    error = h * square_5 / ((square_5 + 0.01 * square_3) * len(y) + 1e-300).sqrt()
-    factor = (SAFETY * error.clamp(min=1e-20).pow(-1 / ORDER)).clamp(SHRINK, GROW)
-    taken = (error <= 1) & (h > 0)  # false for nan too
-    t = torch.where(taken, t + h, t)
-    y = tuple(torch.where(taken, after, start) for after, start in zip(new, y, strict=True))
-    f = tuple(torch.where(taken, after, start) for after, start in zip(slope, f, strict=True))
-    h = torch.minimum(h * torch.where(error.isfinite(), factor, SHRINK), t_end - t)
+    if compiled or not _are_few(t, h, *y, *f, *parameters, t_end):
+        t, h, y, f = _controlled(front, _torch_step(rates, t, h, y, f, parameters), t_end, rtol, torch)
+    else:
+        before = (t.numpy(), h.numpy(), _arrays(y), _arrays(f))
+        with np.errstate(all="ignore"):
+            after = _controlled(
+                before, _numpy_step(rates, *before, _arrays(parameters)), t_end.numpy(), rtol, np
+            )
+        t, h = _tensors(after[:2])
+        y, f = _tensors(after[2]), _tensors(after[3])
     if stop is not None:
         h = torch.where(stop(t, y, parameters), 0.0, h)
     return t, h, y, f
 
 
+def _controlled(front: Any, stepped: Any, t_end: Any, rtol: float, of: Any) -> Any:
+    """Return the `Front` after a step that was tried, in tensors or arrays; ``of`` is torch or NumPy."""
+    t, h, y, f = front
+    new, slope, error_5, error_3 = stepped
+    square_5 = square_3 = 0.0
+    for i in range(len(y)):
+        scale = of.maximum(of.abs(y[i]), of.abs(new[i])) * rtol + ATOL
+        square_5 = square_5 + of.square(error_5[i] / scale)
+        square_3 = square_3 + of.square(error_3[i] / scale)
+    error = h * square_5 / of.sqrt((square_5 + 0.01 * square_3) * len(y) + 1e-300)
+    factor = (SAFETY * error.clip(min=1e-20) ** (-1 / ORDER)).clip(SHRINK, GROW)
+    taken = (error <= 1) & (h > 0)  # false for nan too
+    t = of.where(taken, t + h, t)
+    y = tuple(of.where(taken, new[i], y[i]) for i in range(len(y)))
+    f = tuple(of.where(taken, slope[i], f[i]) for i in range(len(f)))
+    return t, of.minimum(h * of.where(of.isfinite(error), factor, SHRINK), t_end - t), y, f
+
+
 @functools.cache
 def _compiled_advance(rates: Rates, stop: Stop | None) -> Advance:
-    return torch.compile(functools.partial(_advance, _torch_step, rates, stop), dynamic=True, fullgraph=True)
+    return torch.compile(
+        functools.partial(_advance, rates, stop, compiled=True), dynamic=True, fullgraph=True
+    )
 
 
 def _first_step(rates: Rates, t: Tensor, y: State, f: State, parameters: State, rtol: float) -> Tensor:
@@ -361,7 +392,7 @@ def _minimum(
     lowest = torch.full_like(h, torch.inf)
     for _ in range(BISECTIONS):
         middle = (low + high) / 2
-        there = _step(rates, t, middle * h, y, f, parameters)[0]
+        there = _step(rates, t, middle * h, y, f, parameters)
         value, slope = watch(t + middle * h, there, parameters)
         lowest = torch.minimum(lowest, value)
         low, high = torch.where(slope < 0, middle, low), torch.where(slope < 0, high, middle)
