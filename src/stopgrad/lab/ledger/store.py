@@ -294,7 +294,7 @@ def _read(path: Path) -> Record | None:
     from stopgrad.lab.ledger.migrations import upgraded  # imports torch
 
     try:
-        content = json.loads(path.read_text(encoding="utf-8-sig"))
+        content = json.loads(path.read_bytes().decode("utf-8-sig"))  # quicker than `read_text`
         content = upgraded(content, TRIAL.check(content.pop(KEY, None), path))
         record = Record(**{**content, "result": Result(**content["result"]), "name": path.stem})
         datetime.fromisoformat(record.finished)  # raises an error if it is not a time

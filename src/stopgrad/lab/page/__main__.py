@@ -77,7 +77,8 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
         raise UsageError(f"--store: no folder '{folder}'; `stopgrad reproduce all` makes it")
     store = TrialStore(folder)
     rows = [_row(experiment, store) for experiment in EXPERIMENTS.values()]
-    rows = [replace(row, features=_at(row, store, "features", store.images_of_features)) for row in rows]
+    images = store.images_of_features
+    rows = [replace(row, features=_at(row, store, "features", images)) for row in rows]
     if photographs is not None:
         store = TrialStore(photographs)
         if store.images is None:
@@ -86,7 +87,8 @@ def read(folder: Path, photographs: Path | None = None) -> list[Row]:
                 f"--scale photographs --data-dir FOLDER --store {quote(str(photographs))}` makes them"
             )
         rows = [replace(row, experiment=replace(row.experiment, compared="")) for row in rows]
-    return [replace(row, photographs=_at(row, store, "photographs", store.images)) for row in rows]
+    images = store.images
+    return [replace(row, photographs=_at(row, store, "photographs", images)) for row in rows]
 
 
 def pages(rows: Sequence[Row]) -> dict[Path, str]:

@@ -31,10 +31,11 @@ def counted(rows: Sequence[Row], store: TrialStore) -> list[TheoryRecord]:
         UsageError: if a trial on features is missing.
     """
     found: dict[str, dict[str, Tally]] = {family: {} for family in FAMILIES}
+    images = store.images_of_features
     for model, family in product(CHANGES, DRAWS):
-        found[family][model] = tally_of(_stored(trial_of(model, family, store.images_of_features), store))
+        found[family][model] = tally_of(_stored(trial_of(model, family, images), store))
     # this case has equations of its own, and the record must describe what users get
-    own_equations = normalised.trial_of(BASE["batch_size"], store.images_of_features)
+    own_equations = normalised.trial_of(BASE["batch_size"], images)
     found["linear"]["normalised"] = tally_of(_stored(own_equations, store), "normalised")
     photographs = [row.photographs for row in rows if row.photographs is not None]
     for model, own in (("digits", rows), ("photographs", photographs)):
