@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import nullcontext
+from copy import deepcopy
 from functools import partial
 from pathlib import Path
 
@@ -10,8 +11,9 @@ import pytest
 
 from stopgrad.lab.ledger import executors
 from stopgrad.lab.ledger.rules import Always
-from stopgrad.lab.ledger.schema import Arm, Experiment, Trial
+from stopgrad.lab.ledger.schema import Arm, Experiment, Result, Trial
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral
 
 
@@ -30,11 +32,24 @@ class InThisProcess(nullcontext):
         return future
 
 
+_INTEGRALS: dict[str, Result] = {}
+
+
+def _integrating_once(trial: Trial) -> Result:
+    """Run a trial. Many tests of the frame use the same two of `integral`."""
+    if trial.function is not integral:
+        return run_trial(trial)
+    if trial.identity not in _INTEGRALS:
+        _INTEGRALS[trial.identity] = run_trial(trial)
+    return deepcopy(_INTEGRALS[trial.identity])
+
+
 @pytest.fixture
 def ran(monkeypatch: pytest.MonkeyPatch) -> list[Trial]:
     """The trials that were run, with an executor that needs no processes."""
     found: list[Trial] = []
     monkeypatch.setattr(InThisProcess, "ran", found, raising=False)
+    monkeypatch.setattr(executors, "run_trial", _integrating_once)
     monkeypatch.setitem(executors.EXECUTORS, "processes", InThisProcess)
     return found
 

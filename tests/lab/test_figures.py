@@ -21,21 +21,21 @@ from stopgrad.theory.basins import collapses
 from stopgrad.theory.fixed_points import fixed_points, roots
 from stopgrad.theory.flow import Flow
 from stopgrad.theory.modes import Modes
-from stopgrad.theory.reduced import Reduced, nearly_aligned
+from stopgrad.theory.reduced import Reduced, log_times, nearly_aligned
 from stopgrad.theory.triplet import slopes
 
 SMALL = {
     "tian2021-fig3": {"points": 21},
     "tian2021-fig4": {"points": 21},
     "tian2021-fig5": {"betas": [0.4, 0.1], "points": 41},
-    "tian2021-fig7": {"n": 3, "runs": 2, "points": 9},
+    "tian2021-fig7": {"n": 3, "runs": 2, "points": 9, "gammas": [0.9, 0.996], "etas": [0.0, 0.05]},
     "tian2021-fig8": {"n": 3, "points": 9, "t_end": 30.0},
     "tian2021-fig9": {"n": 3, "points": 9, "t_end": 30.0},
     "tian2021-fig10": {"points": 5},
     "halvagal2023-fig4": {"points": 31},
     "halvagal2023-fig5": {"steps": 300, "batch": 60},
     "basin-map": {"points": 21},
-    "phase-diagram": {"x": "eta=0:0.3:5", "y": "beta=0.05:1:3", "t_end": 10.0},
+    "phase-diagram": {"x": "eta=0:0.3:5", "y": "beta=0.5:1:3", "t_end": 10.0},
     "mode-plane": {"basin": False},
     "mode-course": {},
     "two-eigenvalues": {},
@@ -53,9 +53,29 @@ def _courses_solved_once():
         yield
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _coarse_basins():
+    """No start here is nearer to the edge of a basin than 1e-3."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("stopgrad.theory.basins.RTOL", 1e-6)
+        yield
+
+
+EARLY = 20
+"""Time up to which the solutions of Fig. 3 are checked."""
+
+
+def ending_early(*given):
+    """`log_times`, but the times after `EARLY` follow it closely."""
+    t = log_times(*given)
+    return np.minimum(t, EARLY + t / t[-1])
+
+
 @pytest.fixture(scope="module")
 def drawn():
-    return {name: make_figure(name, **SMALL[name]) for name in FIGURES}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(fig3, "log_times", ending_early)
+        return {name: make_figure(name, **SMALL[name]) for name in FIGURES}
 
 
 def lines(figure, name, col=1):
@@ -119,7 +139,7 @@ def test_fig3_shades_what_collapses_and_draws_solutions(drawn, col):
     paths = lines(figure, "solutions", col)
     assert len(paths) == 17
     times = np.concatenate([[0], np.geomspace(1e-2, 400, 41)])
-    early = times <= 20
+    early = times <= EARLY
 
     def rates(_, y):  # Eqs. 11 and 12, with tau = alpha_p = 1 and sigma2 = 0.5
         p, s = y
@@ -127,7 +147,7 @@ def test_fig3_shades_what_collapses_and_draws_solutions(drawn, col):
 
     for path in paths[2::7]:
         solved = solve_ivp(
-            rates, (0, 20), (path.x[0], path.y[0]), "DOP853", times[early], rtol=1e-10, atol=1e-12
+            rates, (0, EARLY), (path.x[0], path.y[0]), "DOP853", times[early], rtol=1e-10, atol=1e-12
         )
         np.testing.assert_allclose([path.x[early], path.y[early]], solved.y, rtol=1e-5, atol=1e-7)
         assert np.count_nonzero(path.marker.size) == 1

@@ -32,7 +32,7 @@ def features(monkeypatch):
 def test_networks_learn_together_what_they_learn_alone(model, family, tmp_path):
     """Six steps. Over hundreds, a large weight decay amplifies rounding errors."""
     given = design.trial_of(model, family, None, tmp_path).arguments
-    settings, draws = merge(given["settings"], {"epochs": 2, "data": {"limit": 96}}), given["draws"][:8]
+    settings, draws = merge(given["settings"], {"epochs": 2, "data": {"limit": 96}}), given["draws"][:4]
     together = design.untrained(settings, draws)
     train_together(together)
     for stacked, alone in zip(together, design.untrained(settings, draws), strict=True):

@@ -12,7 +12,7 @@ from stopgrad.lab.papers.halvagal2023 import common
 from stopgrad.lab.papers.halvagal2023.fig5 import OWN
 from stopgrad.lab.papers.halvagal2023.thm1 import theorem1
 from stopgrad.lab.papers.halvagal2023.thm2 import theorem2
-from stopgrad.theory.representation import rates
+from stopgrad.theory.representation import Siamese, rates
 
 from .examples import of_paper
 
@@ -38,13 +38,21 @@ CHEAPER = {
 }
 
 
+def in_longer_steps(siamese, w0, steps, batch, every, descend=Siamese.descend):
+    """Descend over the same time and number of views as with the default rate, in a tenth of the steps."""
+    return descend(siamese, w0, steps // 10, 0.1, 10 * batch, every=every // 10)
+
+
 @cache
 def numbers_of(name):
     experiment = replace(BY_ID[name], base={**BY_ID[name].base, **CHEAPER.get(name, {})})
-    return {
-        arm: {seed: run_trial(trial).numbers for seed, trial in trials.items()}
-        for arm, trials in experiment.trials().items()
-    }
+    with pytest.MonkeyPatch.context() as patch:
+        if name == "halvagal2023-fig4":
+            patch.setattr(Siamese, "descend", in_longer_steps)
+        return {
+            arm: {seed: run_trial(trial).numbers for seed, trial in trials.items()}
+            for arm, trials in experiment.trials().items()
+        }
 
 
 def parts(rule):

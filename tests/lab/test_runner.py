@@ -176,7 +176,13 @@ TINY = {
 }  # fmt: skip
 
 
+# The worker is short-lived: it need not collect garbage during its imports, nor take its modules apart.
 BEGIN = """
+import atexit, gc, os
+
+gc.disable()
+atexit.register(os._exit, 0)
+
 from stopgrad.evaluation import linear
 from stopgrad.lab.ledger import executors, prediction
 

@@ -16,8 +16,8 @@ values = st.lists(st.floats(-100, 100), min_size=1, max_size=8)
 
 def test_the_interval_is_the_quantiles_of_resampled_means_as_wide_as_students_t():
     x = np.random.default_rng(3).exponential(size=7)
-    slow = np.random.default_rng(4)
-    means = [np.mean([x[slow.integers(7)] for _ in range(7)]) for _ in range(20_000)]
+    other = np.random.default_rng(4)
+    means = other.choice(x, (20_000, 7)).mean(axis=1)
     low, high = interval_of_mean(x.tolist())
     spread = np.std(means)
     tail = norm.sf(t.ppf(0.975, 6) * np.sqrt(7 / 6))  # 0.4 % instead of 2.5 %

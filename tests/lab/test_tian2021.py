@@ -54,6 +54,8 @@ CHEAPER = {
     "tian2021-eq107": {"starts": 4},
     "tian2021-appd": {"t_end": 200.0},
 }
+AT_REST = {"eta 1": {"t_end": 30.0}}
+"""Arms that need less time than the others of their claim."""
 
 
 def parts(rule):
@@ -72,7 +74,10 @@ def broken(part, numbers):
 
 @pytest.mark.parametrize("name", OUTCOMES)
 def test_exact_claims(name):
-    experiment = replace(EXACT[name], base={**EXACT[name].base, **CHEAPER.get(name, {})})
+    arms = tuple(
+        replace(arm, changes={**arm.changes, **AT_REST.get(arm.name, {})}) for arm in EXACT[name].arms
+    )
+    experiment = replace(EXACT[name], arms=arms, base={**EXACT[name].base, **CHEAPER.get(name, {})})
     numbers = {
         arm: {seed: run_trial(trial).numbers for seed, trial in trials.items()}
         for arm, trials in experiment.trials().items()
