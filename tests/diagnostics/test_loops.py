@@ -1,6 +1,8 @@
 """The monitor in two lines, told nothing but names, in plain loops that are sound or have one wrong line."""
 
 import math
+from copy import deepcopy
+from functools import cache
 
 import pytest
 import torch
@@ -27,9 +29,23 @@ SOUND = {
 }
 
 
+@cache
+def _watched(name):
+    monitor = SOUND[name]()
+    monitor.detach()
+    return monitor
+
+
+def sound(name, steps=None):
+    """The monitor of a sound loop, with its readings of the first steps. Each loop is trained once."""
+    monitor = deepcopy(_watched(name))
+    monitor.readings = [reading for reading in monitor.readings if steps is None or reading.step < steps]
+    return monitor
+
+
 @pytest.mark.parametrize("name", SOUND)
 def test_a_sound_loop_is_healthy_at_every_reading(name):
-    monitor = SOUND[name]()
+    monitor = sound(name)
     readings, monitor.readings = monitor.readings, []
     for reading in readings:
         monitor.readings.append(reading)
@@ -111,17 +127,17 @@ def test_what_was_not_seen_is_asked_for():
             if word in str(monitor.verdict().unjudged)
         ]
 
-    assert asked(siamese(steps=21)) == ["remember_loss"]  # the other view is the target
-    assert asked(siamese(slow=True, steps=21)) == ["remember_loss"]
+    assert asked(sound("simsiam", steps=21)) == ["remember_loss"]  # the other view is the target
+    assert asked(sound("byol", steps=21)) == ["remember_loss"]
     assert asked(siamese(slow="outside", steps=21)) == ["remember_loss", "target="]
     assert asked(siamese(slow="passed", steps=21)) == ["remember_loss"]
-    assert asked(joint(simclr, steps=21)) == ["remember_loss", "predictor="]
+    assert asked(sound("simclr", steps=21)) == ["remember_loss", "predictor="]
 
 
 def test_a_rate_that_throws_the_weights_away_is_mentioned():
     """Batch normalisation may save such a run, so that it is no failure by itself."""
     assert "learning rate" in str(joint(barlow_twins, "rate", steps=21).verdict().unjudged)
-    assert "learning rate" not in str(joint(barlow_twins, steps=21).verdict().unjudged)
+    assert "learning rate" not in str(sound("barlow twins", steps=21).verdict().unjudged)
 
 
 def test_the_loss_is_remembered_for_steps_that_are_read():
@@ -187,9 +203,9 @@ def test_a_collapse_without_a_predictor_is_told_to_add_one(named):
 
 @pytest.mark.parametrize("loop", [
     lambda: siamese(steps=41, predictor=None),
-    lambda: siamese(steps=41),
-    lambda: joint(simclr, steps=41),
-    lambda: joint(vicreg, steps=41),
+    lambda: sound("simsiam", steps=41),
+    lambda: sound("simclr", steps=41),
+    lambda: sound("vicreg", steps=41),
 ])  # fmt: skip
 def test_a_method_that_has_a_predictor_or_needs_none_is_not_said_to_lack_it(loop):
     monitor = loop()

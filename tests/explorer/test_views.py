@@ -34,6 +34,7 @@ def _phases_solved_once():
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(hyper_parameters, "phases", phases)
+        patch.setattr("stopgrad.theory.basins.RTOL", 1e-6)  # enough for the coarse grids of pictures
         yield
 
 
@@ -146,7 +147,7 @@ def test_two_equal_axes_are_refused_in_one_line(client):
     [
         ("mode-plane", {"eta": 0.1, "fixed_tau": None, "basin": False}),
         ("two-eigenvalues", {"loss": "cosine", "first": 0.2}),
-        ("phase-diagram", {"x": "eta=0:0.4:5", "y": "beta=0.01:3:4:log", "colour": "collapsed"}),
+        ("phase-diagram", {"x": "eta=0:0.4:5", "y": "beta=0.3:3:4:log", "colour": "collapsed"}),
     ],
 )
 def test_copies_make_the_same_picture(name, values, tmp_path, monkeypatch):

@@ -123,11 +123,13 @@ def test_at_the_double_root_a_moving_target_is_followed_no_longer_than_it_takes(
     assert len(steps) < 1_500
 
 
-@given(st.floats(0.2, 5), st.floats(0.02, 0.24), st.floats(0, 1), st.floats(0.2, 2))
-@settings(max_examples=8, deadline=None)
-def test_rescaled_the_edge_depends_on_eps_alone(alpha_p, eps, sigma2, tau):
-    x, q = separatrix(eps, (-1.0, 2.0))
-    x, q, kappa = x[::7], q[::7], 1 + sigma2
+def test_rescaled_the_edge_depends_on_eps_alone(random):
+    """Each point of three edges has settings of its own; all are solved in one batch."""
+    edges = {eps: np.array(separatrix(eps, (-1.0, 2.0)))[:, ::7] for eps in (0.02, 0.13, 0.24)}
+    x, q = np.concatenate(list(edges.values()), axis=1)
+    eps = np.repeat(list(edges), [edge.shape[1] for edge in edges.values()])
+    alpha_p, sigma2, tau = (random.uniform(*ends, len(x)) for ends in ((0.2, 5), (0, 1), (0.2, 2)))
+    kappa = 1 + sigma2
     s0 = BESIDE * q * tau**2 / (kappa**2 * alpha_p)
     modes = Modes(
         p0=x * tau / kappa, s0=s0, alpha_p=alpha_p, eta=eps * tau**2 / kappa, sigma2=sigma2, fixed_tau=tau

@@ -11,6 +11,12 @@ from stopgrad.theory.fixed_points import jacobian
 from stopgrad.theory.modes import Modes, slopes
 
 
+@pytest.fixture(autouse=True)
+def _coarse_basins(monkeypatch):
+    """No start here is nearer to the edge of a basin than 1e-3; `test_basins.py` goes nearer."""
+    monkeypatch.setattr("stopgrad.theory.basins.RTOL", 1e-6)
+
+
 def line(figure, name, col=1):
     axis = "x" if col == 1 else f"x{col}"
     (found,) = (t for t in figure.data if t.name == name and (t.xaxis or "x") == axis and t.fill is None)

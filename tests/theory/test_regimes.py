@@ -51,7 +51,8 @@ ETAS = [0.0, 0.03, 0.1, 0.3]
 
 
 @pytest.mark.parametrize("target", [{"fixed_tau": 1.0}, {"beta": 0.3}])
-def test_the_fate_is_where_the_solution_goes(target):
+def test_the_fate_is_where_the_solution_goes(target, monkeypatch):
+    monkeypatch.setattr("stopgrad.theory.basins.RTOL", 1e-6)  # no start is near an edge
     settings = [(p0, s0, eta) for p0, s0 in STARTS for eta in ETAS]
     p0, s0, eta = zip(*settings, strict=True)
     ends = Modes(p0, s0, eta=eta, **target).final(500.0)  # all are at rest by then

@@ -5,7 +5,7 @@ import pytest
 from stopgrad.methods.method import Method
 from stopgrad.methods.predictors import Identity, Linear, Spectral
 from stopgrad.methods.target import Ema, Same
-from stopgrad.theory.predict import DataStatistics
+from stopgrad.theory.predict import DataStatistics, remedies
 
 LR = 1e-3
 SIMSIAM = Method(predictor=Linear(), distance="euclidean")
@@ -44,7 +44,12 @@ def test_remedies_prevent_the_collapse_and_are_the_nearest(found, case):
         assert found(method, data, **nearer, search=False).collapses
 
 
-def test_a_slower_target_can_be_a_remedy(found):
+def test_a_slower_target_can_be_a_remedy(found, monkeypatch):
+    nearest = remedies._nearest_value
+    # the other numbers are searched in the test above
+    monkeypatch.setattr(
+        remedies, "_nearest_value", lambda of, name: nearest(of, name) if name == "ema" else None
+    )
     method, numbers = SIMSIAM.but(target=Ema(tau=1 - LR)), {"eta": 0.15, "p0": 0.1, "s0": 0.05}
     data = DataStatistics([1.0], [1.2])
     tau = found(method, data, **numbers).remedy["ema"]
