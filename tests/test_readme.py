@@ -18,6 +18,7 @@ from stopgrad.explorer import serve
 from stopgrad.explorer._background import Background
 from stopgrad.training import trainer
 
+from .adaptation.savings import batch_quickly, narrow_encoders
 from .adaptation.tiny_networks import publish
 
 ROOT = Path(__file__).parents[1]
@@ -46,7 +47,7 @@ def label_a_few(app, *_):
     """Stand in for the person at the page; tests/browser uses the page itself."""
     page = TestClient(app, base_url="http://127.0.0.1/api/label")
     while (progress := page.get("progress").json())["busy"]:
-        time.sleep(0.3)  # each request delays the work
+        time.sleep(0.1)  # each request delays the work
     assert not progress["failure"]
     page.headers["x-table"] = page.get("summary").json()["table"]
     for _ in range(3):
@@ -119,6 +120,8 @@ def test_the_readmes_commands_work_as_they_stand(stopgrad, tmp_path, monkeypatch
     monkeypatch.setattr("stopgrad.jobs.labelling._first_look.DEFAULTS", {str(tiny): None})
     monkeypatch.setattr("stopgrad.data.loaders.own_processors", lambda: 1)  # each worker imports torch anew
     monkeypatch.setattr("stopgrad.config.auto.photographs", partial(shortened, 1))
+    batch_quickly(monkeypatch)
+    narrow_encoders(monkeypatch)
     follow(ROOT / "README.md", stopgrad)
     for name in ("first", "tuned", "trained"):
         assert (tmp_path / "runs" / name / "report.html").is_file()

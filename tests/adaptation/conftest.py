@@ -11,7 +11,15 @@ from stopgrad.config.adapt import validate_adapt
 from stopgrad.config.parse import read_yaml
 from stopgrad.runs.processes import launch
 
-from .savings import assume_a_pace, choose_quickly
+from .savings import (
+    STEPS,
+    assume_a_pace,
+    batch_quickly,
+    choose_quickly,
+    decode_once,
+    leave_out,
+    stretch_quickly,
+)
 from .tiny_networks import publish
 
 PUBLISHED = 64
@@ -54,9 +62,15 @@ def _quick_looks():
 
 @pytest.fixture(scope="module")
 def quick_runs(quick_probes):
+    """Runs do little besides their encoder and their summary. A test can `take` further steps."""
     with pytest.MonkeyPatch.context() as patch:
         assume_a_pace(patch)
         choose_quickly(patch)
+        stretch_quickly(patch)
+        batch_quickly(patch)
+        decode_once(patch)
+        patch.setattr("stopgrad.data.sample.IMAGES", 8)
+        leave_out(patch, *STEPS)
         yield
 
 

@@ -1,4 +1,66 @@
-"""Work that a run of `adapt` can do without in tests that are about something else."""
+"""Work that runs of `adapt` and `refit` can do without in tests that are about something else."""
+
+from pathlib import Path
+
+from stopgrad.adaptation import labels, refit, results
+from stopgrad.data.sources.decoding.decode import read_image
+from stopgrad.jobs import new_runs
+from stopgrad.networks.encoders import SMALL
+
+STEPS = {
+    "report": [(new_runs, "write_report")],
+    "export": [(results, "save_export"), (refit, "save_export")],
+    "vectors": [(results, "keep_vectors")],
+    "cheap head": [(results, "fit_cheap_head")],
+}
+"""What `adapt` and `refit` write for later commands, and the functions that do it."""
+_REAL = {place: getattr(*place) for places in STEPS.values() for place in places}
+_DECODED = {}
+
+
+def leave_out(patch, *steps):
+    """Let runs skip some of the `STEPS`."""
+    for step in steps:
+        for place in STEPS[step]:
+            patch.setattr(*place, lambda *_: None)
+
+
+def take(patch, *steps):
+    """Undo `leave_out`, for a test that asks about these steps."""
+    for step in steps:
+        for place in STEPS[step]:
+            patch.setattr(*place, _REAL[place])
+
+
+def stretch_quickly(patch):
+    """Let labels choose only between the usual stretch and none. `test_labels.py` compares all of them."""
+    patch.setattr(labels, "STRETCHES", (labels.USUAL, labels.NONE))
+
+
+def batch_quickly(patch):
+    """Use larger batches and no reading threads, whose fixed costs exceed the work on tiny images."""
+    patch.setattr("stopgrad.evaluation.passes.SMALLEST_BATCH", 32)
+    patch.setattr("stopgrad.data.loaders.SHORT", float("inf"))
+
+
+def decode_once(patch):
+    """Remember the pixels of PNG files by their bytes. Each run reads the same few files many times."""
+
+    def remembering(source, reading, *more):
+        if not (isinstance(source, str) and source.endswith(".png") and Path(source).is_file()):
+            return read_image(source, reading, *more)
+        key = Path(source).read_bytes(), reading
+        if key not in _DECODED:
+            _DECODED[key] = read_image(source, reading, *more)
+        return _DECODED[key].copy(order="K")
+
+    patch.setattr("stopgrad.data.sources.parts.read_image", remembering)
+
+
+def narrow_encoders(patch):
+    """Give our small ResNets a quarter of their channels, for tests that do not ask how well they learn."""
+    for name, (model, own) in list(SMALL.items()):
+        patch.setitem(SMALL, name, (model, own | {"channels": [count // 4 for count in own["channels"]]}))
 
 
 def assume_a_pace(patch):

@@ -19,6 +19,8 @@ import stopgrad as sg
 from stopgrad.errors import UsageError
 from stopgrad.stored.run import Run
 
+from .savings import STEPS, take
+
 pytestmark = pytest.mark.usefixtures("quick_runs")
 SMALL = {"sources": [{"weights": "patches", "size": 16}], "views": 1, "width": 8, "ignore": "none"}
 DIGITS = load_digits(n_class=2)
@@ -33,6 +35,7 @@ def workplace(tmp_path_factory):
 @pytest.fixture(scope="module")
 def adapter(workplace):
     with pytest.MonkeyPatch.context() as patch:
+        take(patch, *STEPS)
         patch.chdir(workplace)
         patch.setattr(tempfile, "tempdir", str(workplace))
         fitted = sg.Adapter(**SMALL, quiet=True).fit(IMAGES[:40], LABELS[:40])
@@ -42,7 +45,9 @@ def adapter(workplace):
 
 @pytest.fixture(scope="module")
 def saved(adapter, tmp_path_factory):
-    return adapter.save(tmp_path_factory.mktemp("saved") / "runs" / "first")
+    with pytest.MonkeyPatch.context() as patch:
+        take(patch, *STEPS)
+        return adapter.save(tmp_path_factory.mktemp("saved") / "runs" / "first")
 
 
 @pytest.fixture(scope="module")
@@ -89,10 +94,11 @@ def test_files_give_the_same_vectors_and_a_damaged_one_shifts_no_row(adapter, ve
         assert adapter.embed(tmp_path).ids == ["0.png", "2.png"]
 
 
-def test_the_saved_run_is_that_of_the_command(adapter, saved, vectors, tmp_path):
+def test_the_saved_run_is_that_of_the_command(adapter, saved, vectors, tmp_path, monkeypatch):
     def names(run):
         return {file.relative_to(run) for file in run.rglob("*") if file.suffix != ".piece"}
 
+    take(monkeypatch, *STEPS)
     sg.adapt(IMAGES[:40], tmp_path, **SMALL, choose_by="rule", quiet=True)
     assert names(saved) == names(tmp_path)
     for name in ("config.yaml", "exported/model.safetensors"):
@@ -141,7 +147,7 @@ def test_a_pipeline_is_cross_validated():
 
 
 def test_the_labels_of_a_data_set_do_not_shape_the_vectors():
-    fitted = sg.Adapter(**SMALL, quiet=True).fit(list(zip(IMAGES, LABELS, strict=True)))
+    fitted = sg.Adapter(**SMALL, quiet=True).fit(list(zip(IMAGES[:24], LABELS[:24], strict=True)))
     assert fitted.summary_["adapted"]["chosen_by"] == "rule"
 
 
@@ -153,7 +159,7 @@ def test_a_finished_run_is_no_fit_to_other_images(saved, vectors):
 
 
 def test_supervised_uses_y():
-    fitted = sg.Adapter(**SMALL, supervised=True, quiet=True).fit(IMAGES, LABELS)
+    fitted = sg.Adapter(**SMALL, supervised=True, quiet=True).fit(IMAGES[:24], LABELS[:24])
     assert fitted.summary_["adapted"]["chosen_by"] == "labels"
 
 

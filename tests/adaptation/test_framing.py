@@ -18,6 +18,7 @@ from stopgrad.networks.adapted import Source, SourceName, parse_name
 from stopgrad.stored.run import Run
 
 from .conftest import PUBLISHED, opened
+from .savings import take
 
 pytestmark = pytest.mark.usefixtures("quick_runs")
 
@@ -68,7 +69,7 @@ def test_one_held_out_image_with_content_keeps_the_border(tmp_path):
 
 
 def test_a_trim_is_planned_carried_and_warned_of(tmp_path, embedding, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    take(monkeypatch, "export", "vectors")
     folder, run = written(tmp_path / "images", 30, (100, 100), np.s_[30:60, 40:80]), tmp_path / "run"
     assert "trimmed: 28 % at the top" in "".join(sg.adapt(folder, weights="patches", plan=True)["says"])
     sg.adapt(folder, run, weights="patches", views=1, fit="pad", quiet=True)
@@ -94,6 +95,7 @@ def test_pages_that_differ_in_their_heads(fit, differ, tmp_path):
 
 @pytest.mark.parametrize("shape", [(40, 40), (40, 70)])
 def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_path, monkeypatch):
+    take(monkeypatch, "report")
     if shape[0] == shape[1]:  # the encoder has computed the frozen vectors already
         monkeypatch.delattr("stopgrad.adaptation.comparison._with_frozen")
     folder = written(tmp_path / "images", 32, shape, np.s_[:])
@@ -118,7 +120,7 @@ def test_the_report_shows_the_true_neighbours_of_both_networks(shape, tiny, tmp_
 @pytest.mark.ci
 @pytest.mark.parametrize("settings", [{"focus": (10, 20, 30, 0), "ignore": "flip"}, {"fast": True}])
 def test_windows_and_early_layers_are_embedded_and_exported(settings, tiny, stripes, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    take(monkeypatch, "export", "vectors", "cheap head")
     name = sg.adapt(stripes, tmp_path, **tiny, choose_by="rule", quiet=True, **settings)["adapted"]["encoder"]
     sources = parse_name(name)[1]
     if "fast" in settings:

@@ -29,9 +29,10 @@ from stopgrad.runs.processes import launch
 from stopgrad.stored.run import Run
 
 from .conftest import PUBLISHED, opened
+from .savings import take
 
 MODEL = "timm/resnet18.a1_in1k"
-pytestmark = pytest.mark.usefixtures("quick_probes")
+pytestmark = pytest.mark.usefixtures("quick_runs")
 
 
 @pytest.fixture
@@ -124,9 +125,12 @@ def test_without_a_connection_it_says_so_and_uses_the_patch_features(stripes, tm
 
 
 def test_a_training_from_weights_is_compared_with_them_as_published(stripes, sources, tmp_path, monkeypatch):
+    take(monkeypatch, "report")
+    monkeypatch.setattr("stopgrad.evaluation.published.MOST", 16)
     monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)  # steps that tell how fast this machine is
     weights, model = sources[0]["weights"], sources[0]["model"]
-    sg.pretrain(stripes, out=tmp_path, weights=weights, model=model, epochs=1, view_size=16, quiet=True)
+    few = {"name": str(stripes), "limit": 16}
+    sg.pretrain(few, out=tmp_path, weights=weights, model=model, epochs=1, view_size=16, quiet=True)
     run = Run(tmp_path)
     compared = run.summary["published"]
     assert (compared["result"]["size"], compared["frozen"]["size"]) == (16, PUBLISHED)

@@ -10,13 +10,14 @@ import torch
 from typer.testing import CliRunner
 
 import stopgrad as sg
-from stopgrad import jobs
 from stopgrad.adaptation import labels as label_maps
 from stopgrad.adaptation import refit
-from stopgrad.adaptation.labels import fit_labels
+from stopgrad.adaptation.labels import STRETCHES, fit_labels
 from stopgrad.cli import app
 from stopgrad.errors import UsageError
 from stopgrad.stored.run import Run
+
+from .savings import take
 
 pytestmark = pytest.mark.usefixtures("quick_runs")
 
@@ -48,9 +49,9 @@ def adapt(images, out, **more):
 
 
 @pytest.fixture(scope="module", autouse=True)
-def no_reports():
+def vectors_kept(quick_runs):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(jobs.new_runs, "write_report", lambda _: None)
+        take(patch, "vectors")
         yield
 
 
@@ -74,7 +75,9 @@ def old(images, quick_probes):
 def new(old):
     """It has seen 30 labels. Their table is gone, and the run has moved."""
     before, labels = files(old), table(old.with_name("some.csv"), range(30))
-    sg.refit(old, labels=labels, out=old.with_name("written"))
+    with pytest.MonkeyPatch.context() as patch:
+        take(patch, "export")
+        sg.refit(old, labels=labels, out=old.with_name("written"))
     assert files(old) == before
     labels.unlink()
     return old.with_name("written").rename(old.with_name("new"))
@@ -172,7 +175,8 @@ def test_new_groups_across_the_old_test_part_cost_no_label(measured, tmp_path):
 
 
 def test_the_strongest_stretch_of_two_classes_is_no_collapse(old, tmp_path, monkeypatch):
-    monkeypatch.setattr(label_maps, "USUAL", max(label_maps.STRETCHES))
+    monkeypatch.setattr(label_maps, "STRETCHES", STRETCHES)
+    monkeypatch.setattr(label_maps, "USUAL", max(STRETCHES))
     summary = sg.refit(
         old, table(tmp_path / "t.csv", range(90), label=lambda i: i % 3 // 2), tmp_path / "out"
     )

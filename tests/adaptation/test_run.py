@@ -24,6 +24,7 @@ from stopgrad.explorer.app import create_app
 from stopgrad.stored.run import Run
 
 from .conftest import PUBLISHED, settings_of
+from .savings import STEPS, narrow_encoders, take
 
 pytestmark = pytest.mark.usefixtures("quick_runs")
 
@@ -31,7 +32,9 @@ pytestmark = pytest.mark.usefixtures("quick_runs")
 @pytest.fixture(scope="module")
 def run(stripes, sources, tmp_path_factory, quick_runs):
     out = tmp_path_factory.mktemp("runs") / "first: run"
-    sg.adapt(stripes, out, sources=sources, ignore="colour", choose_by="rule", views=2, quiet=True)
+    with pytest.MonkeyPatch.context() as patch:
+        take(patch, *STEPS)
+        sg.adapt(stripes, out, sources=sources, ignore="colour", choose_by="rule", views=2, quiet=True)
     sg.embed(out, out / "vectors.npz", stripes, quiet=True)
     return out
 
@@ -79,11 +82,10 @@ def test_the_frozen_networks_score_is_that_of_timm(run, stripes, sources):
 
 def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp_path, monkeypatch):
     """Turned stripes could be from the same folder, but they belong to another class."""
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     data = {"name": str(stripes), "rules": 2}  # on so few images, the guess depends on which are held out
     monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 256)
     monkeypatch.setattr(results, "_about", Mock(wraps=results._about))
-    checked = sg.adapt(data, tmp_path, sources=sources[1:], views=4)
+    checked = sg.adapt(data, tmp_path, sources=sources[1:], views=4, brief=True)
     assert (checked["adapted"]["ignored"], checked["knn"]) == ([], 1)
     features, fitted, *rest = results._about.call_args.args
     fitted.about["chosen"]["views"] = "both"
@@ -95,8 +97,10 @@ def test_a_wrong_guess_is_announced_and_labels_overrule_it(stripes, sources, tmp
 
 
 def test_if_the_networks_own_vectors_win_they_are_exported(stripes, sources, tmp_path, monkeypatch):
+    take(monkeypatch, "export", "report")
     monkeypatch.setattr("stopgrad.adaptation.choice.wins", lambda *_: True)
     monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 8)
+    monkeypatch.setattr("stopgrad.adaptation.sources.USUAL_SIZE", 64)
     monkeypatch.setattr("stopgrad.evaluation.published.MOST", 8)
     bare = shutil.copy(sources[0]["weights"], tmp_path / "weights.pt")  # only timm knows its preprocessing
     source, run = sources[0] | {"weights": str(bare)}, tmp_path / "run"
@@ -153,26 +157,27 @@ def run_example_here(example, folder, images, scratch):
 def test_the_refusal_of_timm_gives_a_command_that_teaches_a_student(
     run, stripes, stopgrad, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     monkeypatch.setattr("stopgrad.exports.checks.run_example", run_example_here)
+    narrow_encoders(monkeypatch)
     teacher = shutil.copytree(run, tmp_path / run.name)
     refused = stopgrad("export", teacher, "--format", "timm")
     assert refused.status == 2
     command = shlex.split(refused.err.partition("timm: stopgrad")[2])
-    student = stopgrad(*command, "--epochs", 1, "--set", "data.workers=0", "--json", "--quiet").json
+    short = ("--epochs", 1, "--set", "data.workers=0", "--set", "evaluation.control=false")
+    student = stopgrad(*command, *short, "--json", "--quiet").json
     assert student["teacher"]["knn"] == 1
     shutil.rmtree(teacher)
     assert sg.export(student["run"], "timm")["max_difference"] < 1e-4
     # runs of both kinds are sources too
+    take(monkeypatch, "export")
     few = {"images": 32, "views": 1, "ignore": "colour", "choose_by": "rule", "brief": True}
-    joined = sg.adapt(stripes, tmp_path / "both", weights=[student["run"], run], **few)
+    joined = sg.adapt(stripes, tmp_path / "both", weights=[student["run"], run], published_size=0, **few)
     assert joined["knn"] == sg.probe(joined["run"])["knn"] == 1
     assert "resnet-s@" in joined["adapted"]["encoder"]
     assert "(adapted/" in joined["adapted"]["encoder"]
 
 
 def test_the_rule_reads_no_label_and_a_config_repeats_a_run(run, stopgrad, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
     monkeypatch.setattr("stopgrad.evaluation.published.MOST", 16)
     flat = ("--set", "data.layout=flat")
     ended = stopgrad("adapt", "--config", run / "config.yaml", *flat, "--out", tmp_path / "again")
@@ -226,7 +231,8 @@ def test_a_run_is_not_overwritten(run, stripes, stopgrad):
     assert stopgrad("adapt", "--resume", "--out", run, "--json").json == Run(run).summary
 
 
-def test_the_smallest_folder_works_with_a_damaged_file(stripes, sources, tmp_path):
+def test_the_smallest_folder_works_with_a_damaged_file(stripes, sources, tmp_path, monkeypatch):
+    take(monkeypatch, *STEPS)
     for file in [*sorted(stripes.glob("a/*"))[:4], *sorted(stripes.glob("b/*"))[:4]]:
         (tmp_path / "few" / file.parent.name).mkdir(parents=True, exist_ok=True)
         shutil.copy(file, tmp_path / "few" / file.parent.name)

@@ -26,6 +26,8 @@ from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.stored.run import Run
 
 from .conftest import opened, settings_of
+from .savings import take
+from .tiny_networks import publish
 
 SMALL = {"width": 12, "ignore": "none", "brief": True}
 
@@ -36,15 +38,23 @@ def _small_blocks(quick_runs):
         patch.setattr(plan, "SAMPLE", 52)
         patch.setattr(features, "BLOCK", 24)
         patch.setattr("stopgrad.adaptation.choice.wins", lambda *_: False)  # the counts assume all views
-        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
         patch.setattr("stopgrad.adaptation.choice.OTHER_SHARES", ())  # none of them could win
+        take(patch, "vectors")
         yield
+
+
+@pytest.fixture(scope="module")
+def sources(tmp_path_factory):
+    """Smaller than elsewhere, since no test here asks how good the encoder is."""
+    torch.manual_seed(0)
+    network = publish("test_resnet", tmp_path_factory.mktemp("weights"), 32)
+    return [network | {"size": 24}, {"weights": "patches", "size": 16}]
 
 
 @pytest.fixture(scope="module")
 def alone(stripes, sources, tmp_path_factory):
     out = tmp_path_factory.mktemp("alone")
-    sg.adapt(stripes, out, sources=sources[::2], views=2, keep_features=True, **SMALL)
+    sg.adapt(stripes, out, sources=sources, views=2, keep_features=True, **SMALL)
     return out
 
 
@@ -133,7 +143,7 @@ def test_a_stopped_run_resumes_exactly_and_repeats_no_block(alone, stripes, sour
     monkeypatch.setattr(features.Features, "of", stopping)
     while stops:
         with pytest.raises(KeyboardInterrupt):
-            sg.adapt(images, out, sources=sources[::2], views=2, resume=True, **SMALL)
+            sg.adapt(images, out, sources=sources, views=2, resume=True, **SMALL)
     (images / "a/00.png").rename(images / "a/new.png")
     with pytest.raises(UsageError, match=r"missing or unreadable \(a/00.png\), 1 image added"):
         sg.adapt(out=out, resume=True)
@@ -248,7 +258,7 @@ def test_the_deadline_spares_what_the_user_has_set(
     monkeypatch.setattr(stream, "SECONDS", 0)
     monkeypatch.setattr(pipeline, "fit", Mock(side_effect=KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt):
-        sg.adapt(stripes, tmp_path / "run", sources=sources[::2], time="1h", **SMALL, **given)
+        sg.adapt(stripes, tmp_path / "run", sources=sources, time="1h", **SMALL, **given)
     planned, traits = pipeline.fit.call_args.args
     sampled = replace(planned, cache=replace(planned.cache, folder=before_the_stream / "cached-features"))
     fit(sampled, traits)

@@ -8,9 +8,28 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.embedding.on_demand import FolderVectors
+from stopgrad.jobs.images import Source
+from stopgrad.jobs.inputs import Inputs
 
-from ..adaptation.savings import assume_a_pace
+from ..adaptation.savings import assume_a_pace, batch_quickly, decode_once, leave_out, stretch_quickly
 from ..adaptation.tiny_networks import publish
+
+
+def save_time(patch):
+    """Runs do only what a cascade needs. `tests/adaptation` has the tests of the rest."""
+    patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
+    patch.setattr("stopgrad.data.sample.IMAGES", 8)
+    assume_a_pace(patch)
+    batch_quickly(patch)
+    decode_once(patch)
+    stretch_quickly(patch)
+    leave_out(patch, "report", "export")
+
+
+@pytest.fixture(autouse=True)
+def _quick_runs(monkeypatch):
+    save_time(monkeypatch)
 
 
 @pytest.fixture(scope="session")
@@ -32,7 +51,9 @@ def adapted_to_waves(waves, tmp_path_factory):
     torch.manual_seed(0)
     sources = [publish("test_resnet", folder, 32, num_classes=0) | {"size": 32}]
     small = {"images": 50, "views": 1, "width": 6, "ignore": "none", "focus": "none"}
-    sg.adapt(waves, folder / "run", sources=sources, quiet=True, **small)
+    with pytest.MonkeyPatch.context() as patch:
+        save_time(patch)
+        sg.adapt(waves, folder / "run", sources=sources, quiet=True, **small)
     return folder / "run"
 
 
@@ -40,11 +61,27 @@ def adapted_to_waves(waves, tmp_path_factory):
 def quick_patches(monkeypatch):
     """Runs of the patch features do little, for tests that do not ask how good they are."""
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)
-    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 16)
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
-    assume_a_pace(monkeypatch)
 
 
 @pytest.fixture
 def cheap_run(adapted_to_waves, tmp_path):
     return shutil.copytree(adapted_to_waves, tmp_path / "run")
+
+
+@pytest.fixture(scope="session")
+def passed_cheaply(adapted_to_waves):
+    run = shutil.copytree(adapted_to_waves, adapted_to_waves.with_name("passed"))
+    vectors_of(run).cheap.complete(np.arange(150))
+    return run
+
+
+@pytest.fixture
+def warm_run(passed_cheaply, tmp_path):
+    """`cheap_run` with the cheap vectors of all images, for tests that do not ask how it gets them."""
+    return shutil.copytree(passed_cheaply, tmp_path / "run")
+
+
+def vectors_of(run, data=None):
+    source = Source.find(Inputs.open(run, data, device="cpu"))
+    return FolderVectors(source.loaded, source.images.part)

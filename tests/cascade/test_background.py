@@ -47,9 +47,8 @@ def large_folder(monkeypatch, tmp_path):
 
 
 @pytest.fixture(autouse=True)
-def no_pauses_or_reports(monkeypatch):
+def no_pauses(monkeypatch):
     monkeypatch.setattr("stopgrad.explorer._background.PAUSE", 0.02)
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
 
 
 def kind(name):
@@ -109,14 +108,14 @@ def test_labelling_begins_on_the_runs_vectors_and_draws_from_the_whole_folder(ch
     assert Labelling.open(Inputs.open(cheap_run, None, None, "cpu")).described()["reused"] == 150
 
 
-def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypatch):
+def test_the_page_states_the_accuracy_that_classify_delivers(warm_run, monkeypatch):
     def fit_and_keep(*arguments, **named):
         of_page.append(fit_cascade(*arguments, **named))
         return of_page[-1]
 
     of_page = []
     monkeypatch.setattr("stopgrad.jobs.labelling._preview.fit_cascade", fit_and_keep)
-    work = Labelling.open(Inputs.open(cheap_run, None, None, "cpu"))
+    work = Labelling.open(Inputs.open(warm_run, None, None, "cpu"))
     for only_random in [False] * 5 + [True] * 6:
         for row, asked, _ in work.offers(only_random):
             work.record.save({row: Entry(kind(work.record.ids[row]) if row % 5 else "a", asked)}, {})
@@ -127,7 +126,7 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypa
     uncertain = CascadeRounds(work.pool, work.record.read()).uncertain
     assert len(uncertain) > 0
     assert work.supply.full.known[uncertain].all()
-    shown, delivered = work.assess(), sg.classify(cheap_run, "classes.csv", quiet=True)
+    shown, delivered = work.assess(), sg.classify(warm_run, "classes.csv", quiet=True)
     saved = Saved.read(Path(delivered["classifier"]))
     model = saved.model
     torch.testing.assert_close(of_page[-1].model.state_dict(), model.state_dict())
@@ -143,10 +142,10 @@ def test_the_page_states_the_accuracy_that_classify_delivers(cheap_run, monkeypa
 
 
 @pytest.fixture
-def idle(cheap_run, monkeypatch):
+def idle(warm_run, monkeypatch):
     """A page with two labels, whose background has no thread and nothing left to do."""
     monkeypatch.setattr(Inputs, "has_objects", True)  # no process is started
-    page = LabelPage(Labelling.open(Inputs.open(cheap_run, None, None, "cpu")))
+    page = LabelPage(Labelling.open(Inputs.open(warm_run, None, None, "cpu")))
     page.work.record.save({0: Entry("a", "chosen"), 1: Entry("b", "chosen")}, {})
     catch_up(page.background)
     return page
@@ -342,7 +341,7 @@ def test_a_large_folder_is_improved_by_a_small_network(is_adapted, images, has_o
 
 
 @pytest.mark.parametrize(("is_better", "used"), [(True, "finetuned1"), (False, "refit1")])
-@pytest.mark.usefixtures("small_encoder")
+@pytest.mark.usefixtures("small_encoder", "quick_probes")
 def test_the_page_goes_on_with_the_better_run_and_all_labels(idle, monkeypatch, is_better, used):
     monkeypatch.setattr(Labelling, "improvement", Improvement(refits=True, finetunes=True))
     monkeypatch.setattr(Background, "_in_process", lambda self, title, call, meanwhile: call())

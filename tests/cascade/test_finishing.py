@@ -7,8 +7,6 @@ from stopgrad.adaptation import results
 from stopgrad.adaptation.plan import held_out
 from stopgrad.stored.run import Run
 
-from ..adaptation.savings import assume_a_pace
-
 
 def test_a_brief_run_measures_fewer_images_only_where_no_accuracy_needs_them():
     assert held_out(500, 0, 1700, labelled=False) == (0, 125, 31)
@@ -20,8 +18,6 @@ def test_a_brief_run_that_stops_at_its_end_keeps_its_cheap_head(adapted_to_waves
     def stop(*_, **__):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
-    assume_a_pace(monkeypatch)
     with monkeypatch.context() as patch:
         patch.setattr(results, "_measure", stop)
         with pytest.raises(KeyboardInterrupt):

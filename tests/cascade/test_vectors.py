@@ -13,16 +13,12 @@ from sklearn.model_selection import LeaveOneOut, cross_val_predict
 import stopgrad as sg
 from stopgrad.adaptation.cheap_head import ridge_regression
 from stopgrad.embedding import cache, compute
-from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 
+from .conftest import vectors_of
+
 ALL = np.arange(150)
-
-
-def vectors_of(run, data=None):
-    source = Source.find(Inputs.open(run, data, device="cpu"))
-    return FolderVectors(source.loaded, source.images.part)
 
 
 def test_the_regression_and_its_held_out_predictions_are_those_of_scikit_learn():
@@ -95,18 +91,16 @@ def test_moved_changed_and_damaged_files(cheap_run, waves, tmp_path):
     assert (after.novelty(rows) > 1).tolist() == [False, True, False]
 
 
-def test_a_moved_project_knows_its_vectors_at_once(cheap_run, waves, tmp_path, monkeypatch):
+def test_a_moved_project_knows_its_vectors_at_once(warm_run, waves, tmp_path, monkeypatch):
     """Or else a search would pass all images through the cheap encoder."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
-    Source.find(Inputs.open(cheap_run, None, device="cpu")).embedded()
-    vectors_of(cheap_run).cheap.complete(ALL)
+    Source.find(Inputs.open(warm_run, None, device="cpu")).embedded()
     Path("labels.csv").write_text("id,label\n" + "".join(f"{i:03}.png,{i % 3}\n" for i in range(24)))
-    sg.refit(cheap_run, "labels.csv", "better", quiet=True)
+    sg.refit(warm_run, "labels.csv", "better", quiet=True)
     moved = shutil.copytree(waves, tmp_path / "moved")
     assert vectors_of("better", moved).cheap.known.all()
-    vectors = vectors_of(cheap_run, moved)
+    vectors = vectors_of(warm_run, moved)
     assert vectors.full.known.all()
     assert vectors.cheap.known.all()
     monkeypatch.delattr(cache, "content_key")  # the new stamps are remembered
-    assert vectors_of(cheap_run, moved).full.known.all()
+    assert vectors_of(warm_run, moved).full.known.all()

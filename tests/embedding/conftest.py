@@ -16,18 +16,25 @@ import stopgrad as sg
 from stopgrad.embedding import compute
 from stopgrad.evaluation import vector_files
 from stopgrad.networks.encoders import Encoder
+from stopgrad.stored.checkpoint import Checkpoint
+from stopgrad.stored.formats import KEY
+from stopgrad.stored.run import RunFolder
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs fork and ctime")
 
 
-@pytest.fixture(scope="module")
-def trained(tmp_path_factory, quick_probes):
+@pytest.fixture(scope="session")
+def trained(tmp_path_factory):
     folder = tmp_path_factory.mktemp("embedding") / "run"
     data = {"name": "digits", "limit": 64}
     small = {"epochs": 1, "batch_size": 16, "evaluation": {"images": 16, "control": False}}
     small |= {"projector": {"hidden": [16], "out": 8}}
-    with mock.patch("stopgrad.jobs.new_runs.write_report"):
+    probes = mock.patch.multiple("stopgrad.evaluation.linear", GRID=(1.0,), MAX_ITERATIONS=5)
+    with probes, mock.patch("stopgrad.jobs.new_runs.write_report"):
         sg.pretrain(data, "simsiam", folder, recipe="digits-smoke", quiet=True, **small)
+    # each embedding reads the checkpoint, most of which serves only to resume the training
+    content = torch.load(file := RunFolder(folder).checkpoint)
+    torch.save({name: content[name] for name in (KEY, *Checkpoint.__required_keys__)}, file)
     return folder
 
 
@@ -52,6 +59,7 @@ def photos(pictures, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(compute, "batch_size", lambda _: 3)
     monkeypatch.setattr(vector_files, "BLOCK_ROWS", 7)
+    monkeypatch.setattr("stopgrad.data.loaders.SHORT", float("inf"))  # threads only where a test asks
     return folder.parent
 
 

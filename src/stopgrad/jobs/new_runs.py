@@ -2,6 +2,7 @@
 
 import logging
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 from stopgrad._utils.shell import WINDOWS
@@ -22,16 +23,22 @@ def resumes(asked: bool, out: str | Path | None) -> bool:
 
 def new_folder(data: str, method: str, seed: int) -> Path:
     """Return the first of `run_names` that is free."""
-    return next(path for path in run_names(data, method, seed) if not path.exists())
+    return next(path for path in _names(data, method, seed) if not path.exists())
 
 
 def run_names(data: str, method: str, seed: int) -> list[Path]:
     """Return the folders that a run without ``out`` may get, the first choice first."""
+    return list(_names(data, method, seed))
+
+
+def _names(data: str, method: str, seed: int) -> Iterator[Path]:
     stem = f"{Path(data).resolve().name}-{method}-{seed}"
     if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
         stem = re.sub(r'[<>:"|?*]', "-", stem)
-    names = [stem, *(f"{stem}-{i}" for i in range(2, 10_000))]
-    return [Path("runs") / name for name in names]
+    runs = Path("runs")
+    yield runs / stem
+    for number in range(2, 10_000):
+        yield runs / f"{stem}-{number}"
 
 
 def write_report(folder: RunFolder) -> None:
