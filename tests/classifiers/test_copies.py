@@ -153,16 +153,16 @@ FILINGS = {
 }
 
 
-@pytest.mark.parametrize("filing", FILINGS)
 @pytest.mark.parametrize("copied", [1, 2, 5])
-def test_images_that_are_filed_again_do_not_give_their_patient_away(filing, copied):
+def test_images_that_are_filed_again_do_not_give_their_patient_away(copied):
     copies = np.flatnonzero(np.arange(100) % 5 < copied)
     rows = np.r_[copies, :100]
-    patients, filed = PATIENTS[rows], np.r_[FILINGS[filing](copies), PATIENTS[:100]]
+    patients = PATIENTS[rows]
     for model, truth, figure in (sg.Classifier, COINS, "cross_validated"), (sg.Regressor, VALUES, "error"):
         right = model().fit(ALIKE[rows], truth[patients], groups=patients)
-        found = model().fit(ALIKE[rows], truth[patients], groups=filed)
-        assert found.figures_[figure] == right.figures_[figure]
+        for name, filing in FILINGS.items():
+            found = model().fit(ALIKE[rows], truth[patients], groups=np.r_[filing(copies), PATIENTS[:100]])
+            assert found.figures_[figure] == right.figures_[figure], name
 
 
 def test_a_blank_tile_joins_no_groups_even_if_it_is_their_only_label():

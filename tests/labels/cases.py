@@ -35,6 +35,14 @@ CASES = {
         ["cat", "cat", "cat", "big dog"] * 3,
         ["labels that differ only in letter case or leading zeros are one: read 'Cat' as 'cat'"],
     ),
+    "mixed": (
+        ["Cat", "cat", "cat", " big  dog ", None, "NA", "no_label", "#REF!", "none", "+", "-", "1E+01"],
+        ["cat", "cat", "cat", "big dog", None, None, None, None, "none", "+", "-", "10"],
+        [
+            "labels that differ only in letter case or leading zeros are one: read 'Cat' as 'cat'",
+            "read as no label: #REF!, NA, no_label",
+        ],
+    ),
     "measurements": (
         [*SIZES, None, None],
         [*SIZES, None, None],

@@ -12,6 +12,7 @@ import pytest
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.adaptation.rule import Traits
 from stopgrad.data.sources import DataSettings
 from stopgrad.labels.record import Record
 
@@ -99,7 +100,9 @@ def coin(number):
 def adapt(data, out, weights="patches", **more):
     sources = [{"weights": str(weights), "size": 16}]
     unsearched = {"ignore": "none", "trim": "none", "focus": "none", "choose_by": "rule"}
-    sg.adapt(data, out, sources=sources, views=1, width=64, quiet=True, **unsearched, **more)
+    with pytest.MonkeyPatch.context() as patch:  # the speed decides nothing when all sizes are given
+        patch.setattr("stopgrad.adaptation.inputs.Inputs._pace", lambda *_: (1e-4, 1e-4))
+        sg.adapt(data, out, sources=sources, views=1, width=64, quiet=True, **unsearched, **more)
     return Path(out)
 
 
@@ -108,7 +111,7 @@ def in_scratch(tmp_path, monkeypatch, quick_probes):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)  # only the `study` needs good filters
-    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)  # no symmetry is used
+    monkeypatch.setattr("stopgrad.adaptation.inputs.Inputs.traits", lambda *_: Traits())  # none is used
 
 
 @pytest.fixture

@@ -1,10 +1,14 @@
-"""State machines: whatever a person does, in any order, no label is lost and no figure flatters."""
+"""State machines: whatever a person does, in any order, no label is lost and no figure flatters.
+
+Each takes every step once in a fixed order. `make test-search` draws more orders at random than `make test`.
+"""
 
 import csv
 import itertools
 import os
 import shutil
 import time
+from functools import partial
 from pathlib import Path
 from tempfile import mkdtemp
 from unittest import mock
@@ -241,9 +245,13 @@ class CoinFlips(Labelling):
             "copy": lambda: self.copy(zipped=True),
             "change the working folder": lambda: self.change_the_working_folder(None),
         }
-        for name in data.draw(st.permutations(list(steps))):
+        # the first example keeps the order of the list, so the two kinds of coin begin at opposite ends
+        names = list(steps) if self.at_a_time == EACH else list(reversed(steps))
+        *others, last = data.draw(st.permutations(names))
+        for name in others:
             steps[name]()
             self.classify_loses_no_label_and_claims_no_skill()
+        steps[last]()  # Hypothesis checks the invariant next
 
     no_label_is_lost = None  # the next invariant checks this on the very record that `classify` has read
 
@@ -277,13 +285,54 @@ def explore(machine, examples, steps):
     )
 
 
-def test_no_order_of_steps_loses_a_label(tmp_path, prepared):
-    explore(lambda: Labelling(tmp_path, lambda: prepared("data", "run", workers=0)), 20, 15)
+@pytest.fixture
+def is_searching(pytestconfig):
+    return pytestconfig.getoption("hypothesis_profile") == "search"
 
 
-@pytest.mark.parametrize(("examples", "steps"), [(2, 3), pytest.param(5, 8, marks=pytest.mark.slow)])
+@pytest.fixture
+def labelling(tmp_path, prepared):
+    return lambda: Labelling(tmp_path, lambda: prepared("data", "run", workers=0))
+
+
+def test_no_step_loses_a_label(labelling):
+    """Each step in each of its forms, which a few random examples would not all reach."""
+    person, rng = labelling(), np.random.default_rng(0)
+    for step in (
+        partial(person.rename, rng, swap=True),  # before any command has read the table
+        partial(person.type_answers, then_rename=None),
+        partial(person.answer_in_the_page, rng, old_copy_is_saved=False),
+        partial(person.rename, rng, swap=False),
+        person.add_images,
+        partial(person.save_as_a_spreadsheet, rng, ";", csv.QUOTE_ALL),
+        partial(person.move, deeper=True),
+        partial(person.suggest, new_file=True),
+        partial(person.change_the_working_folder, "data"),
+        partial(person.type_answers, then_rename=rng),
+        partial(person.copy, zipped=True),
+        partial(person.answer_in_the_page, rng, old_copy_is_saved=True),
+        partial(person.change_the_working_folder, None),
+        partial(person.suggest, new_file=False),
+        partial(person.save_as_a_spreadsheet, rng, ",", csv.QUOTE_MINIMAL),
+        partial(person.copy, zipped=False),
+        partial(person.change_the_working_folder, ".."),
+        partial(person.move, deeper=False),
+    ):
+        step()
+        person.no_label_is_lost()
+        person.no_copy_touches_its_original()
+
+
+def test_no_order_of_steps_loses_a_label(labelling, is_searching):
+    explore(labelling, 20 if is_searching else 4, 15)
+
+
+@pytest.mark.parametrize(("examples", "steps"), [(1, 1), pytest.param(5, 8, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("at_a_time", [EACH, 1], ids=["a coin for each patient", "for each image"])
-def test_no_order_of_commands_claims_a_skill(at_a_time, examples, steps, tmp_path, study):
-    scored, tosses = set(), itertools.count()
+def test_no_order_of_commands_claims_a_skill(at_a_time, examples, steps, tmp_path, study, is_searching):
+    # `refit` discards the labels of many tosses as useless, but the first example should learn them
+    scored, tosses = set(), itertools.count(1 if at_a_time == EACH else 0)
+    if is_searching:
+        examples, steps = max(examples, 2), max(steps, 3)
     explore(lambda: CoinFlips(tmp_path, study, at_a_time, next(tosses), scored), examples, steps)
     assert scored >= {"cross_validated", "new_groups"}

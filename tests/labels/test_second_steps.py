@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -217,17 +218,24 @@ def test_a_training_is_not_scored_on_its_teachers_labels(taught, teacher, study)
         assert summary["teacher"]["knn"] > 0.5
 
 
+class SplitsAreStored(BaseException):
+    """Ends a run before it computes any vector."""
+
+
 def swap_and_replace():
     """Reverse the names of the first 20 images, and put a new picture under the next name."""
     paint("data", [*reversed(range(20)), 500], first=0)
 
 
 @pytest.mark.parametrize("form", [{"headings": ("file", "class")}, {"asked": lambda _: "chosen"}])
-def test_adapt_finds_the_images_of_a_recorded_table_by_content(form):
+def test_adapt_finds_the_images_of_a_recorded_table_by_content(form, monkeypatch):
     paint("data", range(40))
     opened(table := table_of(range(40), coin, patient=lambda i: f"P{i // 3}", **form))
     swap_and_replace()
-    kept = Kept.read(adapt("data", "new", labels=table) / "splits.json")
+    monkeypatch.setattr("stopgrad.adaptation.inputs.Inputs.features", mock.Mock(side_effect=SplitsAreStored))
+    with pytest.raises(SplitsAreStored):
+        adapt("data", "new", labels=table)
+    kept = Kept.read(Path("new/splits.json"))
     numbers = [number_of(f"data/{name}") for name in kept.ids]
     assert kept.labels == [None if number == 500 else coin(number) for number in numbers]
     splits = {(number // 3, split) for number, split in zip(numbers, kept.split, strict=True)}

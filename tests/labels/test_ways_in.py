@@ -24,8 +24,8 @@ from stopgrad.runs.images import resumed_data
 
 from .cases import CASES, COUNT, KINDS, NAMES, PATIENTS, PIXELS, SHUFFLED, SPLITS
 from .ways_in import (
+    MAIN_WAYS,
     TABLES,
-    VARIANTS,
     WAYS,
     as_adapt,
     as_classify,
@@ -45,13 +45,13 @@ from .ways_in import (
 )
 
 readers = pytest.mark.parametrize("read", [as_adapt, as_classify])
-OF_EACH_TYPE = ("marks", "codes", "measurements")
-"""The cases for the `VARIANTS`: text, whole numbers and fractions, each with cells that are no label."""
+OF_EACH_TYPE = ("mixed", "codes", "measurements")
+"""The cases for all ways: every kind of text, whole numbers and fractions. `MAIN_WAYS` take all cases."""
 
 
 @pytest.mark.parametrize(
     ("case", "way"),
-    [(case, way) for case in CASES for way in WAYS if way not in VARIANTS or case in OF_EACH_TYPE],
+    [(case, way) for case in CASES for way in WAYS if way in MAIN_WAYS or case in OF_EACH_TYPE],
 )
 def test_every_way_in_gives_the_same_labels_and_notes(case, way):
     cells, labels, notes = CASES[case]
@@ -67,7 +67,7 @@ def test_every_way_in_gives_the_same_labels_and_notes(case, way):
         assert found == (labels, None, notes, []), read.__name__
 
 
-@pytest.mark.parametrize("case", CASES)
+@pytest.mark.parametrize("case", [case for case in CASES if case != "mixed"])
 def test_the_estimators_learn_from_the_same_rows(case):
     """They return the very values of y, as scikit-learn asks, and so merge no spellings."""
     cells, labels, _ = CASES[case]

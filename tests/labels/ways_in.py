@@ -272,5 +272,5 @@ WAYS = {
     "Roboflow": roboflow,
     "QuPath": qupath,
 }
-VARIANTS = ("lines", "points", "DataFrame for scenes", "list for scenes")
-"""These read their cells as the polygons or the ways for a folder do, and only find their tiles otherwise."""
+MAIN_WAYS = ("CSV", "CSV with answers", "DataFrame of images", "list for an array")
+"""A file, a table of answers, a DataFrame and a list. Each could guess a type from a whole column."""
