@@ -26,6 +26,7 @@ from stopgrad.exports.raw_input import RawInput
 from stopgrad.stored.run import Run
 
 from ..adaptation.savings import assume_a_pace, choose_quickly
+from ..jobs.savings import leave_out_the_measures_of_epochs, leave_out_the_report
 
 slow = pytest.mark.slow
 QUIET = {"device": "cpu", "quiet": True}
@@ -53,6 +54,7 @@ def write_tiles(root, count, bands=13):
 def _quick_runs(quick_probes):
     with pytest.MonkeyPatch.context() as patch:
         assume_a_pace(patch)
+        leave_out_the_measures_of_epochs(patch)
         choose_quickly(patch)
         patch.setattr("stopgrad.networks.patches.DRAWN", 2000)
         yield
@@ -137,7 +139,8 @@ def test_too_few_bands_and_strips_are_refused_in_one_line(run, tmp_path):
             sg.embed(run, tmp_path / "v.npz", tmp_path, **QUIET)
 
 
-def test_adapt_stores_bands_and_range(tiles, tmp_path):
+def test_adapt_stores_bands_and_range(tiles, tmp_path, monkeypatch):
+    leave_out_the_report(monkeypatch)
     data = {"name": str(tiles), "bands": [7, 1]}
     small = {"sources": [{"weights": "patches", "size": 16}], "images": 48, "views": 1}
     assert sg.adapt(data, tmp_path / "run", ignore="none", **small, **QUIET)["knn"] >= 0.9
@@ -221,8 +224,9 @@ def test_dicom_and_arrays_are_found_in_a_folder(draw, tmp_path):
         (lambda values: (values + 31 * values.mean((0, 1))).astype("uint32") // 32, "nearly blank"),
     ],
 )
-def test_brighter_than_the_run(scaled, says, run, tmp_path):
+def test_brighter_than_the_run(scaled, says, run, tmp_path, monkeypatch):
     """One such image is found, also if it is not in the sample that is measured first."""
+    monkeypatch.setattr("stopgrad.jobs.probing.probe_with_copies", lambda *_: {})
     odd = write_tiles(tmp_path / "new", 40) / "train/a/0.tif"
     tifffile.imwrite(odd, scaled(tile(0)), photometric="minisblack", planarconfig="contig")
     notes = sg.embed(run, tmp_path / "v.npz", tmp_path / "new", **QUIET)["notes"]

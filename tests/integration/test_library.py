@@ -37,6 +37,7 @@ from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.trainer import Interrupted
 
 from ..adaptation.savings import choose_quickly
+from ..jobs.savings import adapt_briefly, leave_out_the_measures_of_epochs, leave_out_the_report
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
 
@@ -126,7 +127,8 @@ def trained(tmp_path_factory):
 @pytest.fixture(scope="module")
 def of_folder(tmp_path_factory, folder):
     run, labels = tmp_path_factory.mktemp("run"), {f"{i:02}.png": label for i, label in enumerate(LABELS)}
-    with unchanged(run):
+    with unchanged(run), pytest.MonkeyPatch.context() as patch:
+        adapt_briefly(patch)  # `adapted` takes these steps
         sg.adapt(folder, run / "run", labels=labels, **ADAPT)
     return run / "run"
 
@@ -194,7 +196,7 @@ def test_objects_give_the_vectors_of_their_files(adapted, folder):
 
 @pytest.fixture
 def no_report(monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+    leave_out_the_report(monkeypatch)
 
 
 def test_objects_are_refitted_and_classified(adapted, tmp_path, no_report):
@@ -277,10 +279,11 @@ def test_the_callers_number_types_change_no_result():
         torch.set_default_dtype(torch.float32)
 
 
-def test_a_wide_backbone_may_flatten_with_view(tmp_path, no_report):
+def test_a_wide_backbone_may_flatten_with_view(tmp_path, no_report, monkeypatch):
+    leave_out_the_measures_of_epochs(monkeypatch)
     model = nn.Sequential(nn.Conv2d(3, 64, 4, 4), nn.Conv2d(64, 4, 1), nn.AdaptiveAvgPool2d(2))
     model.register_forward_hook(lambda module, inputs, output: output.view(len(output), -1))
-    sg.pretrain(PIXELS, "directpred", tmp_path, model=model, **TRAIN)
+    sg.pretrain(PIXELS, "directpred", tmp_path, model=model, **TRAIN | {"epochs": 1})
     assert vectors(tmp_path, PIXELS, model=model).shape == (48, 16)
 
 
@@ -338,7 +341,8 @@ def test_the_pages_thread_classifies_with_a_backbone(trained, tmp_path, monkeypa
     assert (background.classified["images"], background.classified["labels"]) == (48, 2)
 
 
-def test_a_backbone_with_a_file_of_weights_is_compared_with_its_frozen_self(tmp_path, monkeypatch):
+def test_a_backbone_with_a_file_of_weights_is_compared_with_its_frozen_self(tmp_path, monkeypatch, no_report):
+    monkeypatch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (1e-3, 1e-3))
     monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)  # steps that tell how fast this machine is
     torch.save(MODEL.state_dict(), weights := tmp_path / "weights.pt")
     summary = sg.pretrain(DATASET, out=tmp_path / "run", model=backbone(1), weights=weights, epochs=1)

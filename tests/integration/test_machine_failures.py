@@ -23,10 +23,16 @@ from torch.nn.modules.module import register_module_forward_pre_hook
 import stopgrad as sg
 from stopgrad import cli
 
+from ..jobs.savings import leave_out_the_measures_of_epochs, leave_out_the_report, shrink_the_encoder
+
 resource = pytest.importorskip("resource", reason="a limit on the size of files stands in for a full disk")
 
 KINDS = ("read error", "full disk", "no memory")
 ADAPT = "adapt --data images --weights patches --set views=1 --set choose_by=rule --out new --resume --quiet"
+SHORT = {
+    "recipe": "digits-smoke", "epochs": 1, "batch_size": 4, "projector": {"hidden": [16], "out": 8},
+    "quiet": True,
+}  # fmt: skip
 COMMANDS = {
     "adapt": ADAPT,
     "embed npz": "embed run --data images --out out/v.npz",
@@ -98,16 +104,24 @@ def machine():
 
 
 @pytest.fixture(scope="module")
-def before(tmp_path_factory, draw, quick_probes):
+def small_network():
+    with pytest.MonkeyPatch.context() as patch:
+        shrink_the_encoder(patch)
+        yield
+
+
+@pytest.fixture(scope="module")
+def before(tmp_path_factory, draw, quick_probes, small_network):
     """A run, its vectors of images that have changed since, and the export of another run."""
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(root := tmp_path_factory.mktemp("before"))
-        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
-        for i in range(24):
+        leave_out_the_report(patch)
+        leave_out_the_measures_of_epochs(patch)
+        for i in range(16):
             (folder := root / "images" / "ab"[i % 2]).mkdir(parents=True, exist_ok=True)
             Image.fromarray(draw(16, 16, i)).save(folder / f"{i}.{('png', 'jpg', 'tif')[i % 3]}")
         for run, method in (("run", "simsiam"), ("other", "byol")):
-            sg.pretrain("images", method, run, recipe="digits-smoke", epochs=1, batch_size=4, quiet=True)
+            sg.pretrain("images", method, run, **SHORT)
         sg.export("other", out="out")
         shutil.rmtree("other")  # each failure gets a copy of this folder
         for name in ("v.npz", "v.parquet"):

@@ -15,6 +15,7 @@ from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.labels.sheet import csv_text
 
 from ..prepared import load_run, write_run
+from .savings import adapt_briefly, leave_out_the_report, list_onnx_operators_once
 
 KINDS = ("red", "=1+1", '<b>grün</b>, "x"')
 PATCHES = 4000
@@ -57,16 +58,22 @@ def adapt(folder, out, **more):
 
 
 @pytest.fixture(scope="module", autouse=True)
-def few_patches():
-    """Three colours need no better filters."""
+def quick_jobs():
+    """Three colours need no better filters, and no test here reads a speed or a guessed symmetry."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
+        adapt_briefly(patch)
         yield
 
 
 @pytest.fixture
 def no_report(monkeypatch):
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+    leave_out_the_report(monkeypatch)
+
+
+@pytest.fixture
+def quick_onnx(monkeypatch):
+    list_onnx_operators_once(monkeypatch)
 
 
 @pytest.fixture(scope="session")
@@ -78,6 +85,8 @@ def photos(tmp_path_factory):
 def first_run(photos, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
+        adapt_briefly(patch)
+        leave_out_the_report(patch)
         run = adapt(photos, tmp_path_factory.mktemp("runs") / "first")
     sg.search(run, "000.png", quiet=True)  # embeds them
     return run

@@ -21,10 +21,10 @@ def answered(table, only=KINDS):
     return len(rows)
 
 
-def test_the_page_starts_from_labels_that_were_never_classified(run):
-    sg.suggest(run, 9, "home.csv", random=20, quiet=True)
+def test_the_page_starts_from_labels_that_were_never_classified(prepared_run):
+    sg.suggest(prepared_run, 9, "home.csv", random=20, quiet=True)
     answered("home.csv")
-    page = open_page(run, None, str(paint(Path("new"), range(200, 230))))
+    page = open_page(prepared_run, None, str(paint(Path("new"), range(200, 230))))
     summary = page.get("summary").json()
     assert {one["name"]: one["labels"] for one in summary["classes"]} == dict.fromkeys(KINDS, 0)
     assert (summary["accuracy"], summary["labelled"]) == (None, 0)
@@ -32,7 +32,11 @@ def test_the_page_starts_from_labels_that_were_never_classified(run):
     assert save(page, "201.png", "RED").json()[0]["label"] == "red"
     assert page.post("members", json={"name": KINDS[1], "predicted": True}).json()["total"] == 10
     assert "keeps its name" in page.post("rename", json={"old": "red", "new": "rot"}).text
-    assert [one["images"] for one in sg.classify(run, data="new", quiet=True).classes] == [10, 10, 10]
+    assert [one["images"] for one in sg.classify(prepared_run, data="new", quiet=True).classes] == [
+        10,
+        10,
+        10,
+    ]
 
 
 def test_a_table_adds_to_the_classifier_which_stays(prepared_run):

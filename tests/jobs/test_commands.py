@@ -66,22 +66,19 @@ def test_the_saved_classifier_serves_tomorrow(run, tmp_path):
     assert [row["flag"] for row in rows_of("later.csv")] == [""] * 6 + ["unfamiliar"] * 2
 
 
-def test_subfolders_are_labels_and_a_wrong_one_is_marked(run, tmp_path, no_report):
-    # whether the wrong label misleads another image depends on the encoder, so its rule is pinned
-    old, run = run, tmp_path / "pinned"
-    sg.adapt(out=run, config=f"{old}/config.yaml", rule=1, fit="crop", trim="none", quiet=True)
-    sg.classify(run, "c.csv", labels=table())
+def test_subfolders_are_labels_and_a_wrong_one_is_marked(prepared_run, tmp_path):
+    sg.classify(prepared_run, "c.csv", labels=table())
     paint(tmp_path / "sorted/a", [*range(0, 45, 3), 100])
     paint(tmp_path / "sorted/b", range(1, 45, 3))
     paint(tmp_path / "sorted/unlabelled", [300, 301])
-    result, rows = sg.classify(run, "c.csv", "sorted"), rows_of("c.csv")
+    result, rows = sg.classify(prepared_run, "c.csv", "sorted"), rows_of("c.csv")
     assert [(row["id"], row["instead"]) for row in rows if row["flag"] == "doubtful label"] == [
         ("a/100.png", "b")
     ]
     assert [row["class"] for row in rows[-2:]] == ["a", "b"]
     assert float(rows[15]["confidence"]) < 0.1
     assert result["cross_validated"]["value"] == 30 / 31
-    sg.classify(run, "c.csv", "sorted", classifier=run)
+    sg.classify(prepared_run, "c.csv", "sorted", classifier=prepared_run)
     assert all(row["class"] == as_text(kind(row["id"])) for row in rows_of("c.csv"))
 
 
@@ -105,7 +102,7 @@ def test_measurements_get_a_regression(run, stopgrad):
 
 
 @pytest.mark.ci
-def test_one_onnx_file_gives_the_table(run, photos):
+def test_one_onnx_file_gives_the_table(run, photos, quick_onnx):
     Path("model.onnx").write_bytes(b"my own")
     result = sg.classify(run, "c.parquet", labels=table(), onnx="model.onnx")
     assert Path("model.onnx.bak").read_bytes() == b"my own"

@@ -71,7 +71,7 @@ def test_the_page_says_that_copies_connect_most_groups(prepared_run):
     assert "Remove the copies" in " ".join(shown["notes"])
 
 
-def test_a_refit_on_coin_flips_is_calibrated_by_folds(run, monkeypatch, no_report):
+def test_a_refit_on_coin_flips_is_calibrated_by_folds(run, monkeypatch, no_report, quick_probes):
     monkeypatch.setattr("stopgrad.adaptation.labels.wins", lambda *_: False)  # or luck may discard the labels
     coins = np.random.default_rng(0).choice(["heads", "tails"], 80)
     write_rows(Path("l.csv"), [("id", "label"), *((f"{i:03}.png", coin) for i, coin in enumerate(coins))])

@@ -23,6 +23,7 @@ from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.finetuning.comparison import Comparison
 
 from .conftest import kind, paint, write_rows
+from .savings import leave_out_the_measures_of_epochs, leave_out_the_report, shrink_the_encoder
 
 BRIEF = {"evaluation": {"images": 16, "every": 12}, "quiet": True}
 TINY = {"epochs": 3, "view_size": 16, "model": "convnet-s", "ignore": "none", **BRIEF}
@@ -30,10 +31,18 @@ NAMES = [f"{i:03}.png" for i in range(135)]
 LABELS = {name: kind(name) for name in NAMES[:60]}
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _small_encoder():
+    with pytest.MonkeyPatch.context() as patch:
+        shrink_the_encoder(patch)
+        yield
+
+
 @pytest.fixture(autouse=True)
-def _no_report(request, monkeypatch):
+def _only_the_journey_reports(request, monkeypatch):
     if "journey" not in request.node.name:
-        monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+        leave_out_the_report(monkeypatch)
+        leave_out_the_measures_of_epochs(monkeypatch)
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +50,8 @@ def tuned(first_run, tmp_path_factory):
     """A run that delivers its network, after ``sg.finetune(run, LABELS, **TINY)``."""
     out = tmp_path_factory.mktemp("tuned") / "run"
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda _: None)
+        leave_out_the_report(patch)
+        leave_out_the_measures_of_epochs(patch)
         patch.setattr(Comparison, "matches", True)
         sg.finetune(first_run, LABELS, out, **TINY)
     return out
@@ -60,7 +70,7 @@ def weights_of(run):
     return load_checkpoint(RunFolder(Path(run)).checkpoint)["learner"]
 
 
-def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad):
+def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad, quick_onnx):
     write_rows(Path("labels.csv"), [["file", "label"], *LABELS.items()])
     before = files_of(run), Path("labels.csv").read_bytes()
     tiny = "--epochs", 3, "--model", "convnet-s", "--set", "view_size=16"
@@ -85,11 +95,20 @@ def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad):
     assert [set(lesson.checksums) for lesson in lessons_of(Run(Path("small")))] == [set(LABELS)]
 
 
-def test_a_withheld_label_changes_neither_teacher_nor_network(run, tuned):
+def test_a_named_column_is_learned_and_a_withheld_label_changes_neither_teacher_nor_network(
+    run, tuned, stopgrad, monkeypatch
+):
+    monkeypatch.setattr(Comparison, "matches", True)
     (taught,) = learned_by(tuned)
     assert len(taught) == 40
     wrong = {name: label if name in taught else "red" for name, label in LABELS.items()}
-    sg.finetune(run, wrong, "second", **TINY)
+    rows = ([name, "ab"[at % 2], label] for at, (name, label) in enumerate(wrong.items()))
+    write_rows(Path("both.csv"), [["file", "label", "finding"], *rows])
+    tiny = "--epochs", 3, "--model", "convnet-s", "--ignore", "none", "--set", "view_size=16"
+    named = "--labels", "both.csv", "--set", "data.label=finding"
+    ended = stopgrad("finetune", run, *named, "--out", "second", *tiny)
+    assert ended.status == 0, ended.err
+    assert weights_of("second")["classifier.1.bias"].shape == (3,)
     torch.testing.assert_close(weights_of("second"), weights_of(tuned), rtol=0, atol=0)
 
 
@@ -160,7 +179,7 @@ def test_a_folder_of_images_gets_its_run_first(photos, first_run, tmp_path, monk
 
 def test_a_users_own_network_is_continued_and_exported(photos, tmp_path):
     network = nn.Sequential(nn.Conv2d(3, 16, 3), nn.ReLU(), nn.AdaptiveAvgPool2d(1), nn.Flatten())
-    sg.pretrain(photos, model=network, out=tmp_path / "first", epochs=1, view_size=16, **BRIEF)
+    sg.pretrain(photos, "simsiam", model=network, out=tmp_path / "first", epochs=1, view_size=16, **BRIEF)
     summary = sg.finetune(tmp_path / "first", LABELS, tmp_path / "new", model=network, epochs=1, **BRIEF)
     assert summary["exported"] == "trained"
 
@@ -175,32 +194,24 @@ def test_stages_are_those_of_the_run_that_is_continued(monkeypatch):
 
 def test_a_resnet_keeps_its_first_stage_and_ends_in_a_focused_layer(run, monkeypatch):
     monkeypatch.setattr(Comparison, "matches", True)
-    start = timm.create_model("resnet10t", zero_init_last=False).state_dict()
+    narrow = {"channels": [8, 16, 16, 16], "stem_width": 8}
+    start = timm.create_model("resnet10t", zero_init_last=False, **narrow).state_dict()
     torch.save(start, "start.pt")
-    network = {"model": "timm/resnet10t", "weights": "start.pt", "stages": 2, "epochs": 1}
+    model = "timm/resnet10t(channels=[8, 16, 16, 16],stem_width=8)"
+    network = {"model": model, "weights": "start.pt", "stages": 2, "epochs": 1}
     sg.finetune(run, LABELS, "new", **TINY | network)
     end = weights_of("new")
     names = ("layer1.0.conv1.weight", "layer2.0.conv1.weight")
     assert [torch.equal(end[f"encoder.body.{name}"], start[name]) for name in names] == [True, False]
-    assert not torch.equal(end["encoder.body.fc.weight"], torch.eye(128))
+    assert not torch.equal(end["encoder.body.fc.weight"], torch.eye(16))
 
     # a second fine-tuning begins without the first focus
     monkeypatch.setattr("stopgrad.training.finetuning.curriculum.focus", lambda *_: None)
     sg.finetune("new", LABELS, "again", epochs=1, **BRIEF)
-    assert torch.equal(weights_of("again")["encoder.body.fc.weight"], torch.eye(128))
+    assert torch.equal(weights_of("again")["encoder.body.fc.weight"], torch.eye(16))
 
 
-def test_a_named_column_is_learned_and_a_copy_of_labels_says_that_it_is_one(
-    run, tuned, stopgrad, monkeypatch
-):
-    monkeypatch.setattr(Comparison, "matches", True)
-    rows = ([name, "ab"[at % 2], label] for at, (name, label) in enumerate(LABELS.items()))
-    write_rows(Path("both.csv"), [["file", "label", "finding"], *rows])
-    tiny = "--epochs", 1, "--model", "convnet-s", "--set", "view_size=16", "--set", "data.label=finding"
-    ended = stopgrad("finetune", run, "--labels", "both.csv", "--out", "named", *tiny)
-    assert ended.status == 0, ended.err
-    assert weights_of("named")["classifier.1.bias"].shape == (3,)
-
+def test_a_copy_of_labels_says_that_it_is_one(tuned, in_scratch):
     shutil.copytree(tuned, "copied")
     assert "as they were at the fine-tuning" in " ".join(sg.classify("copied", quiet=True)["notes"])
 

@@ -24,13 +24,15 @@ from .conftest import KINDS, adapt, kind, rows_of
 FILE = Path("labels.csv")
 
 
-def open_page(run, labels=FILE, data=None):
-    app = create_app(
-        [Path(run)], Path("store"), LabelPage(Labelling.open(Inputs.open(run, data, labels, "cpu"))).router()
-    )
+def page_of(work, run):
+    app = create_app([Path(run)], Path("store"), LabelPage(work).router())
     client = TestClient(app, base_url="http://127.0.0.1:8474/api/label")
     client.headers["x-table"] = client.get("summary").json()["table"]
     return client
+
+
+def open_page(run, labels=FILE, data=None):
+    return page_of(Labelling.open(Inputs.open(run, data, labels, "cpu")), run)
 
 
 @pytest.fixture
@@ -50,14 +52,14 @@ def answer(page, rounds, **query):
         page.post("labels", json=[{**one, "label": kind(one["id"])} for one in offers]).raise_for_status()
 
 
-def test_suggestions_are_right_and_never_saved(run, photos):
-    answer(page := open_page(run), 4)
+def test_suggestions_are_right_and_never_saved(prepared_run, photos):
+    answer(page := open_page(prepared_run), 4)
     assert all(one["suggestion"] == kind(one["id"]) for one in page.get("next").json())
     first, *others = page.post("grid", json={"name": "red"}).json()
     assert {kind(name) for name in others} == {"red"}
     assert first not in page.post("grid", json={"name": "red", "refused": [first]}).json()
     assert len(rows_of(FILE)) == 16
-    sg.embed(run, "v.npz", photos, labels=FILE)
+    sg.embed(prepared_run, "v.npz", photos, labels=FILE)
     assert set(np.load("v.npz")["classes"]) == set(KINDS)
 
 
@@ -155,7 +157,7 @@ def test_every_band_of_a_tiff_is_visible_and_searched_by(tmp_path, monkeypatch, 
     assert page.post("search", content=b"no picture").status_code == 422
 
 
-def test_the_button_solves_a_head_that_never_sees_the_random_sample(run):
+def test_the_button_solves_a_head_that_never_sees_the_random_sample(run, no_report):
     answer(page := open_page(run), 5)
     answer(page, 5, only_random=True)
     assert page.post("refit").json() is None

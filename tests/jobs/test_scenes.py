@@ -84,15 +84,22 @@ def test_only_changed_tiles_are_embedded_again(run):
     np.testing.assert_array_equal(np.load("v.npz")["vectors"][[0, 1, 3]], before[[3, 1, 0]])
 
 
-def test_a_mosaic_of_digits_is_classified_as_they_are(run):
+def test_a_mosaic_of_digits_is_classified_as_they_are(prepared_run):
     digits = load_dataset(DataSettings(name="digits", image_size=SIDE, channels=3, limit=210)).train
     images, labels = digits.images.permute(0, 2, 3, 1).numpy(), [f"digit {n}" for n in digits.labels.tolist()]
     Path("files").mkdir()
     for number, image in enumerate(images):
         Image.fromarray(image).save(f"files/{number:03}.png")
-    sg.classify(run, "files.csv", "files", labels=table(labels[:140], "{:03}.png".format), quiet=True)
     sg.classify(
-        run, "tiles.csv", mosaic(Path("scenes"), images), labels=table(labels[:140]), tile=SIDE, quiet=True
+        prepared_run, "files.csv", "files", labels=table(labels[:140], "{:03}.png".format), quiet=True
+    )
+    sg.classify(
+        prepared_run,
+        "tiles.csv",
+        mosaic(Path("scenes"), images),
+        labels=table(labels[:140]),
+        tile=SIDE,
+        quiet=True,
     )
     of_files, of_tiles = ([row["class"] for row in rows_of(name)] for name in ("files.csv", "tiles.csv"))
     assert of_tiles == of_files

@@ -13,15 +13,16 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 
 from .conftest import kind, paint, rows_of
-from .test_page import FILE, answer, open_page, save
+from .test_page import FILE, answer, open_page, page_of, save
 from .test_shifted_folder import LABELS, of_other_camera
 
 
 def press_write(run, data=None, labels=None):
     """Return the name of the table that the button writes, and that the page's command names."""
-    answer(page := open_page(run, labels, data), 1)
+    work = Labelling.open(Inputs.open(run, data, labels, "cpu"))
+    answer(page := page_of(work, run), 1)
     command = page.get("summary").json()["command"]
-    background = Background(Labelling.open(Inputs.open(run, data, labels, "cpu")), Path("classes.csv"))
+    background = Background(work, Path("classes.csv"))
     background.classify()
     with mock.patch.object(Inputs, "has_objects", True):  # no process is started
         background._write_classes()
@@ -52,11 +53,11 @@ def test_the_page_replaces_only_its_own_table(prepared_run):
     assert Path("classes.csv").read_bytes() == before
 
 
-def test_a_file_of_the_users_stays_where_it_is(run):
+def test_a_file_of_the_users_stays_where_it_is(prepared_run):
     Path("classes.csv").write_bytes(b"mine \xff")
-    press_write(run)
+    press_write(prepared_run)
     assert Path("classes.csv").read_bytes() == b"mine \xff"
-    shifted = sg.classify(run, data=of_other_camera("lab", range(200, 260)))
+    shifted = sg.classify(prepared_run, data=of_other_camera("lab", range(200, 260)))
     assert shifted.shift["next"][0].endswith("--align --out classes-lab.csv")
 
 
@@ -66,11 +67,11 @@ def test_a_page_waits_while_another_is_writing(prepared_run, monkeypatch):
         assert press_write(prepared_run) is None
 
 
-def test_a_few_labels_do_not_hide_a_shift(run):
-    sg.classify(run, labels=LABELS)
+def test_a_few_labels_do_not_hide_a_shift(prepared_run):
+    sg.classify(prepared_run, labels=LABELS)
     for make, name in ((of_other_camera, "shifted"), (paint, "alike")):
-        answer(open_page(run, None, make(Path(name), range(200, 260))), 1)
-        verdict = sg.classify(run, data=name).verdict
+        answer(open_page(prepared_run, None, make(Path(name), range(200, 260))), 1)
+        verdict = sg.classify(prepared_run, data=name).verdict
         assert "unchecked" in verdict
         assert ("These images differ" in verdict) == (name == "shifted")
 

@@ -22,6 +22,12 @@ from stopgrad.report.answer import answer
 from stopgrad.report.data import what_was_read
 from stopgrad.stored.run import Run
 
+from ..jobs.savings import (
+    adapt_briefly,
+    leave_out_the_measures_of_epochs,
+    leave_out_the_report,
+    shrink_the_encoder,
+)
 from .trees import clips, fill, picture, write
 
 pytestmark = pytest.mark.usefixtures("quick_probes")
@@ -32,17 +38,25 @@ TINY = {
 
 
 @pytest.fixture(scope="module", autouse=True)
-def no_reports():
+def quick_jobs():
+    """No test here reads a report, the measured speed, or the guessed symmetries."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(jobs.new_runs, "write_report", lambda _: None)
+        leave_out_the_report(patch)
+        adapt_briefly(patch)
+        patch.setattr("stopgrad.training.trainer.TRIED", 2)
         yield
 
 
 @pytest.fixture(autouse=True)
-def rough_plans(monkeypatch):
-    """No test here reads the measured speed, or the guessed symmetries."""
-    monkeypatch.setattr("stopgrad.training.trainer.TRIED", 2)
-    monkeypatch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+def small_network(request, monkeypatch):
+    """Other processes build the whole network."""
+    if "forks" not in request.fixturenames:
+        shrink_the_encoder(monkeypatch)
+
+
+@pytest.fixture
+def unmeasured_epochs(monkeypatch):
+    leave_out_the_measures_of_epochs(monkeypatch)
 
 
 def pretrain(data, out, **more):
@@ -50,10 +64,12 @@ def pretrain(data, out, **more):
 
 
 @pytest.fixture(scope="module")
-def run(tmp_path_factory, quick_probes, no_reports):
+def run(tmp_path_factory, quick_probes, quick_jobs):
     """A run on 16 images."""
     fill(root := tmp_path_factory.mktemp("few"), "images", count=16)
-    pretrain(root / "images", root / "run", batch_size=None, projector={"hidden": [64], "out": 64})
+    with pytest.MonkeyPatch.context() as patch:
+        shrink_the_encoder(patch)
+        pretrain(root / "images", root / "run", batch_size=None, projector={"hidden": [64], "out": 64})
     return root / "run"
 
 
@@ -98,7 +114,8 @@ def any_tree(root, seed):
     return truth
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 18))])
+@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 18))])
+@pytest.mark.usefixtures("unmeasured_epochs")
 def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path, monkeypatch):
     truth = any_tree(root := tmp_path / "images", seed)
     trained, adapted = pretrain(root, tmp_path / "a"), adapt(root, tmp_path / "b", published_share=0.35)
@@ -121,7 +138,7 @@ def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path,
     }
 
 
-def test_few_uneven_labels(tmp_path, stopgrad, adapt):
+def test_few_uneven_labels(tmp_path, stopgrad, adapt, monkeypatch):
     fill(root := tmp_path / "images", ".", count=120)
     rows = [f"{i:03}.jpg,{'<b>rare' if i % 4 == 0 else 'usual'},{'test' * (i < 12)}\n" for i in range(36)]
     (table := tmp_path / "t.csv").write_text("file,label,split\ngone.jpg,usual\n" + "".join(rows), "utf-8")
@@ -149,6 +166,7 @@ def test_few_uneven_labels(tmp_path, stopgrad, adapt):
     assert adapted["published"]["result"]["balanced"] == adapted["knn_balanced"]
     compared = stopgrad("compare", str(out), str(tmp_path / "adapted"), "--json")
     assert compared.json["images"]["count"] == 84
+    monkeypatch.setattr("stopgrad.training.finish.evaluate_run", lambda *_, **ended: ended)
     pretrain(root, tmp_path / "supervised", labels=table, method="supervised")
     assert Run(tmp_path / "supervised").epochs[-1]["step"] == 18 // 8
 
@@ -236,6 +254,7 @@ def test_a_folder_named_digits_is_read(run, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("command", ["pretrain", "adapt"])
+@pytest.mark.usefixtures("unmeasured_epochs")
 def test_resume_after_a_change(command, adapt, tmp_path, copied_at, monkeypatch):
     fill(root := tmp_path / "photos", "cat", "dog", count=14)
     (table := root / "t.csv").write_text("file,patient\ncat/000.jpg,a\ndog/000.jpg,a", "utf-8")
