@@ -2,10 +2,12 @@
 
 import sys
 from importlib import import_module
+from importlib.machinery import PathFinder
 
 import pytest
 from ray import cloudpickle
 
+from stopgrad._compat import imports
 from stopgrad._compat.table import NAMES
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.sources import DataSettings
@@ -55,3 +57,15 @@ def test_a_moved_package_invents_no_modules():
 def test_the_json_schema_of_the_settings_has_what_a_run_stores():
     schema = RunSettings.model_json_schema()["$defs"]["DataSettings"]
     assert schema["properties"].keys() == DataSettings().model_dump().keys()
+
+
+def test_another_hook_may_ask_all_finders_too(monkeypatch):
+    class Coverage:
+        @classmethod
+        def find_spec(cls, name, path, target=None):
+            specs = (finder.find_spec(name, path, target) for finder in sys.meta_path if finder is not cls)
+            return next(filter(None, specs), None)
+
+    monkeypatch.setattr(sys, "meta_path", [imports._Finder, Coverage, PathFinder])
+    spec = imports._Finder.find_spec("stopgrad.diagnostics", [str(imports.ROOT)])
+    assert spec.origin == str(imports.ROOT / "diagnostics" / "__init__.py")

@@ -16,6 +16,8 @@ ROOT = Path(__file__).parents[1]
 CHANGED = {address.partition(":")[0] for address in (*NAMES, *MEMBERS, *CALLS, *RESULTS)}
 PACKAGES = {module.rpartition(".")[0] for module in NAMES} - {""}
 """The packages of old modules. A program that imported only the package could use these as its attributes."""
+_SOUGHT: set[str] = set()
+"""The modules for which the other finders are being asked."""
 
 
 def install() -> None:
@@ -58,7 +60,7 @@ class _Finder:
         cls, name: str, path: Sequence[str] | None, target: ModuleType | None = None, /
     ) -> ModuleSpec | None:
         package, _, module = name.partition(".")
-        if package != "stopgrad":
+        if package != "stopgrad" or name in _SOUGHT:  # hooks of coverage tools ask all finders in turn
             return None
         loader: Any
         if home := moved_to(module):
@@ -66,17 +68,27 @@ class _Finder:
             return ModuleSpec(name, loader, is_package=_is_package(home))
         if not (module in CHANGED or module in PACKAGES):
             return None
-        for finder in sys.meta_path[sys.meta_path.index(cls) + 1 :]:
-            spec = finder.find_spec(name, path, target) if hasattr(finder, "find_spec") else None
-            # a folder that an upgrade left behind, with only __pycache__ in it, has no loader
-            if spec is not None and spec.loader is not None:
-                loader = _Present(spec.loader, module)
-                spec.loader = loader
-                return spec
+        if (spec := _found_by_others(name, path, target)) is not None:
+            loader = _Present(spec.loader, module)
+            spec.loader = loader
+            return spec
         if module not in NAMES:
             return None
         loader = _Gone(module)
         return ModuleSpec(name, loader, is_package=any(old.startswith(f"{module}.") for old in NAMES))
+
+
+def _found_by_others(name: str, path: Sequence[str] | None, target: ModuleType | None) -> ModuleSpec | None:
+    _SOUGHT.add(name)
+    try:
+        for finder in sys.meta_path[sys.meta_path.index(_Finder) + 1 :]:
+            spec = finder.find_spec(name, path, target) if hasattr(finder, "find_spec") else None
+            # a folder that an upgrade left behind, with only __pycache__ in it, has no loader
+            if spec is not None and spec.loader is not None:
+                return spec
+        return None
+    finally:
+        _SOUGHT.remove(name)
 
 
 class _Present:
