@@ -347,7 +347,7 @@ class _SearchWithNames(_Search):
         unnamed = [at for at, title in enumerate(titles) if not title and rank(at)[0]]
         possible = [at for at in self.free() if at not in self.free("label")] or self.free()
         self.places["image"] = best = max([*self.free("image"), *possible, *unnamed], key=rank)
-        certain, _, count = rank(best)
+        certain, _, count = self._names_files(best)  # its rank changes once it is chosen
         rivals = (at for at in possible if cells[at] != cells[best] and rank(at)[2] >= count > 2)
         if not certain and (rival := next(rivals, None)) is not None:
             self.notes.append(f"file names are from '{titles[best]}', not '{titles[rival]}' (see data.image)")
