@@ -1,6 +1,5 @@
 """An adapted run is an ordinary run."""
 
-import contextlib
 import json
 import shlex
 import shutil
@@ -143,21 +142,9 @@ def test_exports_give_the_vectors_of_embed_without_the_package(format, run, stri
         assert cosine_similarity(torch.tensor(json.loads(line)), vectors[name], 0) >= 0.9999
 
 
-def run_example_here(example, folder, images, scratch):
-    """Check an export in this process, which has imported timm already."""
-    with contextlib.chdir(folder):
-        exec(example.loading, names := {})
-    features = [names["encode"](images.numpy())]
-    for names["path"] in example.squares:
-        exec(example.encoding, names)
-        features.append(names["vectors"])
-    return torch.from_numpy(np.concatenate(features))
-
-
 def test_the_refusal_of_timm_gives_a_command_that_teaches_a_student(
     run, stripes, stopgrad, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("stopgrad.exports.checks.run_example", run_example_here)
     narrow_encoders(monkeypatch)
     teacher = shutil.copytree(run, tmp_path / run.name)
     refused = stopgrad("export", teacher, "--format", "timm")

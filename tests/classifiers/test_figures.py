@@ -190,19 +190,17 @@ def test_the_order_of_images_and_patients_changes_no_held_out_class():
 
 
 @pytest.mark.parametrize("each", [1, 4])
-def test_fair_coins_lie_above_chance_as_rarely_as_the_interval_promises(each, pytestconfig):
+def test_fair_coins_lie_above_chance_as_rarely_as_the_interval_promises(each):
     groups, random, claims = torch.arange(64) // each, np.random.default_rng(0), 0
     space, unseen = Space(noise(64, 4)[groups] + 0.2 * noise(128, 4)[64:]), np.ones(64, bool)
-    # 80 draws expose intervals that ignore mutual errors; `make test-search` also sees smaller faults
-    draws = 300 if pytestconfig.getoption("hypothesis_profile") == "search" else 80
-    for _ in range(draws):
+    for _ in range(300):
         labels = labels_of(random.integers(2, size=64)[groups], given=range(64))
         held = hold_out(space, labels, groups=groups)
         scores = held.scores if each == 1 else held.by_groups
         predicted = scores.argmax(1)[held.rows.argsort()].numpy()
         by_groups = None if each == 1 else trust.ByGroups(predicted, groups)
         claims += trust.assess(labels, predicted, unseen, by_groups)["cross_validated"]["low"] > 0.5
-    assert claims <= 0.025 * draws
+    assert claims <= 0.025 * 300
 
 
 def test_a_patient_of_whom_the_encoder_has_learned_one_image_is_not_new():

@@ -1,7 +1,4 @@
-"""State machines: whatever a person does, in any order, no label is lost and no figure flatters.
-
-Each takes every step once in a fixed order. `make test-search` draws more orders at random than `make test`.
-"""
+"""State machines: whatever a person does, in any order, no label is lost and no figure flatters."""
 
 import csv
 import itertools
@@ -286,17 +283,12 @@ def explore(machine, examples, steps):
 
 
 @pytest.fixture
-def is_searching(pytestconfig):
-    return pytestconfig.getoption("hypothesis_profile") == "search"
-
-
-@pytest.fixture
 def labelling(tmp_path, prepared):
     return lambda: Labelling(tmp_path, lambda: prepared("data", "run", workers=0))
 
 
 def test_no_step_loses_a_label(labelling):
-    """Each step in each of its forms, which a few random examples would not all reach."""
+    """Each step in each of its forms, which random examples might not all reach."""
     person, rng = labelling(), np.random.default_rng(0)
     for step in (
         partial(person.rename, rng, swap=True),  # before any command has read the table
@@ -323,16 +315,14 @@ def test_no_step_loses_a_label(labelling):
         person.no_copy_touches_its_original()
 
 
-def test_no_order_of_steps_loses_a_label(labelling, is_searching):
-    explore(labelling, 20 if is_searching else 4, 15)
+def test_no_order_of_steps_loses_a_label(labelling):
+    explore(labelling, 20, 15)
 
 
-@pytest.mark.parametrize(("examples", "steps"), [(1, 1), pytest.param(5, 8, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("examples", "steps"), [(2, 3), pytest.param(5, 8, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("at_a_time", [EACH, 1], ids=["a coin for each patient", "for each image"])
-def test_no_order_of_commands_claims_a_skill(at_a_time, examples, steps, tmp_path, study, is_searching):
+def test_no_order_of_commands_claims_a_skill(at_a_time, examples, steps, tmp_path, study):
     # `refit` discards the labels of many tosses as useless, but the first example should learn them
     scored, tosses = set(), itertools.count(1 if at_a_time == EACH else 0)
-    if is_searching:
-        examples, steps = max(examples, 2), max(steps, 3)
     explore(lambda: CoinFlips(tmp_path, study, at_a_time, next(tosses), scored), examples, steps)
     assert scored >= {"cross_validated", "new_groups"}

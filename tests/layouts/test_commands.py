@@ -114,7 +114,7 @@ def any_tree(root, seed):
     return truth
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 18))])
+@pytest.mark.parametrize("seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 18))])
 @pytest.mark.usefixtures("unmeasured_epochs")
 def test_all_commands_agree_on_ids_labels_and_splits(seed, run, adapt, tmp_path, monkeypatch):
     truth = any_tree(root := tmp_path / "images", seed)

@@ -135,7 +135,7 @@ def test_a_misfit_changes_nothing_and_names_the_first(tmp_path):
     encoder = encoder_of("resnet18")
     before = {key: w.clone() for key, w in encoder.body.state_dict().items()}
     weights = {key: w + 1 for key, w in before.items()}
-    deeper = weights | unset_encoder(EncoderSettings(name="timm/resnet34"), 3, SIDE).body.state_dict()
+    deeper = unset_encoder(EncoderSettings(name="timm/resnet34"), 3, SIDE).body.state_dict() | weights
     for wrong, says in (
         ({key: w for key, w in weights.items() if key != "bn1.bias"}, "99 of 100 .* missing is 'bn1.bias'"),
         (weights | {"conv1.weight": torch.zeros(64, 3, 3, 3)}, r"'conv1.weight', \(64, 3, 3, 3\) and not"),

@@ -68,7 +68,8 @@ def test_the_identity_holds_for_any_vectors(a, b, seed):
 
 def train(learner, draw, steps=50):
     """The weights after Adam's steps on fresh batches, the target's among them."""
-    optimizer = torch.optim.Adam([w for w in learner.parameters() if w.requires_grad], lr=3e-3)
+    # a bias before a batch normalisation has only rounding errors as its gradient, which Adam divides by eps
+    optimizer = torch.optim.Adam([w for w in learner.parameters() if w.requires_grad], lr=3e-3, eps=1e-6)
     for step in range(steps):
         nodes = learner(draw(seed=step))
         optimizer.zero_grad()

@@ -76,10 +76,10 @@ def test_isoloss_goes_on_from_a_run_without_a_projector(tiny, tmp_path, unmeasur
 
 
 class Narrow(ResNet):
-    """torchvision's network with a sixteenth of the channels in each stage."""
+    """torchvision's network with an eighth of the channels. With fewer, oneDNN crashes on AVX2."""
 
     def _make_layer(self, block, planes, *arguments, **named):
-        return super()._make_layer(block, planes // 16, *arguments, **named)
+        return super()._make_layer(block, planes // 8, *arguments, **named)
 
 
 def published(library, monkeypatch):
@@ -89,7 +89,7 @@ def published(library, monkeypatch):
         config = timm.data.resolve_model_data_config(net)
         return "timm/test_resnet", net, lambda s: timm.data.create_transform(**{**config, "input_size": s})
     blocks = (1, 1, 1, 1)  # tests/networks compares the whole ResNet-18 with torchvision's
-    narrow = partial(timm.create_model, layers=blocks, channels=(4, 8, 16, 32))
+    narrow = partial(timm.create_model, layers=blocks, channels=(8, 16, 32, 64))
     monkeypatch.setattr(timm, "create_model", narrow)
     net, preset = Narrow(BasicBlock, blocks), torchvision.models.ResNet18_Weights.DEFAULT.transforms
     net.fc = torch.nn.Identity()
