@@ -122,6 +122,7 @@ nav:
       - measurements/landsat.md
       - measurements/adapt.md
       - measurements/ablation.md
+      - measurements/methods.md
       - measurements/accuracy.md
       - measurements/defaults.md
       - measurements/pretrained.md

@@ -88,7 +88,7 @@ BAD = {
     "--set of what is no setting": (["pretrain", "--set", "out=x"], ["out", "unknown setting"]),
     "--set without value": (["pretrain", "--set", "epochs"], ["--set epochs", "path=value"]),
     "method": (["pretrain", "--method", "directpre"], ["did you mean 'directpred'"]),
-    "model": (["pretrain", "--model", "convnet-m"], ["encoder.name", "did you mean 'convnet-s'"]),
+    "model": (["pretrain", "--model", "convnet-ss"], ["encoder.name", "did you mean 'convnet-s'"]),
     "device": (["pretrain", "--device", "gpu"], ["device", "'cuda'"]),
     "precision": (["pretrain", "--precision", "fp64"], ["precision", "'fp32'"]),
     "recipe": (["pretrain", "--recipe", "digit"], ["recipe", "did you mean 'digits'"]),

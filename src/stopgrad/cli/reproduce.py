@@ -1,8 +1,8 @@
 """The reproduce command, which tests the papers' claims."""
 
-from functools import reduce
+from functools import partial, reduce
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
@@ -24,8 +24,9 @@ def reproduce(
     names: Annotated[
         list[str],
         typer.Argument(
-            metavar="list | all | headlines | PAPER | ID... | merge STORE...",
+            metavar="list | all | headlines | table | PAPER | ID... | merge STORE...",
             help="Experiments to run. 'list' only shows their names. 'headlines' are the main ones. "
+            "'table' compares the papers' methods in one set-up, on the images of --data-dir. "
             "tian2021, halvagal2023, raft2021 or zhang2022 is that paper's main table at full scale. "
             "'merge' copies the trials of other stores into --store.",
         ),
@@ -113,6 +114,13 @@ def reproduce(
         _merge([Path(name) for name in names[1:]], store, as_json)
         return
 
+    if "table" in names:
+        if len(names) > 1 or quick:
+            raise UsageError("table: takes no other name and not --quick; --set epochs=2 shortens it")
+        images = _images_of_table(scale, data_dir, download, changes or [])
+        _table(images, download, seeds, store, _Placement(jobs, executor, repeat_older), plan, quiet, as_json)
+        return
+
     from stopgrad.lab.papers import EXPERIMENTS, HEADLINES, MAIN_TABLES
 
     if MAIN_TABLES.keys() & set(names):
@@ -129,9 +137,8 @@ def reproduce(
     if headlines := names == ["headlines"]:
         names = list(HEADLINES)
     if strangers := [name for name in names if name not in EXPERIMENTS]:
-        raise unknown(
-            "reproduce", strangers[0], ["list", "all", "headlines", "merge", *MAIN_TABLES, *EXPERIMENTS]
-        )
+        words = ["list", "all", "headlines", "table", "merge"]
+        raise unknown("reproduce", strangers[0], [*words, *MAIN_TABLES, *EXPERIMENTS])
     chosen = [EXPERIMENTS[name] for name in dict.fromkeys(names)]
 
     from stopgrad._utils.progress import display
@@ -171,6 +178,60 @@ def reproduce(
         _print(rows, counts, done.failed)
         if changes:
             console().print(f"These verdicts are for changed settings: {', '.join(changes)}", markup=False)
+    if done.failed:
+        raise typer.Exit(1)
+
+
+class _Placement(NamedTuple):
+    """The flags that say where trials run, and whether older ones run again."""
+
+    jobs: int | None
+    executor: str
+    repeat_older: bool
+
+
+def _images_of_table(scale: str | None, data_dir: Path | None, download: bool, changes: list[str]) -> "Scale":
+    from stopgrad.lab.ledger.comparison import SCALES
+
+    if scale not in (None, *SCALES):
+        raise UsageError(f"table: --scale {scale} is not for it; leave it out, or use {' or '.join(SCALES)}")
+    if scale != "cifar10" and data_dir is None:
+        raise UsageError("table: needs --data-dir, a folder with a subfolder of images for each class")
+    there = _scale(scale or SCALES[0], data_dir, download, False, changes)
+    assert there is not None
+    return there
+
+
+def _table(
+    images: "Scale", download: bool, seeds: int | None, folder: Path | None, where: _Placement, plan: bool,
+    quiet: bool, as_json: bool,
+) -> None:  # fmt: skip
+    from stopgrad._utils.progress import display
+    from stopgrad.cli._reproduce_table import print_table, run_rounds
+    from stopgrad.lab.ledger import runner
+    from stopgrad.lab.ledger.comparison import Comparison
+    from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+    from stopgrad.lab.ledger.timing import seconds_of
+
+    store = TrialStore(folder or DEFAULT)
+    with display(not quiet):
+        comparison = Comparison.on(images.found(download), seeds)
+        at_once = where.jobs or runner.usual_at_once(comparison.search().values())
+        if plan:
+            trials = comparison.search() | comparison.long_runs(store, planned=True)
+            done = runner.stored(trials, store, where.repeat_older)
+            _plan(done, seconds_of(done.missing, store, where.executor), at_once, as_json)
+            return
+        run = partial(
+            runner.run, store=store, at_once=at_once, executor=where.executor, repeat_older=where.repeat_older
+        )
+        done = run_rounds(comparison, store, run)
+    counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
+    said = {**counts, "failed": done.failed, "runs": _runs(done, store)}
+    print_table(comparison.lines(store), store, said, as_json)
+    if not as_json:
+        _print_failed(done.failed)
+        _summary(counts, f"{counts['ran']} run now")
     if done.failed:
         raise typer.Exit(1)
 
@@ -305,9 +366,13 @@ def _print(rows: "list[Row]", counts: dict[str, int], failed: dict[str, str]) ->
         )
     console().print(table(("experiment", "scale", "verdict", "why"), lines))
     _print_outlook(rows)
+    _print_failed(failed)
+    _summary(counts, f"{counts['ran']} run now")
+
+
+def _print_failed(failed: dict[str, str]) -> None:
     for name, error in failed.items():
         console().print(f"failed  {name}: {error}", markup=False, highlight=False, soft_wrap=True)
-    _summary(counts, f"{counts['ran']} run now")
 
 
 def _outlook(row: "Row") -> dict[str, str]:

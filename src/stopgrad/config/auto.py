@@ -15,6 +15,7 @@ from stopgrad.methods.catalog import lookup
 from stopgrad.methods.target import Teacher
 from stopgrad.networks.encoders import (
     CONVNET_S,
+    CONVNETS,
     ON_PATCHES,
     SMALL,
     SMALL_IMAGE,
@@ -342,5 +343,6 @@ def threads(given: int | Literal["auto"], machine: Machine, encoder: str) -> int
     """
     if given != "auto":
         return given
-    alone = encoder == CONVNET_S or (is_small(encoder) and machine.threads <= 2)
+    is_light = encoder in CONVNETS or is_small(encoder)
+    alone = encoder == CONVNET_S or (is_light and machine.threads <= 2)
     return 1 if machine.device == "cpu" and alone else machine.threads

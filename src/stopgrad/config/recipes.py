@@ -74,6 +74,29 @@ STL: dict[str, Any] = {
 
 TINY_IMAGENET: dict[str, Any] = {**CIFAR, "views": "simclr-96", "view_size": 64}
 
+# For one CPU core, where the method alone must do the learning. Chosen on validation images of CIFAR-10 with
+# BYOL and IsoLoss, see docs/measurements/methods.md.
+ONE_CORE: dict[str, Any] = {
+    "data": {"image_size": 32},
+    "views": "reduced",
+    "view_size": 32,
+    "encoder": {"name": "convnet-m"},
+    "projector": {"hidden": (256,), "out": 64},
+    "predictor": {"mlp": {"hidden": 256}},
+    "target": {"ema": {"tau": 0.95}},
+    "optimizer": {
+        "name": "muon",
+        "lr": 0.01,
+        "momentum": 0.9,
+        "weight_decay": 0.05,
+        "predictor": {"lr_scale": 4},
+    },
+    "schedule": {"warmup_epochs": 1},
+    "epochs": 32,
+    "batch_size": 128,
+    "evaluation": {"raw": False},
+}
+
 
 # Tian et al. 2021, appendix C: STL-10 and CIFAR-10, SGD 0.03, weight decay 4e-4. The following are
 # from their code: a constant learning rate, a loss of -2 cos summed over both views (4 times ours), a
@@ -305,6 +328,7 @@ RECIPES: dict[str, dict[str, Any]] = {
     "cifar": CIFAR,
     "stl10": STL,
     "tiny-imagenet": TINY_IMAGENET,
+    "one-core": ONE_CORE,
     "directpred": DIRECTPRED,
     "directpred-60": DIRECTPRED_60,
     "isoloss": ISOLOSS,

@@ -117,9 +117,10 @@ class RunSettings(StoredSettings):
     """Which images to learn from."""
     views: str | Views
     """How training images are changed at random: digits, mild, mild-unflipped, mild-turned, middle,
-    middle-unflipped, middle-turned, moderate, simclr-32, simclr-96, simclr-96-strong, byol-224, or a full
-    list of operations. The papers' recipes use directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96,
-    zhang2022-32, solo-learn-32 and solo-learn-96."""
+    middle-unflipped, middle-turned, moderate, reduced (moderate at three quarters of view_size), simclr-32,
+    simclr-96, simclr-96-strong, byol-224, or a full list of operations. The papers' recipes use
+    directpred-32, directpred-96, isoloss-32, isoloss-96, raft-96, zhang2022-32, solo-learn-32 and
+    solo-learn-96."""
     view_size: int = Field(ge=4)
     """Width and height in pixels of the images given to the encoder. Smaller images are faster."""
     encoder: EncoderSettings

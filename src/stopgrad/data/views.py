@@ -313,6 +313,10 @@ def _moderate(size: int) -> Views:
     return Views(first=ops, second=ops, size=size)
 
 
+def _reduced(size: int) -> Views:
+    return _moderate(round(0.75 * size))
+
+
 def _simclr(
     size: int,
     strength: float = 0.5,
@@ -359,6 +363,7 @@ _PRESETS: dict[str, tuple[Callable[[int], Views], int]] = {
     "middle-unflipped": (partial(_mild, smallest=0.7, flip=0.0, crop=RandomMiddleCrop), 32),
     "middle-turned": (partial(_mild, smallest=0.4, more=_ANY_TURN, crop=RandomMiddleCrop), 32),
     "moderate": (_moderate, 32),
+    "reduced": (_reduced, 32),
     "simclr-32": (partial(_simclr, blur=0.0), 32),
     "simclr-96": (_simclr, 96),
     "simclr-96-strong": (partial(_simclr, strength=1.0), 96),
@@ -386,6 +391,8 @@ def preset(name: str, size: int | None = None) -> Views:
       is a square with 70 % of the shorter side.
     - ``middle-turned``: the same with turns by any angle. ``middle-unflipped``: like ``mild-unflipped``.
     - ``moderate``, for photographs: crop of at least 40 %, flip, colour jitter at half strength, greyscale.
+    - ``reduced``: the same, but the views have three quarters of ``size``. They are faster, and show objects
+      about as large as whole images of ``size`` pixels do. The encoder must take images of both sizes.
     - ``simclr-32``: crop of at least a fifth, flip, colour jitter at half strength, greyscale. From Chen et
       al. 2020 (SimCLR), appendix B.9, with the crops of Chen and He 2021 (SimSiam), section 4.
     - ``simclr-96``: the same with blur.

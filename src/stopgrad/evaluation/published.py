@@ -28,7 +28,7 @@ from stopgrad.evaluation.passes import Passes, Version, drawn, viewed, whole
 from stopgrad.networks import stages
 from stopgrad.networks.encoders import (
     CIFAR_STEMS,
-    CONVNET_S,
+    CONVNETS,
     SMALL,
     Encoder,
     EncoderSettings,
@@ -96,7 +96,7 @@ def published_start(settings: RunSettings) -> Published | None:
         return None
     published = published._replace(drop_registers=settings.drop_registers)
     own = with_stem(settings.encoder, settings.view_size)
-    if own.stem in CIFAR_STEMS or own.name in (CONVNET_S, *SMALL):  # made for small images
+    if own.stem in CIFAR_STEMS or own.name in (*CONVNETS, *SMALL):  # made for small images
         return published._replace(encoder=own, size=settings.view_size)
     return published
 

@@ -12,7 +12,7 @@ from stopgrad.networks._given import MODULE
 from stopgrad.networks.adapted import ADAPTED
 from stopgrad.networks.encoders import (
     CIFAR_STEMS,
-    CONVNET_S,
+    CONVNETS,
     EncoderSettings,
     timm_call,
 )
@@ -83,7 +83,7 @@ def not_for_timm(settings: EncoderSettings) -> str | None:
     """Say what timm cannot do to give an encoder's vectors; None if it can give them."""
     if settings.stem in CIFAR_STEMS:
         return f"build {settings.name} with a CIFAR stem"
-    if settings.name.startswith((CONVNET_S, ADAPTED, MODULE)):
+    if settings.name.startswith((*CONVNETS, ADAPTED, MODULE)):
         return f"build {settings.name}"
     if "mlp_layer" in arguments_of(settings.name):
         return "read mlp_layer from a file"

@@ -25,7 +25,7 @@ from stopgrad.networks.timm_names import TIMM_PREFIX, published_config, split_na
 Stem = Literal["auto", "imagenet", "cifar", "cifar-pooled", "solo-learn", "lightly"]
 CIFAR_STEMS = ("cifar", "cifar-pooled", "solo-learn", "lightly")
 
-CONVNET_S = "convnet-s"
+CONVNET_S, CONVNET_M = CONVNETS = ("convnet-s", "convnet-m")
 RESNETS = ("resnet18", "resnet50")
 _STEM = {"stem_type": "deep", "stem_width": 16, "num_classes": 256}
 # blocks that start at zero, as is timm's default, learn slowly in a network of two blocks
@@ -40,7 +40,7 @@ SMALL: dict[str, tuple[str, dict[str, Any]]] = {
 
 They end in a linear layer, timm's classifier. So their vectors can have negative numbers, and can be equal to
 those of a teacher. For images above `SMALL_IMAGE`, see `timm_call`."""
-KNOWN = [CONVNET_S, *SMALL, *RESNETS, "timm/NAME"]
+KNOWN = [*CONVNETS, *SMALL, *RESNETS, "timm/NAME"]
 SMALL_IMAGE = 48
 """Largest side in pixels of images that ResNets shrink less, because they have few details."""
 ON_PATCHES = ("resnet-p", "resnet-w")
@@ -55,9 +55,10 @@ class EncoderSettings(Frozen):
     name: str = CONVNET_S
     """resnet-s and resnet-m (small ResNets, which a CPU trains in minutes), resnet-p (resnet-s with one
     wide first layer, for first_layer=patches), resnet-w (resnet-p with more channels, for long runs),
-    convnet-s (for the bundled digits), resnet18, resnet50, or timm/NAME for any model of timm, also with
-    arguments: timm/resnet18(act_layer='silu'). timm/resnet18(stages=2) has only the first two stages, which
-    --stages 2 asks for too. auto chooses one that suits the images and the device."""
+    convnet-s (for the bundled digits), convnet-m (four layers, for the recipe one-core), resnet18, resnet50,
+    or timm/NAME for any model of timm, also with arguments: timm/resnet18(act_layer='silu').
+    timm/resnet18(stages=2) has only the first two stages, which --stages 2 asks for too. auto chooses one
+    that suits the images and the device."""
     stem: Stem = "auto"
     """The first layers of a ResNet. imagenet: shrink the sides of images to a quarter (He et al. 2016,
     table 1). cifar: keep the size, for small images (Chen et al. 2020, appendix B.9). cifar-pooled: the same,
@@ -179,6 +180,8 @@ def build_encoder(
         )
     elif settings.name == CONVNET_S:
         body = _convnet_s(channels, image_size)
+    elif settings.name == CONVNET_M:
+        body = _convnet_m(channels)
     elif settings.name in SMALL or settings.name.startswith(TIMM_PREFIX):
         body = timm_model(settings.name, channels, image_size)
     elif settings.name.startswith(MODULE):
@@ -304,6 +307,39 @@ def _convnet_s(channels: int, image_size: int) -> nn.Module:
         nn.ReLU(inplace=True),
     ]
     return nn.Sequential(*layers)
+
+
+def _convnet_m(channels: int) -> nn.Module:
+    """Four convolutions. The vector holds the mean of the last one in each quarter of the image."""
+
+    def normalised(width: int) -> list[nn.Module]:
+        return [nn.BatchNorm2d(width), nn.ReLU(inplace=True)]
+
+    # pooling comes before the normalisation, which then has a quarter of the work
+    return nn.Sequential(
+        nn.Conv2d(channels, 32, kernel_size=4, stride=2, padding=1, bias=False),
+        *normalised(32),
+        nn.Conv2d(32, 64, kernel_size=3, padding=1, bias=False),
+        nn.MaxPool2d(2),
+        *normalised(64),
+        nn.Conv2d(64, 128, kernel_size=3, padding=1, bias=False),
+        nn.MaxPool2d(2),
+        *normalised(128),
+        nn.Conv2d(128, 256, kernel_size=1, bias=False),
+        *normalised(256),
+        nn.AdaptiveAvgPool2d(2),
+        nn.Flatten(),
+    )
+
+
+def takes_size(encoder: Encoder, size: int) -> bool:
+    """Whether an encoder gives its vectors for images of this size too."""
+    try:
+        return _measure_width(encoder.body, encoder.settings.name, encoder.channels, size) == encoder.width
+    except UsageError:
+        return False
+    finally:
+        encoder.train(encoder.training)
 
 
 def _measure_width(body: nn.Module, name: str, channels: int, image_size: int) -> int:

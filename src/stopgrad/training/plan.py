@@ -331,7 +331,7 @@ class Plan:
         yield from self._about_the_rim()
         if own.frozen_stages and not own.has_start:
             yield "the frozen stages keep their random weights; to train them, add --set frozen_stages=0"
-        if own.views == "moderate" and own.data.count == 3:
+        if own.views in ("moderate", "reduced") and own.data.count == 3:
             yield "colour counts less than shape; if colour matters, add --set views=mild"
         if teacher is not None and teacher.name == PATCHES and teacher.solved and teacher.centre:
             yield f"the middle of images counts most; to change that, add --set {own.teacher_key}.centre=0"

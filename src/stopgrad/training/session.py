@@ -14,10 +14,11 @@ from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
 from stopgrad.data.views import Views
+from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, Method
 from stopgrad.networks import stages
-from stopgrad.networks.encoders import Encoder
+from stopgrad.networks.encoders import Encoder, takes_size
 from stopgrad.networks.patches import pattern_first_layer
 from stopgrad.networks.whitening import first_convolution, whiten_first_layer
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner, follow_online
@@ -96,6 +97,11 @@ class Session:
             follow_online(learner)
         _freeze(learner.encoder, settings)
         views = settings.make_views()
+        if views.size != settings.view_size and not takes_size(learner.encoder, views.size):
+            raise UsageError(
+                f"views: they have {views.size} pixels, but {settings.encoder.name} takes only its view_size "
+                f"of {settings.view_size}; use other views, such as --set views=moderate"
+            )
         return cls(settings, fabric, dataset, facts, views, learner, embedder, start, module=module)
 
     def batches(self, each: Callable[..., Any] = map) -> Batches:

@@ -18,7 +18,7 @@ from torch.nn.modules.batchnorm import _BatchNorm
 
 from stopgrad.config.schema import RunSettings
 from stopgrad.methods.method import Branch, Learner, Method, Nodes
-from stopgrad.networks.encoders import CONVNET_S, is_small
+from stopgrad.networks.encoders import CONVNETS, is_small
 from stopgrad.runs.fabric import Fabric
 
 
@@ -33,7 +33,7 @@ def runs_side_by_side(settings: RunSettings, fabric: Fabric) -> bool:
     alone = eager and fabric.device.type == "cpu" and fabric.world_size == 1 and settings.threads == 1
     method, name = settings.full_method, settings.encoder.name
     in_branches = not isinstance(method, Method) or (method.views == 2 and not method.calls_predictor)
-    return alone and (name == CONVNET_S or is_small(name)) and in_branches
+    return alone and (name in CONVNETS or is_small(name)) and in_branches
 
 
 class TwoThreads:

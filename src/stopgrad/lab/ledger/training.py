@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from torch import Tensor
 
@@ -116,16 +116,17 @@ class Training:
             first, second = session.embedder.embed_views(session.learner, both)
         return Vectors(first.z, second.z, first.p, second.p)
 
-    def probe(self) -> float:
-        """Return the test accuracy, in [0, 1], of a linear probe on the encoder's features."""
+    def probe(self, scored: Literal["test", "val"] = "test") -> float:
+        """Return the accuracy, in [0, 1], of a linear probe on the encoder's features."""
         data, session = self.session.dataset, self.session
+        part = data.test if scored == "test" else data.val
         with threads_of_an_operation(session.settings.threads):
-            fit, val, test = (
-                session.embedder.embed_evaluating(session.learner, part).h
-                for part in (data.probe, data.val, data.test)
+            fit, val, own = (
+                session.embedder.embed_evaluating(session.learner, one).h
+                for one in (data.probe, data.val, part)
             )
         assert data.val.labels is not None
-        return linear_probe(fit, data.probe.labels, test, data.test.labels, (val, data.val.labels)).accuracy
+        return linear_probe(fit, data.probe.labels, own, part.labels, (val, data.val.labels)).accuracy
 
 
 @contextmanager

@@ -1,0 +1,206 @@
+"""The table of methods: the papers' methods and their references, all with one recipe.
+
+It has two rounds. Short runs choose each method's learning rate on validation images. Then the long runs
+train with that rate, and only these are scored on test images. Both are trials of the ledger.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from stopgrad.config.parse import merge
+from stopgrad.config.recipes import RECIPES
+from stopgrad.config.resolve import resolve
+from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.control import STILL
+from stopgrad.lab.ledger.runner import Job
+from stopgrad.lab.ledger.scale import Scale
+from stopgrad.lab.ledger.schema import Result, Trial
+from stopgrad.lab.ledger.store import Record, TrialStore
+
+RECIPE = "one-core"
+METHODS = ("byol", "simsiam", "directpred", "isoloss", "raft")
+REFERENCES = ("simclr", "supervised")
+UNTRAINED = "untrained"
+SCALES = ("photographs", "cifar10")
+"""The scales that can supply the images."""
+
+SEEDS, SEARCH_SEED = 3, 0
+"""The long runs of a method have the seeds 1 to `SEEDS`, and those of a reference the seed 1."""
+FACTORS = (0.3, 1.0, 3.0)
+"""The learning rates that each method tries, as multiples of the recipe's."""
+SHORTER = 10
+"""How many times shorter the runs are that try them."""
+SEARCH_LABELS = 10_000
+POINTS, POINT_IMAGES = 8, 4096
+"""Number of evaluations during a long run, for the picture, and of the images in each."""
+CIFAR_IMAGES, MOST_EPOCHS = 60_000, 200
+"""The recipe's epochs are for so many images. Other folders get other epochs, for the same work."""
+MINUTES = 45.0
+"""Expected time of a long run on one core. It only orders the trials and weights the progress bar."""
+
+
+def try_rate(changes: Mapping[str, Any], folder: Path | None = None) -> Result:
+    """Train, and return the ``validation`` accuracy of a linear probe. It is 0 if the training diverges."""
+    from stopgrad.lab.ledger.training import Training
+    from stopgrad.training.trainer import Diverged
+
+    training = Training.start(resolve(changes), folder)
+    try:
+        training.finish()
+    except Diverged:
+        return Result({"validation": 0.0})
+    return Result({"validation": training.probe("val")})
+
+
+def train_long(changes: Mapping[str, Any], folder: Path | None = None) -> Result:
+    """Run a training trial, and add its ``minutes`` of training and the series ``images``, those seen so far.
+
+    Unlike the seconds of a `Record`, the minutes include those before an interruption.
+    """
+    from stopgrad.lab.ledger.trials import run_folder, train
+    from stopgrad.stored.run import Run
+    from stopgrad.training.results import minutes_of
+
+    batch = resolve(changes).batch_size
+    with run_folder(folder) as kept:
+        result = train(changes, kept)
+        minutes = minutes_of(Run(kept), batch)
+    images = [step * batch for step in result.series["step"]]
+    return Result(result.numbers | {"minutes": minutes}, result.series | {"images": images})
+
+
+@dataclass(frozen=True)
+class Line:
+    """One line of the table.
+
+    Attributes:
+        name: of the method, or `UNTRAINED`.
+        tried: learning rate -> validation accuracy, of the finished short runs.
+        rate: the chosen learning rate. None for `UNTRAINED`, and while short runs are missing.
+        records: seed -> finished long run.
+        missing: number of long runs that are not finished.
+    """
+
+    name: str
+    tried: dict[float, float]
+    rate: float | None
+    records: dict[int, Record]
+    missing: int
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """The trials of the table.
+
+    Attributes:
+        base: the settings that all runs share.
+        images: see `Trial`.
+        seeds: number of seeds of each of the `METHODS`.
+    """
+
+    base: Mapping[str, Any]
+    images: str | None
+    seeds: int = SEEDS
+
+    @classmethod
+    def on(cls, scale: Scale, seeds: int | None = None) -> "Comparison":
+        """Return the table for the images that a scale has found, with the user's changes of the settings.
+
+        Raises:
+            UsageError: for wrong changes.
+        """
+        if "method" in scale.changes:
+            raise UsageError("--set method: the table has its own methods")
+        own = {"recipe": RECIPE, "epochs": _epochs(scale.images), "threads": 1, "precision": "fp32"}
+        base = replace(scale, bases={RECIPE: own}, short=True, protocols={}).base(RECIPE)
+        resolve({**base, "method": METHODS[0]})
+        return cls(base, scale.images, seeds or SEEDS)
+
+    @property
+    def rates(self) -> list[float]:
+        """The learning rates that each method tries."""
+        usual = resolve({**self.base, "method": METHODS[0]}).optimizer.lr
+        return [usual * factor for factor in FACTORS]
+
+    def search(self) -> dict[str, Job]:
+        """Return the short runs, by `Trial.identity`."""
+        jobs = [self._short(method, rate) for method in (*METHODS, *REFERENCES) for rate in self.rates]
+        return {job.trial.identity: job for job in jobs}
+
+    def long_runs(self, store: TrialStore, planned: bool = False) -> dict[str, Job]:
+        """Return the long runs of the methods whose short runs are finished, first seeds first.
+
+        With ``planned``, those of the other methods are included, with the recipe's learning rate.
+        """
+        jobs = [(1, self._untrained())]
+        for method in (*METHODS, *REFERENCES):
+            rate = self._chosen(self._tried(method, store))
+            if rate is None and planned:
+                rate = self.rates[FACTORS.index(1.0)]
+            if rate is not None:
+                jobs += [(seed, self._long(method, rate, seed)) for seed in self._seeds_of(method)]
+        return {job.trial.identity: job for _, job in sorted(jobs, key=lambda pair: pair[0])}
+
+    def lines(self, store: TrialStore) -> list[Line]:
+        """Return the lines of the table, from the finished trials."""
+        return list(self._lines(store))
+
+    def _lines(self, store: TrialStore) -> Iterator[Line]:
+        for method in (*METHODS, *REFERENCES):
+            tried, seeds = self._tried(method, store), self._seeds_of(method)
+            rate, records = self._chosen(tried), {}
+            for seed in seeds:
+                if rate is not None and (record := store.get(self._long(method, rate, seed).trial)):
+                    records[seed] = record
+            yield Line(method, tried, rate, records, len(seeds) - len(records))
+        untrained = store.get(self._untrained().trial)
+        yield Line(UNTRAINED, {}, None, {1: untrained} if untrained else {}, int(untrained is None))
+
+    def _seeds_of(self, method: str) -> range:
+        return range(1, 1 + (self.seeds if method in METHODS else 1))
+
+    def _tried(self, method: str, store: TrialStore) -> dict[float, float]:
+        records = {rate: store.get(self._short(method, rate).trial) for rate in self.rates}
+        return {rate: record.result.numbers["validation"] for rate, record in records.items() if record}
+
+    @staticmethod
+    def _chosen(tried: Mapping[float, float]) -> float | None:
+        """Return the best rate, the lowest of equal ones; None before all have been tried."""
+        return max(sorted(tried), key=tried.__getitem__) if len(tried) == len(FACTORS) else None
+
+    def _short(self, method: str, rate: float) -> Job:
+        epochs = max(1, round(self.base["epochs"] / SHORTER))
+        warmup = resolve({**self.base, "method": method}).schedule.warmup_epochs
+        own = {
+            "method": method,
+            "seed": SEARCH_SEED,
+            "epochs": epochs,
+            "optimizer": {"lr": rate},
+            "schedule": {"warmup_epochs": warmup * epochs / self.base["epochs"]},
+            "evaluation": {"labelled": SEARCH_LABELS},
+        }
+        return self._job(f"{method}, learning rate {rate:g}", try_rate, own, MINUTES / SHORTER)
+
+    def _long(self, method: str, rate: float, seed: int) -> Job:
+        every = max(1, self.base["epochs"] // POINTS)
+        evaluation = {"every": every, "images": POINT_IMAGES}
+        own = {"method": method, "seed": seed, "optimizer": {"lr": rate}, "evaluation": evaluation}
+        return self._job(f"{method}, seed {seed}", train_long, own, MINUTES)
+
+    def _untrained(self) -> Job:
+        """Its weights stay as they are drawn, but batch normalisation learns the statistics of the images."""
+        still = {name: value for name, value in STILL.items() if name != "encoder"}
+        return self._job(UNTRAINED, train_long, {"method": "simsiam", "seed": 1, **still}, MINUTES / SHORTER)
+
+    def _job(self, name: str, function: Any, own: Mapping[str, Any], minutes: float) -> Job:
+        changes = merge(self.base, own)
+        trial = Trial("exact", {"changes": changes}, function, self.images)
+        return Job(trial, name, minutes, kept=True, timed_as={**changes, "seed": 0})
+
+
+def _epochs(images: str | None) -> int:
+    """Return the epochs in which a run on these images (`Trial.images`) sees as many as one on CIFAR-10."""
+    count = CIFAR_IMAGES if images is None else int(images.split()[0])
+    return max(1, min(MOST_EPOCHS, round(RECIPES[RECIPE]["epochs"] * CIFAR_IMAGES / count)))

@@ -1,0 +1,123 @@
+"""The table of methods in words, as JSON and as a picture. `stopgrad.lab.ledger.comparison` has its runs."""
+
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Any
+
+from stopgrad.lab.ledger.comparison import METHODS, REFERENCES, UNTRAINED, Line
+from stopgrad.lab.ledger.statistics import summarise
+from stopgrad.lab.page import traces
+from stopgrad.theory.figures import style
+
+NAMES = {
+    "byol": "BYOL",
+    "simsiam": "SimSiam",
+    "directpred": "DirectPred",
+    "isoloss": "IsoLoss",
+    "raft": "RAFT",
+    "simclr": "SimCLR",
+    "supervised": "supervised",
+    UNTRAINED: "untrained",
+}
+HEAD = ("method", "seeds", "rate", "kNN, %", "linear, %", "rank", "minutes")
+MEASURES = {
+    "knn": "knn",
+    "linear_probe": "linear_probe",
+    "effective_rank": "h.effective_rank",
+    "minutes": "minutes",
+}
+"""Name in JSON -> the number of a trial."""
+LEGEND = (
+    "Accuracies are on test images, as the mean and standard deviation over the seeds. The rate is the "
+    "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of training."
+)
+
+
+def cells(line: Line) -> tuple[str, ...]:
+    """Return a line of the table, in the order of `HEAD`."""
+    wanted = len(line.records) + line.missing
+    return (
+        NAMES[line.name],
+        f"{len(line.records)} of {wanted}" if line.missing else str(wanted),
+        "-" if line.rate is None else f"{line.rate:g}",
+        _percent(_values(line, "knn")),
+        _percent(_values(line, "linear_probe")),
+        _mean(_values(line, "effective_rank")),
+        "-" if line.name == UNTRAINED else _mean(_values(line, "minutes")),
+    )
+
+
+def failures(lines: Sequence[Line]) -> list[str]:
+    """Return a sentence for each run that has diverged or collapsed."""
+    sentences = []
+    for line in lines:
+        for seed, record in line.records.items():
+            numbers = record.result.numbers
+            if numbers.get("diverged"):
+                sentences.append(f"{NAMES[line.name]} diverged with seed {seed}.")
+            elif numbers.get("z.collapsed") and line.name != UNTRAINED:
+                sentences.append(f"{NAMES[line.name]} collapsed with seed {seed}, which is in its mean.")
+    return sentences
+
+
+def processors(lines: Sequence[Line]) -> list[str]:
+    """Return a sentence if the trainings ran on several kinds of machine, which differ in speed."""
+    trained = [line for line in lines if line.name != UNTRAINED]
+    kinds = sorted({str(record.hardware) for line in trained for record in line.records.values()})
+    if len(kinds) < 2:
+        return []
+    return [
+        f"The minutes cannot be compared, because the runs ended on several machines: {'; '.join(kinds)}."
+    ]
+
+
+def to_dict(line: Line) -> dict[str, Any]:
+    """Return a line for JSON. A measure is None unless all finished seeds have it."""
+    values = {name: _values(line, name) for name in MEASURES}
+    return {
+        "method": line.name,
+        "seeds": list(line.records),
+        "missing": line.missing,
+        "lr": line.rate,
+        "tried": [{"lr": rate, "validation": accuracy} for rate, accuracy in line.tried.items()],
+        **{name: asdict(summarise(own)) if own else None for name, own in values.items()},
+    }
+
+
+def picture(lines: Sequence[Line]) -> style.Sketch:
+    """Draw the accuracy on validation images against the number of images seen."""
+    figure = style.sketch("The methods in one set-up", traces.SEE, height=400)
+    colours = traces.colours(METHODS) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
+    for line in lines:
+        if line.name == UNTRAINED:
+            continue
+        series = [record.result.series for record in line.records.values()]
+        in_percent = [
+            {
+                "images": own["images"],
+                "knn": [None if one is None else 100 * one for one in own.get("knn", [])],
+            }
+            for own in series
+        ]
+        band = traces.collect(in_percent, "knn", along="images", since=1)
+        traces.draw(figure, band, NAMES[line.name], colours[line.name])
+    style.axes(figure, "images seen", "kNN accuracy on a sample of the validation images, %")
+    return figure
+
+
+def _values(line: Line, measure: str) -> list[float]:
+    """Return a measure of each seed; none if a seed lacks it, because the mean of the rest would flatter."""
+    numbers = [record.result.numbers for record in line.records.values()]
+    name = MEASURES[measure]
+    return [own[name] for own in numbers] if all(name in own for own in numbers) else []
+
+
+def _percent(values: list[float]) -> str:
+    if not values:
+        return "-"
+    found = summarise(values)
+    return f"{100 * found.mean:.1f}" + (f" ± {100 * found.std:.1f}" if found.n > 1 else "")
+
+
+def _mean(values: list[float]) -> str:
+    return f"{summarise(values).mean:.0f}" if values else "-"

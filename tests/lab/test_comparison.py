@@ -1,0 +1,172 @@
+"""The table of methods: which runs it asks for, how it chooses, and what it shows of them."""
+
+from dataclasses import replace
+
+import pytest
+from PIL import Image
+
+from stopgrad.config.recipes import RECIPES
+from stopgrad.config.resolve import resolve
+from stopgrad.lab.ledger import comparison
+from stopgrad.lab.ledger.comparison import METHODS, RECIPE, REFERENCES, Comparison
+from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.schema import Result
+from stopgrad.lab.ledger.training import Training
+from stopgrad.lab.page import comparison as shown
+from stopgrad.training.trainer import Diverged
+
+EPOCHS = RECIPES[RECIPE]["epochs"]
+TINY = (
+    "epochs=2", "batch_size=8", "view_size=12", "projector.hidden=[16]", "projector.out=8",
+    "data.workers=0",
+)  # fmt: skip
+
+
+def table_of(count=60_000, seeds=None):
+    return Comparison.on(replace(SCALES["photographs"], images=f"{count} images, 10 classes, 0"), seeds)
+
+
+def changes_of(job):
+    return job.trial.arguments["changes"]
+
+
+def finish_search(table, store, best):
+    """Store the short runs, in which each method does best at the rate ``best(method)``."""
+    for job in table.search().values():
+        own = changes_of(job)
+        accuracy = 0.6 if own["optimizer"]["lr"] == best(own["method"]) else 0.5
+        store.put(job.trial, Result({"validation": accuracy}), 1.0)
+
+
+def line_of(table, store, name):
+    return next(line for line in table.lines(store) if line.name == name)
+
+
+@pytest.fixture
+def folder(tmp_path, draw):
+    for label in ("a", "b"):
+        (tmp_path / "images" / label).mkdir(parents=True)
+        for number in range(20):
+            pixels = draw(32, 32, number + 100 * ord(label))
+            Image.fromarray(pixels).save(tmp_path / "images" / label / f"{number}.png")
+    return tmp_path / "images"
+
+
+def test_the_methods_differ_only_in_their_own_parts_and_their_rate(store):
+    table = table_of()
+    finish_search(table, store, lambda method: table.rates[0] if method == "raft" else table.rates[2])
+    runs = [resolve(changes_of(job)) for job in table.long_runs(store).values() if job.name != "untrained"]
+    wanted = [(method, 1) for method in (*METHODS, *REFERENCES)]
+    wanted += [(method, seed) for seed in (2, 3) for method in METHODS]
+    assert [(run.method, run.seed) for run in runs] == wanted
+    shared = {"data", "views", "view_size", "encoder", "epochs", "batch_size", "schedule", "evaluation"}
+    for run in runs:
+        assert run.model_dump(include=shared) == runs[0].model_dump(include=shared)
+        assert run.optimizer == runs[0].optimizer.but(lr=table.rates[0 if run.method == "raft" else 2])
+        assert (run.any_teacher, run.has_start, run.frozen_stages) == (None, False, 0)
+        assert (run.encoder.first_layer, run.encoder.last_layer) == ("random", "trained")
+        assert run.evaluation.labelled is None
+
+
+def test_no_long_run_is_chosen_before_all_its_rates_are_tried(store):
+    table = table_of()
+    first, second, third = list(table.search().values())[:3]
+    for job in (first, third):
+        store.put(job.trial, Result({"validation": 0.5}), 1.0)
+    assert [job.name for job in table.long_runs(store).values()] == ["untrained"]
+    assert len(table.long_runs(store, planned=True)) == 18
+    store.put(second.trial, Result({"validation": 0.4}), 1.0)
+    assert len(table.long_runs(store)) == 4
+    assert line_of(table, store, "byol").rate == table.rates[0]  # the lower of two equal ones
+
+
+@pytest.mark.parametrize(
+    ("count", "epochs"), [(60_000, EPOCHS), (30_000, 2 * EPOCHS), (100, 200), (10**8, 1)]
+)
+def test_other_folders_get_the_same_work(count, epochs):
+    assert table_of(count).base["epochs"] == epochs
+
+
+def test_a_failed_seed_is_never_left_out_of_a_mean(store):
+    table = table_of(seeds=2)
+    finish_search(table, store, lambda _: table.rates[1])
+    jobs = {job.name: job for job in table.long_runs(store).values()}
+    numbers = {"knn": 0.6, "linear_probe": 0.7, "h.effective_rank": 50.0, "minutes": 40.0}
+    finished = {
+        "byol, seed 1": numbers,
+        "byol, seed 2": {**numbers, "knn": 0.2, "h.effective_rank": 2.0, "z.collapsed": 1.0},
+        "raft, seed 1": numbers,
+        "raft, seed 2": {"diverged": 1.0, "minutes": 2.0},
+        "simsiam, seed 1": numbers,
+    }
+    for name, own in finished.items():
+        store.put(jobs[name].trial, Result(own), 1.0)
+    rate = f"{table.rates[1]:g}"
+    byol, simsiam, raft = (shown.cells(line_of(table, store, name)) for name in ("byol", "simsiam", "raft"))
+    assert byol == ("BYOL", "2", rate, "40.0 ± 28.3", "70.0 ± 0.0", "26", "40")
+    assert simsiam == ("SimSiam", "1 of 2", rate, "60.0", "70.0", "50", "40")
+    assert raft[3:6] == ("-", "-", "-")
+    assert shown.failures(table.lines(store)) == [
+        "BYOL collapsed with seed 2, which is in its mean.",
+        "RAFT diverged with seed 2.",
+    ]
+
+
+def test_a_rate_that_diverges_loses(monkeypatch):
+    def diverge(training):
+        raise Diverged(1, 0)
+
+    monkeypatch.setattr(Training, "finish", diverge)
+    assert comparison.try_rate({"recipe": "digits-smoke"}).numbers == {"validation": 0.0}
+
+
+@pytest.mark.usefixtures("quick_probes")
+def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, monkeypatch):
+    monkeypatch.setattr(comparison, "METHODS", ("isoloss",))
+    monkeypatch.setattr(comparison, "REFERENCES", ())
+    monkeypatch.setattr(comparison, "FACTORS", (0.5, 1.0))
+    probe, scored = Training.probe, []
+    monkeypatch.setattr(Training, "probe", lambda own, part: scored.append(part) or probe(own, part))
+    command = ("table", "--data-dir", folder, "--seeds", 1, *(f"--set={change}" for change in TINY))
+
+    first = reproduce(*command, "--json")
+    assert first.status == 0, first.err
+    trained, untrained = first.json["methods"]
+    assert scored == ["val", "val"]
+    assert trained["lr"] == max(trained["tried"], key=lambda tried: tried["validation"])["lr"]
+    assert trained["minutes"]["mean"] > 0
+    assert 0 <= untrained["linear_probe"]["mean"] <= 1
+    assert "IsoLoss" in (folder.parent / first.json["picture"]).read_text(encoding="utf-8")
+
+    moved = folder.rename(folder.with_name("moved"))
+    again = reproduce(*(moved if word == folder else word for word in command))
+    assert len(ran) == 4
+    assert f"{100 * trained['knn']['mean']:.1f}" in again.out
+    assert again.out.endswith("4 trials, 4 in the store before, 0 run now\n")
+
+
+def test_the_plan_lists_both_rounds_and_trains_nothing(reproduce, ran, folder, monkeypatch):
+    monkeypatch.setattr(
+        "stopgrad.lab.ledger.timing.seconds_of", lambda jobs, *_: {job.name: 60 for job in jobs}
+    )
+    plan = reproduce("table", "--data-dir", folder, "--plan", "--jobs", 3, "--json").json
+    assert (len(plan["to_run"]), plan["total_seconds"], ran) == (21 + 18, 13 * 60, [])
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ((), "needs --data-dir"),
+        (("--data-dir", "images", "--quick"), "not --quick"),
+        (("--data-dir", "images", "tian2021-fig3"), "no other name"),
+        (("--data-dir", "images", "--scale", "features"), "--scale features is not for it"),
+        (("--data-dir", "images", "--set", "method=byol"), "its own methods"),
+        (("--data-dir", "images", "--set", "epochs=many"), "epochs"),
+        (("--data-dir", "images/a"), "a subfolder of images for each class"),
+    ],
+)
+def test_bad_input_gets_one_line(reproduce, ran, folder, words, said):
+    ended = reproduce("table", *words, "--quiet")
+    assert (ended.status, ran) == (2, [])
+    assert said in ended.err
+    assert ended.err.count("\n") == 1
