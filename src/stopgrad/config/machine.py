@@ -4,6 +4,7 @@ import platform
 import shutil
 import subprocess
 import time
+from functools import cache
 from typing import Literal
 
 import torch
@@ -51,7 +52,15 @@ def resolve_threads(threads: int | Literal["auto"], device: str, encoder: str) -
 
 
 def speed(device: torch.device) -> float:
-    """Measure the floating-point operations per second of a device, with matrix products in float32."""
+    """Measure the floating-point operations per second of a device, with matrix products in float32.
+
+    A process measures this once for each device and number of threads.
+    """
+    return _speed(device, torch.get_num_threads())
+
+
+@cache
+def _speed(device: torch.device, threads: int) -> float:
     side, best = 256, 0.0
     while side <= 4096:
         x = torch.ones(side, side, device=device)

@@ -1,5 +1,6 @@
 """All settings of a run in one object. `config.yaml` stores them and `--set` changes them."""
 
+import json
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Self
 
@@ -78,7 +79,9 @@ class StoredSettings(Frozen):
     def to_yaml(self) -> str:
         """Return the complete settings as YAML, as in `config.yaml`."""
         content = SETTINGS.stamped(self.model_dump(mode="json", exclude_none=True))
-        return yaml.safe_dump(content, sort_keys=False)
+        # LibYAML is several times as fast, but breaks lines with escaped characters in other places
+        is_plain = yaml.__with_libyaml__ and "\\" not in json.dumps(content)
+        return yaml.dump(content, Dumper=yaml.CSafeDumper if is_plain else yaml.SafeDumper, sort_keys=False)
 
 
 class RunSettings(StoredSettings):

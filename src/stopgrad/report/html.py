@@ -106,6 +106,7 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
     rate = curves.single(_steps(run, "lr"), "lr", "learning rate", "learning rate (per step)", markers=False)
     timed = _steps(run, "images_per_second")
     speed = curves.single(timed, "images_per_second", "speed", "speed (images / s)", width=1, markers=False)
+    speed.layout.yaxis.rangemode = "tozero"
     return [
         panel("Loss", curves.loss(_steps(run, "loss"), epochs), f"The training loss by epoch.{thinned}"),
         panel(
@@ -147,7 +148,7 @@ def _charts(run: Run, eigenvalues: str) -> list[str]:
             "is near 1 and m_r near 0, all images get the same vector.",
         ),
         panel("Learning rate", rate, f"At each step.{thinned}"),
-        panel("Speed", speed.update_yaxes(rangemode="tozero"), f"Training images per second.{thinned}"),
+        panel("Speed", speed, f"Training images per second.{thinned}"),
     ]
 
 

@@ -7,6 +7,7 @@ hashes). So even a text that was not escaped by mistake could not run any code.
 import base64
 import hashlib
 from collections.abc import Sequence
+from functools import cache
 from html import escape
 from importlib import resources
 from pathlib import Path
@@ -93,9 +94,11 @@ def thin(rows: Sequence[Item], most: int) -> Sequence[Item]:
     return rows if stride <= 1 else [*rows[:-1:stride], rows[-1]]
 
 
+@cache
 def _asset(name: str) -> str:
     return resources.files("stopgrad.report").joinpath(name).read_text(encoding="utf-8")
 
 
+@cache
 def _hash(script: str) -> str:
     return f"'sha256-{base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()}'"

@@ -128,7 +128,7 @@ def accuracy(epochs: Sequence[JsonObject]) -> Figure:
         line(figure, epochs, [key], label, colour, scale=100, hover="%{y:.1f} %")
     level = 100 * as_number(next((row.get("knn") for row in epochs if row.get("epoch") == 0), None))
     if math.isfinite(level):
-        figure.add_hline(level, line=REFERENCE_LINE, annotation_text=f"kNN before training {level:.1f} %")
+        _draw_level(figure, level, REFERENCE_LINE, f"kNN before training {level:.1f} %")
     return figure
 
 
@@ -136,7 +136,8 @@ def single(rows: Sequence[JsonObject], key: str, name: str, axis: str, **look: A
     """Draw one value of the rows, without a legend. ``look`` are arguments of `line`."""
     figure = empty_figure("epoch", axis)
     line(figure, rows, [key], name, ACCENT, **look)
-    return figure.update_layout(showlegend=False)
+    figure.layout.showlegend = False
+    return figure
 
 
 def comparison(runs: Mapping[str, Sequence[JsonObject]], name: str) -> Figure:
@@ -179,15 +180,18 @@ def line(
     finite = sum(math.isfinite(value) for _, value in series)
     if finite == 0:
         return
-    figure.add_scatter(
-        x=np.array([as_number(epoch) for epoch, _ in series], dtype=np.float32),
-        y=np.array([value if math.isfinite(value) else math.nan for _, value in series], dtype=np.float32),
-        mode="lines+markers" if finite == 1 or (markers and finite <= MOST_MARKERS) else "lines",
-        name=name,
-        line={"color": colour, "dash": dash, "width": width},
-        marker={"size": 5},
-        hovertemplate=f"{hover}<extra>{name}</extra>",
-    )
+    values = [value if math.isfinite(value) else math.nan for _, value in series]
+    trace = {
+        "type": "scatter",
+        "x": np.array([as_number(epoch) for epoch, _ in series], dtype=np.float32),
+        "y": np.array(values, dtype=np.float32),
+        "mode": "lines+markers" if finite == 1 or (markers and finite <= MOST_MARKERS) else "lines",
+        "name": name,
+        "line": {"color": colour, "dash": dash, "width": width},
+        "marker": {"size": 5},
+        "hovertemplate": f"{hover}<extra>{name}</extra>",
+    }
+    figure.add_trace(trace)  # add_scatter would check all values twice
 
 
 def _draw_thresholds(figure: Figure, evidence: Iterable[JsonObject]) -> None:
@@ -198,9 +202,15 @@ def _draw_thresholds(figure: Figure, evidence: Iterable[JsonObject]) -> None:
         if math.isfinite(level):
             owners.setdefault(level, []).append(escaped(str(item.get("of", ""))))
     for level, of in owners.items():
-        figure.add_hline(
-            level,
-            line=THRESHOLD_LINE,
-            annotation_text=f"threshold {level:.3g} ({', '.join(dict.fromkeys(of))})",
-            annotation_font_color=ALARM,
-        )
+        label = f"threshold {level:.3g} ({', '.join(dict.fromkeys(of))})"
+        _draw_level(figure, level, THRESHOLD_LINE, label, font={"color": ALARM})
+
+
+def _draw_level(figure: Figure, level: float, look: Mapping[str, Any], text: str, **label: Any) -> None:
+    """Draw a horizontal line with a text above its right end, as ``add_hline`` does in more time."""
+    axes = {"xref": "x domain", "yref": "y"}
+    place = {"x": 1, "y": level, "xanchor": "right", "yanchor": "bottom", "showarrow": False}
+    figure.layout.shapes += (
+        {"type": "line", "line": look, "x0": 0, "x1": 1, "y0": level, "y1": level, **axes},
+    )
+    figure.layout.annotations += ({"text": text, **place, **axes, **label},)

@@ -33,20 +33,21 @@ def embedding_map(
         if not rows:
             continue
         what = "" if label is None else f"<br>class {escaped(label)}"
-        figure.add_scatter(
-            x=points[rows, 0],
-            y=points[rows, 1],
-            mode="markers",
-            name="no label" if label is None else escaped(label),
-            marker={"size": 7, "opacity": 0.85, **_mark(label, groups)},
-            customdata=[escaped(names[row]) + what for row in rows],
-            hovertemplate="%{customdata}<extra></extra>",
-        )
-    figure.update_xaxes(showticklabels=False, zeroline=False)
-    figure.update_yaxes(showticklabels=False, zeroline=False, scaleanchor="x")
-    figure.update_layout(
-        hovermode="closest", showlegend=0 < len(groups) <= len(CLASS_COLOURS) * len(CLASS_SYMBOLS)
-    )
+        trace = {
+            "type": "scatter",
+            "x": points[rows, 0],
+            "y": points[rows, 1],
+            "mode": "markers",
+            "name": "no label" if label is None else escaped(label),
+            "marker": {"size": 7, "opacity": 0.85, **_mark(label, groups)},
+            "customdata": [escaped(names[row]) + what for row in rows],
+            "hovertemplate": "%{customdata}<extra></extra>",
+        }
+        figure.add_trace(trace)  # add_scatter would check all values twice
+    layout = figure.layout
+    layout.xaxis.showticklabels = layout.yaxis.showticklabels = False
+    layout.yaxis.scaleanchor, layout.hovermode = "x", "closest"
+    layout.showlegend = 0 < len(groups) <= len(CLASS_COLOURS) * len(CLASS_SYMBOLS)
     return figure
 
 

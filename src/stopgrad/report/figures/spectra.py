@@ -50,9 +50,9 @@ def spectrum(epochs: Sequence[JsonObject], node: str) -> Figure:
             "outlinewidth": 0,
         },
     )
-    figure.update_layout(hovermode="closest")
-    figure.update_yaxes(autorange="reversed", showgrid=False)
-    figure.update_xaxes(showgrid=False)
+    layout = figure.layout
+    layout.hovermode, layout.yaxis.autorange = "closest", "reversed"
+    layout.yaxis.showgrid = layout.xaxis.showgrid = False
     return figure
 
 
