@@ -25,6 +25,7 @@ from hypothesis import settings
 from numpy.typing import NDArray
 
 from . import offline
+from .logs import caplog, pytest_runtest_call  # noqa: F401
 from .pictures import *  # noqa: F403
 from .shortcuts import *  # noqa: F403
 
@@ -37,11 +38,14 @@ settings.load_profile("same")
 
 collect_ignore_glob = ["*/make_*.py"]  # these scripts import earlier releases
 
+TURNS = {"training": -1, "test_machine_failures.py": 1, "methods": 2, "distances": 2, "theorems": 2}
+"""The order of files and folders; all others have 0. A long file that begins last keeps the other processes
+waiting, and the audit hook of `test_machine_failures.py` cannot be removed and slows all later tests."""
+
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The files of trainings first: one that is long and begins last keeps the other processes waiting."""
-    items.sort(key=lambda item: item.path.parent.name != "training")
+    items.sort(key=lambda item: TURNS.get(item.path.name, TURNS.get(item.path.parent.name, 0)))
     for item in items:
         if "forks" in getattr(item, "fixturenames", ()):
             item.add_marker("ci")
