@@ -4,7 +4,6 @@ import shutil
 
 import pytest
 import torch
-import torchvision
 from PIL import Image
 
 from stopgrad.config.inspection import inspect
@@ -14,17 +13,24 @@ from stopgrad.networks.encoders import build_encoder
 from stopgrad.runs.build import build_teacher
 from stopgrad.starting_weights import read_into
 
+from ..narrow_resnets import CHANNELS, narrow_timm, of_torchvision
+
+
+@pytest.fixture(autouse=True)
+def _narrow(monkeypatch):
+    narrow_timm(monkeypatch)
+
 
 @pytest.fixture(scope="module")
 def solo(tmp_path_factory):
     """A ResNet as solo-learn builds it for CIFAR, and the settings that name its checkpoint."""
-    net = torchvision.models.resnet18().eval()
+    net = of_torchvision().eval()
     net.conv1, net.maxpool, net.fc = (
         torch.nn.Conv2d(3, 64, 3, padding=2, bias=False),
         *[torch.nn.Identity()] * 2,
     )
     weights = {f"backbone.{key}": w for key, w in net.state_dict().items()}
-    heads = {f"{name}.weight": torch.zeros(3, 512) for name in ("classifier", "projector")}
+    heads = {f"{name}.weight": torch.zeros(3, CHANNELS[-1]) for name in ("classifier", "projector")}
     torch.save({"state_dict": weights | heads}, file := tmp_path_factory.mktemp("solo") / "a.ckpt")
     return net, {"name": "resnet18", "weights": str(file)}
 
@@ -40,7 +46,7 @@ def test_with_the_facts_nothing_is_read_or_built(solo, tmp_path, draw, monkeypat
     monkeypatch.setattr(torch.nn.Module, "__init__", None)
     monkeypatch.setattr(torch.cuda, "is_available", None)
     assert resolve(shorter, facts) == expected
-    assert (expected.batch_size, expected.projector.out) == (8, 512)
+    assert (expected.batch_size, expected.projector.out) == (8, CHANNELS[-1])
 
 
 @pytest.mark.parametrize("stem", [{}, {"stem": "cifar"}])

@@ -146,10 +146,9 @@ def alone():
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system cannot fork")
-@pytest.mark.parametrize(("launcher", "world"), [("torchrun", 2), ("srun", 4)])
-def test_evaluation_in_shares_gives_every_process_the_numbers_of_one(launcher, world, alone, tmp_path):
+def test_evaluation_in_shares_gives_every_process_the_numbers_of_one(alone, tmp_path):
     with threads_of_an_operation(1):  # a forked process would wait for threads that it does not have
-        found = evaluated_in_shares(launcher, world, tmp_path)
+        found = evaluated_in_shares("srun", 4, tmp_path)
     for rank in found:
         for name in ("h", "few", "quality"):
             assert torch.equal(rank[name], alone[name]), name

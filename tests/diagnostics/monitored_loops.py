@@ -2,6 +2,7 @@
 
 import copy
 import math
+from functools import cache
 from itertools import pairwise
 
 import torch
@@ -16,12 +17,13 @@ STEPS = SETTLED_AFTER + 41
 """The last rules begin to judge at `SETTLED_AFTER`; they get five readings."""
 
 
+@cache
 def views(step):
     """Two noisy looks at rows that vary along a third of the directions. Each (BATCH, WIDTH)."""
     generator = torch.Generator().manual_seed(step)
     mixing = torch.randn(WIDTH // 3, WIDTH, generator=torch.Generator().manual_seed(12345))
     x = torch.randn(BATCH, WIDTH // 3, generator=generator) @ mixing / 2
-    return [x + 0.5 * torch.randn(x.shape, generator=generator) for _ in range(2)]
+    return tuple(x + 0.5 * torch.randn(x.shape, generator=generator) for _ in range(2))
 
 
 def mlp(*widths):
@@ -101,7 +103,7 @@ def siamese(slow=False, fault="", steps=STEPS, tau=lambda progress: 0.99, **name
     def loss(step):
         x = views(step)
         if fault == "shuffled":  # as from two loaders, each with its own order
-            x[1] = x[1].roll(1, 0)
+            x = x[0], x[1].roll(1, 0)
         z = [net["head"](net["backbone"](v)) for v in x]
         p = [net["predictor"](v) for v in z]
         t = [target["slow_head"](target["slow_backbone"](v)) for v in x] if slow else z
@@ -111,13 +113,17 @@ def siamese(slow=False, fault="", steps=STEPS, tau=lambda progress: 0.99, **name
             t = [v.detach() for v in t]
         return (agree(p[0], t[1]) + agree(p[1], t[0])) / 2
 
+    still = {"target-forgotten": ("backbone", "head"), "target-head-forgotten": ("head",)}.get(fault, ())
+    pairs = [
+        pair
+        for name in {"backbone", "head"} - set(still)
+        for pair in zip(target[f"slow_{name}"].parameters(), net[name].parameters(), strict=True)
+    ]
+
     @torch.no_grad()
     def follow(step):
-        still = {"target-forgotten": ("backbone", "head"), "target-head-forgotten": ("head",)}.get(fault, ())
-        for name in {"backbone", "head"} - set(still):
-            pairs = zip(target[f"slow_{name}"].parameters(), net[name].parameters(), strict=True)
-            for own, other in pairs:
-                own.lerp_(other, 1 - tau(step / steps))
+        for own, other in pairs:
+            own.lerp_(other, 1 - tau(step / steps))
 
     after = follow if slow else lambda step: None
     return watch(net, optimizer, loss, fault, steps, after, **{"predictor": "predictor", **names})

@@ -1,4 +1,3 @@
-import gc
 import weakref
 
 import pytest
@@ -128,7 +127,6 @@ def test_the_vectors_for_the_choice_of_c_are_freed_before_the_last_fit(monkeypat
     def watched(rows, strength, tolerance):
         seen.append(weakref.ref(rows))
         if tolerance == linear.EXACT:
-            gc.collect()
             left.append(len({id(own()) for own in seen if own() is not None}))
         return minimise(rows, strength, tolerance)
 

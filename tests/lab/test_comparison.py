@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 from PIL import Image
+from torch import nn
 
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
@@ -28,6 +29,10 @@ def table_of(count=60_000, seeds=None):
 
 def changes_of(job):
     return job.trial.arguments["changes"]
+
+
+def narrow_encoder(channels):
+    return nn.Sequential(nn.Conv2d(channels, 8, 3), nn.BatchNorm2d(8), nn.AdaptiveAvgPool2d(2), nn.Flatten())
 
 
 def finish_search(table, store, best):
@@ -125,6 +130,7 @@ def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, m
     monkeypatch.setattr(comparison, "METHODS", ("isoloss",))
     monkeypatch.setattr(comparison, "REFERENCES", ())
     monkeypatch.setattr(comparison, "FACTORS", (0.5, 1.0))
+    monkeypatch.setattr("stopgrad.networks.encoders._convnet_m", narrow_encoder)
     probe, scored = Training.probe, []
     monkeypatch.setattr(Training, "probe", lambda own, part: scored.append(part) or probe(own, part))
     command = ("table", "--data-dir", folder, "--seeds", 1, *(f"--set={change}" for change in TINY))

@@ -11,7 +11,7 @@ import pytest
 import timm
 import torch
 import torchvision
-from lightly.models import ResNetGenerator
+from lightly.models import resnet as lightly_resnets
 from lightly.models.modules import BYOLPredictionHead, BYOLProjectionHead
 from PIL import Image
 from safetensors.torch import save_file
@@ -23,8 +23,9 @@ from stopgrad.postmortem import checkpoints
 from stopgrad.postmortem.checkpoints import load_foreign
 from stopgrad.postmortem.diagnose import diagnose
 
+from ..narrow_resnets import CHANNELS, narrow_timm, narrowed, of_torchvision
+
 SIZE = 32
-CHANNELS = [64, 8, 16, 32]
 NARROW = f"timm/resnet18(channels={CHANNELS})"
 """The keys of ResNet-18 with few weights, for tests in which neither its name nor its stem matters."""
 
@@ -53,7 +54,9 @@ def check(path, model, net, channels=3):
     return foreign
 
 
-drawn_resnet = cache(torchvision.models.resnet18)
+@pytest.fixture
+def narrow(monkeypatch):
+    narrow_timm(monkeypatch)
 
 
 def restirred(net, seed):
@@ -62,13 +65,13 @@ def restirred(net, seed):
     return stir(copy.deepcopy(net, shared), seed)
 
 
-def torchvision_resnet(padding=None, classes=None):
-    """torchvision's ResNet-18; with ``padding`` the stem that frameworks give it for CIFAR."""
-    net = restirred(drawn_resnet(), 0)
+def torchvision_resnet(padding=None):
+    """torchvision's ResNet-18, but narrow; with ``padding`` the stem that frameworks give it for CIFAR."""
+    net = stir(of_torchvision())
     if padding is not None:
         net.conv1 = nn.Conv2d(3, 64, 3, 1, padding, bias=False)
         net.maxpool = nn.Identity()
-    net.fc = nn.Identity() if classes is None else nn.Linear(512, classes)
+    net.fc = nn.Identity()
     return net
 
 
@@ -143,14 +146,13 @@ def test_a_checkpoint_that_lightning_wrote_of_a_lightly_module(tmp_path):
     assert foreign.ignored == ("prediction_head", "projection_head", "projection_head_momentum")
 
 
-@pytest.fixture(scope="module")
-def lightly_resnet():
-    return ResNetGenerator("resnet-18")
+@pytest.fixture
+def lightly_resnet(narrow):
+    return stir(narrowed(lightly_resnets.ResNet)(lightly_resnets.BasicBlock, [2, 2, 2, 2]))
 
 
 def test_lightlys_own_resnet_in_a_sequential(tmp_path, lightly_resnet):
-    resnet = restirred(lightly_resnet, 0)
-    backbone = nn.Sequential(*list(resnet.children())[:-1], nn.AdaptiveAvgPool2d(1))
+    backbone = nn.Sequential(*list(lightly_resnet.children())[:-1], nn.AdaptiveAvgPool2d(1))
     torch.save(
         {"state_dict": {**prefixed(backbone, "backbone."), **heads("projection_head")}}, tmp_path / "a.ckpt"
     )
@@ -160,10 +162,9 @@ def test_lightlys_own_resnet_in_a_sequential(tmp_path, lightly_resnet):
 
 
 def test_lightlys_own_resnet_by_name(tmp_path, lightly_resnet):
-    resnet = restirred(lightly_resnet, 0)
-    torch.save(resnet.state_dict(), tmp_path / "a.pt")
-    resnet.linear = nn.Identity()
-    foreign = check(tmp_path / "a.pt", "resnet18", resnet)
+    torch.save(lightly_resnet.state_dict(), tmp_path / "a.pt")
+    lightly_resnet.linear = nn.Identity()
+    foreign = check(tmp_path / "a.pt", "resnet18", lightly_resnet)
     assert foreign.ignored == ("linear",)
 
 
@@ -171,12 +172,13 @@ def test_lightlys_own_resnet_by_name(tmp_path, lightly_resnet):
 
 
 @pytest.mark.parametrize("padding", [2, None])
-def test_solo_learn(tmp_path, padding):
+def test_solo_learn(tmp_path, padding, narrow):
     net = torchvision_resnet(padding)
     slow = restirred(net, 7)
     weights = {
         **prefixed(slow, "momentum_backbone."), **prefixed(net, "backbone."),
-        "classifier.weight": torch.zeros(3, 512), **heads("projector", "momentum_projector", "predictor"),
+        "classifier.weight": torch.zeros(3, CHANNELS[-1]),
+        **heads("projector", "momentum_projector", "predictor"),
     }  # fmt: skip
     torch.save({"epoch": 9, "state_dict": weights}, tmp_path / "a.ckpt")
     foreign = check(tmp_path / "a.ckpt", "timm/resnet18", net)
@@ -191,7 +193,7 @@ def test_solo_learn(tmp_path, padding):
 # ---- stable-pretraining
 
 
-def test_stable_pretrainings_teacher_and_student(tmp_path):
+def test_stable_pretrainings_teacher_and_student(tmp_path, narrow):
     student = torchvision_resnet(1)
     teacher = restirred(student, 7)
     weights = {
@@ -210,7 +212,7 @@ def test_stable_pretrainings_teacher_and_student(tmp_path):
 
 
 def test_torchvision_and_timm_state_dicts(tmp_path):
-    net = torchvision_resnet(classes=5)
+    net = stir(torchvision.models.resnet18(num_classes=5))
     torch.save(net.state_dict(), tmp_path / "a.pth")
     net.fc = nn.Identity()
     foreign = check(tmp_path / "a.pth", "timm/resnet18", net)
@@ -361,7 +363,7 @@ def features(net, folder):
         return net((x - mean[:, None, None]) / std[:, None, None])
 
 
-def test_the_measures_are_of_the_encoders_features_of_the_images(tmp_path, folder, command):
+def test_the_measures_are_of_the_encoders_features_of_the_images(tmp_path, folder, command, narrow):
     net = torchvision_resnet(1)
     torch.save({"state_dict": {**prefixed(net, "backbone."), **heads("projector")}}, tmp_path / "a.ckpt")
     flags = (tmp_path / "a.ckpt", "--model", "timm/resnet18", "--data", folder)
@@ -372,7 +374,7 @@ def test_the_measures_are_of_the_encoders_features_of_the_images(tmp_path, folde
         assert found["measures"][name] == pytest.approx(float(function(h)), rel=1e-4), name
     source = found["source"]
     assert (source["matched_keys"], source["model_keys"], source["image_size"]) == (100, 100, 32)
-    assert (source["rows"], source["dims"], source["layer"]) == (8, 512, "h")
+    assert (source["rows"], source["dims"], source["layer"]) == (8, CHANNELS[-1], "h")
     assert all(item["of"] == "h" for item in found["evidence"])
     page = command(*flags).out
     assert "100 of 100 keys matched under 'backbone.' (stable-pretraining, by name)" in page

@@ -28,6 +28,9 @@ def at_most(images, monkeypatch):
         return forward(self, x)
 
     monkeypatch.setattr(Encoder, "forward", limited)
+    # Collecting visits all that earlier tests have imported, and frees nothing of this limit.
+    monkeypatch.setattr("stopgrad.training.trainer.release_memory", lambda _: None)
+    monkeypatch.setattr("stopgrad._utils.devices.release_memory", lambda _: None)
 
 
 def test_a_run_goes_on_in_smaller_parts(brief, tmp_path, quick, monkeypatch, capsys):

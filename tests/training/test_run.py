@@ -292,7 +292,7 @@ def test_accumulated_parts_give_the_gradient_of_the_batch(tiny, tmp_path, unmeas
     [
         ({"precision": "fp16", "device": "cpu"}, "fp16 needs CUDA"),
         ({"batch_size": 4096}, "batch_size 4096"),
-        ({"encoder": {"name": "convnet-m"}}, "encoder"),
+        ({"encoder": {"name": "convnet-xl"}}, "encoder"),
         ({"data": {"name": "digitz"}}, "did you mean 'digits'"),
     ],
 )

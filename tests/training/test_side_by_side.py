@@ -13,7 +13,6 @@ from stopgrad.config.resolve import resolve
 from stopgrad.data.batches import Batches
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import preset
-from stopgrad.methods.catalog import CATALOG
 from stopgrad.methods.method import Method
 from stopgrad.runs.build import DataFacts, build_learner
 from stopgrad.runs.processes import make_fabric
@@ -22,15 +21,17 @@ from stopgrad.training.pretrain import run
 from stopgrad.training.side_by_side import SideBySide, TwoThreads, runs_side_by_side
 from stopgrad.training.trainer import Trainer
 
+from ..contracts.methods import first_with_each, parts
+
 pytestmark = pytest.mark.usefixtures("small_encoder")
 IMAGES = 24
 LABELS, INDICES = torch.arange(IMAGES) % 3, torch.arange(IMAGES)
-# a loss that runs the predictor again, or needs more views, goes another way (`runs_side_by_side`)
-TAKEN = [
-    name
-    for name, entry in CATALOG.items()
-    if not (isinstance(entry.method, Method) and (entry.method.calls_predictor or entry.method.views > 2))
-]
+
+
+def parts_side_by_side(method):
+    """A loss that runs the predictor again, or needs more views, goes another way (`runs_side_by_side`)."""
+    another_way = isinstance(method, Method) and (method.calls_predictor or method.views > 2)
+    return set() if another_way else parts(method)
 
 
 class FirstThenSecond:
@@ -99,7 +100,7 @@ def assert_close(found, expected, tolerance=1e-9):
             assert torch.allclose(found[name], value, rtol=tolerance, atol=tolerance), name
 
 
-@pytest.mark.parametrize("method", TAKEN)
+@pytest.mark.parametrize("method", first_with_each(parts_side_by_side))
 def test_steps_are_those_of_one_view_after_the_other(method):
     net = learner(method=method).double()
     twin = copy.deepcopy(net)

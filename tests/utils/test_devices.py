@@ -5,6 +5,14 @@ from stopgrad._utils import devices
 from stopgrad._utils.devices import SmallerBatches, is_out_of_memory, usable_memory
 
 
+@pytest.fixture
+def released(monkeypatch):
+    """Where memory was to be released. Really collecting would visit all that earlier tests have imported."""
+    found = []
+    monkeypatch.setattr(devices, "release_memory", found.append)
+    return found
+
+
 def test_the_errors_of_all_allocators_are_known():
     with pytest.raises(RuntimeError) as real:
         torch.empty(2**60, dtype=torch.uint8)
@@ -14,7 +22,7 @@ def test_the_errors_of_all_allocators_are_known():
     assert not is_out_of_memory(RuntimeError("CUDA error: an illegal memory access was encountered"))
 
 
-def test_batches_become_smaller_once_and_keep_their_order(caplog):
+def test_batches_become_smaller_once_and_keep_their_order(caplog, released):
     tried, smaller, x = [], SmallerBatches(), torch.arange(11)
 
     def doubled(part):
@@ -26,11 +34,12 @@ def test_batches_become_smaller_once_and_keep_their_order(caplog):
     for _ in range(2):
         assert torch.equal(torch.cat(smaller(doubled, x)), 2 * x)
     assert tried == [11, 6, *[3, 3, 3, 2] * 2]
+    assert released == [x.device] * 2
     assert "3 images at a time" in caplog.text
 
 
 @pytest.mark.parametrize(("error", "most"), [(torch.OutOfMemoryError, 1), (RuntimeError, None)])
-def test_what_smaller_batches_cannot_mend_is_raised(error, most):
+def test_what_smaller_batches_cannot_mend_is_raised(error, most, released):
     def fails(part):
         raise error
 
