@@ -249,7 +249,7 @@ class Refit:
         if _chose_by_labels(self.old):
             yield "Labels have also chosen the layers, so both may be a little too high."
         if not self.solved.about["labels_used"]:
-            yield "The labels made the head worse, so it does not use them."
+            yield "The head is no better with the labels, so it does not use them."
 
 
 def _chose_by_labels(old: Run) -> bool:

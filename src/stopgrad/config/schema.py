@@ -149,7 +149,7 @@ class RunSettings(StoredSettings):
     """Number format of the training steps. auto uses bf16 if the hardware computes fast with it."""
     threads: Annotated[int, Field(ge=1)] | Literal["auto"] = "auto"
     """Number of CPU threads for each operation. auto uses 1 for convnet-s, whose operations are too small to
-    split, and PyTorch's default for larger encoders."""
+    split, and for the other small encoders on at most two cores. Otherwise it uses PyTorch's default."""
     compile: Compile = "none"
     """Mode of `torch.compile` for the training steps. Compiling takes some minutes at the start; then
     training is faster on GPUs. If compiling fails, the run continues without it. reduce-overhead needs

@@ -78,8 +78,8 @@ def pretrain(
         labels: a table of labels, as for `adapt`. They are used for evaluation only.
         tile: the size of tiles, as for `adapt`.
         model: the encoder: "resnet-s", "resnet-p", "resnet-w", "resnet-m", "resnet18", "resnet50",
-            "convnet-s", or "timm/NAME". The default, "auto", suits the images and the device. Or your own
-            module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.
+            "convnet-s", "convnet-m", or "timm/NAME". The default, "auto", suits the images and the device.
+            Or your own module from images (B, C, S, S) to vectors (B, D). A copy of it is trained.
         weights: initial weights of the encoder: "pretrained" for timm's pretrained weights, the folder of a
             run, or a file or folder of weights from elsewhere. Random by default.
         stages: keep only the first stages of a ResNet, from 1 to all 4. A short run from published weights
