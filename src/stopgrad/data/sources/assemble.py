@@ -130,9 +130,11 @@ class Found:
         if isinstance(self.store, Tiles) and self.store.pixel_size != settings.pixel_size:
             contents = replace(contents, decided={**contents.decided, "pixel_size": self.store.pixel_size})
         unfit = [Skipped(self.store.name(row), reason) for row, reason in sorted(contents.unfit.items())]
+        fits = np.ones(len(self.store), bool)
+        fits[list(contents.unfit)] = False
         return replace(
             self,
-            rows={name: own[~np.isin(own, list(contents.unfit))] for name, own in self.rows.items()},
+            rows={name: own[fits[own]] for name, own in self.rows.items()},
             skipped=(*self.skipped, *unfit),
             notes=(*self.notes, *contents.warnings),
             contents=contents,

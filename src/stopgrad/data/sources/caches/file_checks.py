@@ -12,9 +12,11 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from importlib.metadata import distributions
 from pathlib import Path
+from typing import Any
+from zipfile import ZipFile
 
 import numpy as np
 from numpy.typing import NDArray
@@ -169,14 +171,24 @@ def _other_decoders() -> list[str]:
 def read_cache(kind: str, key: str) -> Columns:
     """Return the cached columns; empty if there are none, or they are outdated or damaged."""
     try:
-        # opened here: NumPy would leave a damaged file open
-        content = io.BytesIO(cache_file(kind, key).read_bytes())
-        with np.load(content, allow_pickle=False) as stored:
-            columns = dict(stored)
+        with ZipFile(io.BytesIO(cache_file(kind, key).read_bytes())) as stored:
+            columns = {name.removesuffix(".npy"): _array(stored.read(name)) for name in stored.namelist()}
         return columns if str(columns.pop("stamp", "")) == decoders() else {}
     # a damaged file raises exceptions of many kinds; the cache is then made again
     except Exception:
         return {}
+
+
+def _array(content: bytes) -> NDArray[Any]:
+    """Read a .npy file. For a small folder, `np.load` would spend most of its time on the headers."""
+    start = 10 + int.from_bytes(content[8:10], "little")
+    shape, is_fortran, dtype = _parsed_header(content[8:start])
+    return np.frombuffer(content, dtype, offset=start).reshape(shape, order="F" if is_fortran else "C").copy()
+
+
+@lru_cache
+def _parsed_header(header: bytes) -> tuple[tuple[int, ...], bool, np.dtype[Any]]:
+    return np.lib.format.read_array_header_1_0(io.BytesIO(header))
 
 
 def write_cache(kind: str, key: str, columns: Columns) -> None:

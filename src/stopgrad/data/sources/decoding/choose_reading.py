@@ -105,8 +105,9 @@ class _Files:
         self._percentiles: dict[int, tuple[str, Floats]] = {}
         plain = (checks.forms[rows] == COLOUR).all(1)
         groups, others = [(COLOUR, rows[plain])], rows[~plain]
-        forms, which = np.unique(checks.forms[others], axis=0, return_inverse=True)
-        groups += [(Form(*form), others[which.ravel() == i]) for i, form in enumerate(forms.tolist())]
+        if len(others):
+            forms, which = np.unique(checks.forms[others], axis=0, return_inverse=True)
+            groups += [(Form(*form), others[which.ravel() == i]) for i, form in enumerate(forms.tolist())]
         self.groups = {
             form: np.sort(own) for form, own in sorted(groups, key=lambda g: -len(g[1])) if len(own)
         }

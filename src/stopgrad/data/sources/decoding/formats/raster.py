@@ -98,7 +98,12 @@ def library(name: str) -> Any:
 
 def type_of(dtype: Any) -> int:
     """Return the index of a number type in `TYPES`; `ValueError` if images cannot have it."""
-    name = np.dtype(dtype).name.replace("bool", "uint8")
+    return _index_of_type(np.dtype(dtype))
+
+
+@cache
+def _index_of_type(dtype: np.dtype[Any]) -> int:
+    name = dtype.name.replace("bool", "uint8")  # NumPy builds the name anew each time
     if name not in TYPES:
         raise ValueError(f"holds {name} values; images need integers or floats")
     return TYPES.index(name)
