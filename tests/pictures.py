@@ -1,5 +1,6 @@
 """Fixtures that write pictures in every format, and damaged ones."""
 
+import shutil
 import struct
 import zlib
 from collections.abc import Callable
@@ -170,13 +171,19 @@ def _damage(folder: Path) -> list[str]:
     return ["cut.jpg", "cut.png", "cut.webp", "empty.png", "text.tiff"]
 
 
-@pytest.fixture
-def mixed_folder(tmp_path: Path) -> tuple[Path, list[str]]:
-    """200 flat files of all formats and many sizes, and the names of the 5 damaged ones among them."""
-    root = tmp_path / "mixed"
-    root.mkdir()
+@pytest.fixture(scope="session")
+def mixed_originals(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[str]]:
+    """`mixed_folder`, for tests that change nothing in it."""
+    root = tmp_path_factory.mktemp("mixed")
     kinds = list(FORMATS.items())
     for i in range(195):
         name, kind = kinds[i % len(kinds)]
         kind.write(root / f"{i:03}-{name}.{kind.suffix}", _draw(24 + i % 7, 30 + i % 11, i))
     return root, _damage(root)
+
+
+@pytest.fixture
+def mixed_folder(mixed_originals: tuple[Path, list[str]], tmp_path: Path) -> tuple[Path, list[str]]:
+    """200 flat files of all formats and many sizes, and the names of the 5 damaged ones among them."""
+    root, damaged = mixed_originals
+    return shutil.copytree(root, tmp_path / "mixed"), list(damaged)

@@ -11,6 +11,7 @@ from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 from typing import NamedTuple
 
+import botocore.hooks
 import botocore.session
 import fsspec.config
 import numpy as np
@@ -143,9 +144,12 @@ def app():
 
 @pytest.fixture(scope="module", autouse=True)
 def _service_described_once():
-    """Each new client would parse botocore's description of S3. It still looks for credentials anew."""
+    """Each new client would parse the description of S3 and inspect all hooks. It still seeks credentials."""
+    aliaser = botocore.hooks.EventAliaser
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(botocore.session, "create_loader", cache(botocore.session.create_loader))
+        patch.setattr(botocore.hooks, "accepts_kwargs", cache(botocore.hooks.accepts_kwargs))
+        patch.setattr(aliaser, "_alias_event_name", staticmethod(cache(aliaser(None)._alias_event_name)))
         yield
 
 

@@ -26,11 +26,12 @@ def array_part(count: int, labelled: bool = True) -> ArrayPart:
     return ArrayPart(images.to(torch.uint8), labels, [f"train/{i}" for i in range(count)])
 
 
-@pytest.fixture
-def file_part(draw, tmp_path: Path) -> FilePart:
+@pytest.fixture(scope="module")
+def file_part(draw, tmp_path_factory) -> FilePart:
+    folder = tmp_path_factory.mktemp("images")
     for i in range(21):
-        Image.fromarray(draw(14 + i, 20, i)).save(tmp_path / f"{i:02}.png")
-    part, _, _ = load_folder_part(tmp_path)
+        Image.fromarray(draw(14 + i, 20, i)).save(folder / f"{i:02}.png")
+    part, _, _ = load_folder_part(folder)
     assert isinstance(part, FilePart)
     return part
 

@@ -10,6 +10,7 @@ import pickle
 import sys
 from collections import Counter
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from types import ModuleType
 
@@ -108,16 +109,27 @@ def kind(request) -> str:
     return request.param
 
 
+@pytest.fixture(scope="module")
+def root(tmp_path_factory) -> Path:
+    return tmp_path_factory.mktemp("sources")
+
+
+@cache
+def written(kind: str, folder: Path) -> DataSettings:
+    return WRITE[kind](folder).model_copy(update={"workers": 1})
+
+
 @pytest.fixture
-def settings(kind, tmp_path: Path, monkeypatch) -> DataSettings:
+def settings(kind, root: Path, monkeypatch) -> DataSettings:
+    """The tests share the files of a kind. Each checks them anew, since it has its own cache."""
     if kind.startswith("hf"):
         library = pytest.importorskip("datasets")
-        monkeypatch.setattr(library.config, "HF_DATASETS_CACHE", tmp_path / "hf")
+        monkeypatch.setattr(library.config, "HF_DATASETS_CACHE", root / kind / "hf")
         library.disable_progress_bars()
         monkeypatch.setattr(huggingface, "NEAR", 7)
         monkeypatch.setattr(huggingface.Stream, "near", 7)
         monkeypatch.setattr(huggingface, "_AT_ONCE", 3)
-    return WRITE[kind](tmp_path / "data").model_copy(update={"workers": 1})
+    return written(kind, root / kind / "data")
 
 
 def shown(batch: Batch) -> list[int]:

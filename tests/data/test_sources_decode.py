@@ -72,8 +72,8 @@ def test_floats_of_no_known_range_are_stretched(values, tmp_path: Path):
     assert row[1] == (0 if np.isnan(values[1]) else 128)
 
 
-def test_damage_is_named(mixed_folder):
-    root, damaged = mixed_folder
+def test_damage_is_named(mixed_originals):
+    root, damaged = mixed_originals
     for name in damaged:
         for read in (check_image, lambda path: read_image(path, 3)):
             with pytest.raises(UnreadableImage) as error:

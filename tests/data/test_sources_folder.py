@@ -51,8 +51,8 @@ def all_ids(data) -> list[str]:
     return [*data.train.ids, *data.val.ids, *data.test.ids]
 
 
-def test_mixed_folder_trains_without_its_damaged_files(mixed_folder):
-    root, damaged = mixed_folder
+def test_mixed_folder_trains_without_its_damaged_files(mixed_originals):
+    root, damaged = mixed_originals
     data = load_dataset(settings(root))
     assert [file.path for file in data.skipped] == damaged
     assert all(file.reason and "\n" not in file.reason for file in data.skipped)
@@ -69,12 +69,12 @@ def test_mixed_folder_trains_without_its_damaged_files(mixed_folder):
     assert all_ids(load_dataset(settings(root))) == all_ids(data)
 
 
-def test_mixed_images_become_grey_or_an_array_on_demand(mixed_folder):
-    data = load_dataset(settings(mixed_folder[0], channels=1))
+def test_mixed_images_become_grey_or_an_array_on_demand(mixed_originals):
+    data = load_dataset(settings(mixed_originals[0], channels=1))
     assert data.channels == 1
     assert len(data.mean) == 1
     assert {data.train[i].shape[0] for i in range(30)} == {1}
-    data = load_dataset(settings(mixed_folder[0], image_size=16, limit=50))
+    data = load_dataset(settings(mixed_originals[0], image_size=16, limit=50))
     assert isinstance(data.train, ArrayPart)
     assert data.train.images.shape == (50, 3, 16, 16)
     assert data.train.images.float().std() > 10

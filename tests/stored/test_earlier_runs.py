@@ -128,8 +128,18 @@ def result(name, file):
     return json.loads(Path(f"{name}-results", file).read_text(encoding="utf-8"))
 
 
+def checkpoint(run):
+    """These files are our own, and the unpickler that checks them is several times slower."""
+    return torch.load(Path(run, "checkpoints/last.ckpt"), weights_only=False)
+
+
+def finished(name):
+    """The folders of a finished run and of its results, without the stopped runs."""
+    return f"{name}/", f"{name}-results/"
+
+
 def assert_same_weights(run, whole):
-    now, then = (torch.load(Path(name, "checkpoints/last.ckpt")) for name in (run, whole))
+    now, then = checkpoint(run), checkpoint(whole)
     assert now["step"] == then["step"]
     by_adam = any("exp_avg_sq" in moments for moments in then["optimizer"]["state"].values())
     arbitrary = MOVED_BY_ROUNDING if by_adam and then["settings"]["method"] == "byol" else ()
@@ -160,7 +170,7 @@ def assert_encodes(name, encoder, *others):
 
 @pytest.mark.parametrize(("commit", "name"), RUNS)
 def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, embedding, loaded_once):
-    written_by(commit, name)
+    written_by(commit, *finished(name))
     files = {file: file.read_bytes() for file in Path(name).rglob("*") if file.is_file()}
     asked = {"test.npz": {}, "z.parquet": {"part": "train", "layer": "z"}, "images.npz": {"data": "images"}}
     for file, arguments in asked.items():
@@ -189,10 +199,10 @@ def test_a_run_and_its_export_give_their_own_vectors(commit, name, written_by, e
 
 @pytest.mark.parametrize(("commit", "name"), TRAININGS)
 def test_a_stopped_run_ends_with_the_weights_of_the_whole_one(commit, name, written_by, quick, restored):
-    written_by(commit, name, "folder/")
+    written_by(commit, f"{name}/", f"{name}-stopped/", "folder/")
     stopped = Path(f"{name}-stopped")
     before, logged = validate(read_yaml(stopped / "config.yaml")), Run(stopped).steps
-    saved = torch.load(stopped / "checkpoints/last.ckpt")
+    saved = checkpoint(stopped)
     with few_held_out(), nullcontext() if (commit, name) in EVALUATED else only_training():
         sg.pretrain(out=stopped, resume=True, quiet=True)
     assert_same_state(restored, saved)
@@ -203,7 +213,7 @@ def test_a_stopped_run_ends_with_the_weights_of_the_whole_one(commit, name, writ
 
 def test_both_comparisons_find_a_lost_optimiser_state(written_by, quick, restored, monkeypatch):
     written_by(SECOND, "folder")
-    saved = torch.load("folder-stopped/checkpoints/last.ckpt")
+    saved = checkpoint("folder-stopped")
     monkeypatch.setattr(torch.optim.Optimizer, "load_state_dict", lambda *_: None)
     with only_training():
         sg.pretrain(out="folder-stopped", resume=True, quiet=True)
@@ -244,7 +254,7 @@ def test_an_adaptation_that_stopped_early_finds_the_encoder_of_the_whole_one(com
     ("commit", "name"), [(THIRD, "folder"), (THIRD, "adapted"), (FOURTH, "adapted"), (FIFTH, "adapted")]
 )
 def test_a_stopped_embedding_is_completed(commit, name, written_by, embedding):
-    written_by(commit, name)
+    written_by(commit, *finished(name))
     results = Path(f"{name}-results")
     (piece,) = results.glob(".stopped.npz.stopgrad/*.piece")
     sg.embed(name, results / "stopped.npz", "images", quiet=True)
@@ -279,7 +289,7 @@ def test_the_first_release_did_not_store_its_starting_weights(written_by, quick)
 def test_config_and_weights_start_a_new_run(commit, written_by, quick):
     written_by(commit, "folder")
     sg.pretrain(config="folder/config.yaml", weights="folder", out="longer", quiet=True)
-    then = torch.load("folder/checkpoints/last.ckpt")["learner"]
+    then = checkpoint("folder")["learner"]
     start = load_file("longer/start.safetensors")
     assert all(torch.equal(start[key], then[key]) for key in then if key.startswith("encoder.body.0"))
     old, new = Run(Path("folder")), Run(Path("longer"))
@@ -309,7 +319,7 @@ def test_an_export_describes_itself_as_starting_weights(commit, written_by):
     ],
 )
 def test_a_pickled_encoder_gives_its_vectors(commit, name, written_by):
-    written_by(commit, name)
+    written_by(commit, *finished(name))
     pickled = lzma.decompress(Path(__file__).with_name(f"{commit}.pt.xz").read_bytes())
     encoder = torch.load(io.BytesIO(pickled), weights_only=False)[name]
     assert_encodes(name, encoder)
