@@ -70,5 +70,7 @@ def image_numbers(vectors: Tensor) -> Ints:
 
 def components(pairs: NDArray[Any], count: int) -> Ints:
     """Number ``count`` items from 0, with the same number for those that ``pairs`` (P, 2) connect."""
+    if not len(pairs):
+        return np.arange(count, dtype=np.int64)
     graph = coo_array((np.ones(len(pairs)), (pairs[:, 0], pairs[:, 1])), shape=(count, count))
     return np.asarray(connected_components(graph, directed=False)[1], np.int64)

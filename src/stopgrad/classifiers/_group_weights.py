@@ -22,7 +22,9 @@ def group_weights(groups: Tensor | None, among: Tensor) -> Tensor:
     if groups is None or not len(among):
         return torch.ones(len(among), dtype=torch.float64)
     _, group_of, sizes = groups[among].unique(return_inverse=True, return_counts=True)
-    return (_most_labels(sizes) / sizes.double()).clamp(max=1)[group_of]
+    if (most := _most_labels(sizes.tolist())) is None:
+        return torch.ones(len(group_of), dtype=torch.float64)
+    return (most / sizes.double()).clamp(max=1)[group_of]
 
 
 def weighted_mean(values: Tensor, weights: Tensor) -> float:
@@ -30,11 +32,15 @@ def weighted_mean(values: Tensor, weights: Tensor) -> float:
     return float((weights * values).sum() / weights.sum())
 
 
-def _most_labels(sizes: Tensor) -> float:
-    """Return as how many labels a group may count. The limit is a share of the total after it is applied."""
+def _most_labels(sizes: list[int]) -> float | None:
+    """Return as how many labels a group may count; None if no group is too large.
+
+    The limit is a share of the total after it is applied.
+    """
     share = max(LARGEST_SHARE, AVERAGE_GROUPS / len(sizes))
-    rest, most = float(sizes.sum()), float(sizes.max())
-    for limited, size in enumerate(sizes.sort(descending=True).values.tolist()):
+    rest = sum(sizes)
+    most: float | None = None
+    for limited, size in enumerate(sorted(sizes, reverse=True)):
         if size * (1 - share * limited) <= share * rest * (1 + 1e-9):
             break
         rest -= size

@@ -47,18 +47,22 @@ class Judge(NamedTuple):
     fair: Tensor
     groups: Tensor | None
 
+    @torch.inference_mode()  # many small operations, of which only a number is kept
     def best(self, rows: Tensor) -> float:
         """Return the locality for the labels of ``rows`` (L,). It depends on no other label."""
         rows = rows[self._order(rows)[:MOST]]
         truth = self.truth[rows]
-        scored = self.fair[rows] & (truth.bincount()[truth] > 1)
-        if scored.sum() < FEWEST or len(truth.unique()) < 2:
+        sizes = np.bincount(truth.numpy())
+        scored = torch.from_numpy(np.flatnonzero(self.fair[rows].numpy() & (sizes[truth.numpy()] > 1)))
+        if len(scored) < FEWEST or np.count_nonzero(sizes) < 2:
             return LOCAL
         hits, rows = _soft_hits(self.held_out(rows, (LOCAL, *OTHERS)), truth)[:, scored], rows[scored]
         gains = group_weights(self.groups, rows) * (hits[1:] - hits[0])
-        best = int(gains.mean(1).argmax())
-        error = standard_error(gains[best], self._groups_of(rows))
-        return OTHERS[best] if gains[best].mean() > EVIDENCE * error else LOCAL
+        means = gains.mean(1).numpy()
+        best = int(means.argmax())
+        if means[best] > 0 and means[best] > EVIDENCE * standard_error(gains[best], self._groups_of(rows)):
+            return OTHERS[best]
+        return LOCAL
 
     def without_each(self, rows: Tensor) -> Tensor:
         """Return for each of ``rows`` (L,) the locality that is best without its fold (nested validation).
@@ -68,11 +72,9 @@ class Judge(NamedTuple):
         groups = self._groups_of(rows)
         units = (rows if groups is None else groups).numpy()
         numbers, firsts = np.unique(units[self._order(rows).numpy()], return_index=True)
-        fold = torch.from_numpy(firsts.argsort().argsort()[np.searchsorted(numbers, units)] % FOLDS)
-        localities = torch.full((len(rows),), LOCAL, dtype=torch.float64)
-        for number in fold.unique():
-            localities[fold == number] = self.best(rows[fold != number])
-        return localities
+        fold = firsts.argsort().argsort()[np.searchsorted(numbers, units)] % FOLDS
+        others = (torch.from_numpy(rows.numpy()[fold != number]) for number in np.unique(fold))
+        return torch.from_numpy(np.fromiter(map(self.best, others), np.float64)[fold])
 
     def _order(self, rows: Tensor) -> Tensor:
         """Return a random order (L,) of some rows that is the same however they are given."""

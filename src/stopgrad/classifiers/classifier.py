@@ -81,7 +81,7 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
     """Calibrate a solution on its held-out scores."""
     rows, tested = held.rows, held.distinct or held
     fair = tested.fair
-    curve = within = _curve(labels, tested.rows, tested.scores, fair)
+    curve = within = _curve_within(labels, held)
     if held.most_joined:
         fair = torch.zeros_like(fair)
         curve = _curve(labels, tested.rows, tested.scores, fair)
@@ -89,7 +89,8 @@ def fit_from(labels: Labels, held: HeldOut) -> Fit:
         fair = tested.fair_by_groups
         curve = _curve(labels, tested.rows, tested.by_groups, fair, tested.groups)
     witnesses = held.unstretched or held  # a matrix that has learned a wrong label hides it
-    doubt, against = _doubts(labels, witnesses)
+    of_witnesses = within if witnesses is held else _curve_within(labels, witnesses)
+    doubt, against = _doubts(labels, witnesses, of_witnesses)
     testable = _testable(torch.from_numpy(labels.index)[tested.rows], fair)
     are_learned = held.unstretched is None and 2 * int(held.fair.sum()) < len(rows)
     return Fit(
@@ -146,13 +147,18 @@ def _curve(
     return shrunk(curve, accuracy * independent, independent, guessing)
 
 
-def _doubts(labels: Labels, held: HeldOut) -> tuple[Tensor, Tensor]:
-    """Return ``doubt`` and ``against`` (L,) of `Fit`."""
+def _curve_within(labels: Labels, held: HeldOut) -> Tensor:
+    """Calibrate on the scores from all other labels, also those of the same group."""
+    tested = held.distinct or held
+    return _curve(labels, tested.rows, tested.scores, tested.fair)
+
+
+def _doubts(labels: Labels, held: HeldOut, curve: Tensor) -> tuple[Tensor, Tensor]:
+    """Return ``doubt`` and ``against`` (L,) of `Fit`. The ``curve`` is that of `_curve_within`."""
     scores, truth = held.scores, torch.from_numpy(labels.index)[held.rows]
     at_label, class_size = (torch.arange(len(truth)), truth), truth.bincount()[truth]
     behind = scores.amax(1) - scores[at_label]
-    tested = held.distinct or held
-    against = chance_of(behind, _curve(labels, tested.rows, tested.scores, tested.fair), len(labels.classes))
+    against = chance_of(behind, curve, len(labels.classes))
     doubtful = (behind > 0) & (against > WRONG) & (class_size >= FEWEST_WITNESSES)
     doubt = 1 - (SHARPNESS * scores).softmax(1)[at_label]
     return doubt * (class_size > 1), against * doubtful  # the only label of a class cannot be predicted

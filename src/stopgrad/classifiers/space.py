@@ -22,7 +22,7 @@ from stopgrad.classifiers.neighbours import Index, nearest
 
 ANCHORS = 3000
 NEIGHBOURS, ATTACHED = 6, 10
-"""Number of anchors that an anchor is joined with, and that an image is attached to."""
+"""Number of anchors that an anchor is joined with, and that an image is attached to. The second is larger."""
 SPREAD = 0.98
 """Share of a label that an anchor passes on."""
 ISLAND = 5.0
@@ -71,9 +71,11 @@ class Space:
         self.units = self.index.units
         self.order = _order(self.units)
         self.anchors = self.order[:ANCHORS]
-        self.reach = _reach(self.units[self.anchors])
         self._mainland = torch.arange(len(self.anchors))
-        self._attached, self._weights = self._attach(self.units)
+        cosines, self._attached = nearest(self.units, self.units[self.anchors], ATTACHED)
+        self._weights = attachment(cosines)
+        joined = self.anchors, slice(NEIGHBOURS + 1)  # each anchor finds itself too
+        self.reach = _reach(cosines[joined], self._attached[joined])
         self._scale = self._scale_reach()
 
     def with_locality(self, locality: float) -> "Space":
@@ -135,8 +137,10 @@ class Space:
 
     def kernels(self, rows: Tensor, localities: Sequence[float]) -> Tensor:
         """Return the `kernel` among some rows (L,) at each of K localities, (K, L, L)."""
-        parts = self._parts(rows, rows)
-        return torch.stack([_joined(*parts, locality) for locality in localities])
+        over_graph, cosines = self._parts(rows, rows)
+        linear, local = DIRECT * cosines + CONSTANT, _joined(over_graph, cosines, LOCAL)
+        # the kernel of any locality is a mixture of these two
+        return linear.lerp(local, linear.new_tensor(localities)[:, None, None])
 
     def kernel_of(self, vectors: Tensor, others: Tensor) -> Tensor:
         """Do `kernel` for vectors that are not among the folder's."""
@@ -169,12 +173,12 @@ def _order(units: Tensor) -> Tensor:
     return order
 
 
-def _reach(units: Tensor) -> Tensor:
-    cosines, rows = nearest(units, units, NEIGHBOURS + 1)
-    edges = torch.zeros(len(units), len(units)).scatter_(1, rows, strength(cosines)).fill_diagonal_(0)
+def _reach(cosines: Tensor, rows: Tensor) -> Tensor:
+    """Return `Space.reach`, from the cosines and the rows (A, any) of each anchor's nearest anchors."""
+    edges = torch.zeros(len(rows), len(rows)).scatter_(1, rows, strength(cosines)).fill_diagonal_(0)
     edges = edges + edges.T
     scale = edges.sum(1).clamp(min=1e-12).rsqrt()
-    laplacian = torch.eye(len(units)) - SPREAD * scale[:, None] * edges * scale
+    laplacian = torch.eye(len(rows)) - SPREAD * scale[:, None] * edges * scale
     return _centred(torch.cholesky_inverse(torch.linalg.cholesky(laplacian)).contiguous())
 
 
