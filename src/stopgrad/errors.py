@@ -98,6 +98,8 @@ def without_credentials(text: str) -> str:
     >>> without_credentials("s3://key:se/cret@bucket/a.png az://box/a.csv?sig=secret")
     's3://***@bucket/a.png az://box/a.csv?***'
     """
+    if ":" not in text:  # the patterns are slow, and most texts are plain paths
+        return text
     return _QUERY.sub(r"\1***", _USER.sub(r"\1***@", text))
 
 

@@ -53,9 +53,9 @@ class Finder:
     places: Places
     of_run: DataSettings
 
-    def by_default(self) -> Layers:
-        """Return the table that was last written, or else the labels that the run has read."""
-        if (last := self.places.last) is None:
+    def by_default(self, last: Path | None) -> Layers:
+        """Return the table that was ``last`` written, or else the labels that the run has read."""
+        if last is None:
             return self.writable(self._base())
         table = self.table(last)
         said = table.read()
@@ -82,8 +82,11 @@ class Finder:
                 return Layers([self.table(path)], subfolders=True)
         return self.writable(Layers(subfolders=True))
 
-    def named(self, name: str | Path) -> Layers:
-        """Return a user's table, with what it adds to and what the page has added to it."""
+    def named(self, name: str | Path, last: Path | None) -> Layers:
+        """Return a user's table, with what it adds to and what the page has added to it.
+
+        ``last`` is the table that was last written.
+        """
         place = self._place(name)
         if is_new(place):
             if not self.scope.writing or not isinstance(place, Path):
@@ -95,11 +98,10 @@ class Finder:
         said, layers = table.read(), self.below(table)
         if not said.classes and any(line.label for line in said.placed.replaced) and not self.scope.writing:
             raise UsageError(f"{place}: {about_replaced(said.placed)}")
-        if (addition := self._addition_to(table)) is not None:
+        if (addition := self._addition_to(table, last)) is not None:
             layers.tables.append(addition)
             layers.origin = None
             layers.notes.append(f"with the labels of the page, in {addition.place}")
-        last = self.places.last
         if last and not self.scope.writing and not any(one.is_at(last) for one in layers.tables):
             layers.notes.append(f"the labels in {last} were not used")
         return self.writable(layers)
@@ -230,9 +232,9 @@ class Finder:
         are_answers = all(line.asked for line in said.lines.values() if line.label)
         return are_answers and 2 * len(shared) > len(said.classes)
 
-    def _addition_to(self, table: Table) -> Table | None:
+    def _addition_to(self, table: Table, last: Path | None) -> Table | None:
         """Return the table in which the page has saved what it could not write into this one."""
-        for path in dict.fromkeys([self.places.last, *self.places.in_run[:-1]]):
+        for path in dict.fromkeys([last, *self.places.in_run[:-1]]):
             if path is None or table.is_at(path):
                 continue
             history = History.read(hidden := folder_beside(path))

@@ -53,13 +53,14 @@ class Record:
     ) -> None:  # fmt: skip
         self._places, self._loaded = Places.of(run, settings, own), loaded
         no_table = isinstance(labels, str) and labels == NONE
-        if (root := folder_of(settings)) is not None:
+        if (root := folder_of(settings)) is not None and settings.tile:
             for table in (settings.labels, None if is_in_memory(labels) else labels, self._places.added_to):
                 settings = without_label_rasters(settings, None if table is None else str(table), root)
         self.settings = settings.but(labels=NONE) if no_table and root else settings
         replaces_own = names_objects(settings) and settings.labels is None and is_in_memory(labels)
         without_own = without_own_labels(self.settings, labels) if replaces_own else self.settings
-        has_table = not no_table and (labels is not None or self._places.last is not None)
+        last = None if no_table and root is None else self._places.last
+        has_table = not no_table and (labels is not None or last is not None)
         self.folder = Folder.find(without_own, has_table)
         self.images, self.own = self.folder.images, own
         self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
@@ -67,7 +68,7 @@ class Record:
         scope = Scope(self._contents, RunFolder(run), own, self.images.classes or (), writing)
         of_run = loaded.settings.data if loaded and (own or settings.labels) else DataSettings()
         self._finder = Finder(self.folder, scope, self._places, of_run)
-        self._layers = self._finder.without_tables() if no_table else self._find(labels)
+        self._layers = self._finder.without_tables() if no_table else self._find(labels, last)
         self._add_groups_of_run()
         self._batches_of_run = self._finder.batches_of_the_run()
         self._draw, self._draw_is_saved = self._read_draw(), False
@@ -243,12 +244,13 @@ class Record:
         if self.tables and self._layers.tables[-1].can_write and self.path.exists():
             places.remember(self.path, copied=places.run != self._places.run)
 
-    def _find(self, labels: LabelsLike) -> Layers:
+    def _find(self, labels: LabelsLike, last: Path | None) -> Layers:
+        """Open the tables. ``last`` is `Places.last`."""
         if labels is None:
-            notes = self._places.check()
-            if self._loaded is not None and self._places.last is None:
+            notes = self._places.check() if last is None else []
+            if self._loaded is not None and last is None:
                 self._loaded.whereabouts.check_table(self.settings)
-            layers = self._finder.by_default()
+            layers = self._finder.by_default(last)
             layers.notes += notes
             if self._are_of_finetuning(layers):
                 layers.notes.append(
@@ -257,7 +259,7 @@ class Record:
                 )
             return layers
         if not is_in_memory(labels):
-            return self._finder.named(str(labels))
+            return self._finder.named(str(labels), last)
         return self._finder.given(table_for(labels, self.ids, folder_of(self.settings)))
 
     def _are_of_finetuning(self, layers: Layers) -> bool:

@@ -29,7 +29,6 @@ class PackedRun:
     def read(cls, folder: RunFolder) -> "PackedRun":
         """Read what `adapt` or `refit` has written, without the report and any cached features."""
         left_out = {
-            folder.path,
             folder.report,
             folder.places,
             folder.features,
@@ -38,7 +37,7 @@ class PackedRun:
             folder.known_vectors,
         }
         places = {
-            *vars(folder).values(),
+            *folder.all_paths(),
             weights_file(folder.checkpoint),
             *export_files(folder.exported),
         } - left_out

@@ -32,40 +32,51 @@ COMPARED = ("quality", "colour_share")
 """The measures of an epoch's row that the doctor compares with those before training."""
 
 
+class _Inside:
+    """A path in a `RunFolder`. It is joined when it is read, since most callers need only one or two."""
+
+    def __init__(self, name: str):
+        self.name = name
+
+    def __get__(self, folder: "RunFolder", owner: type | None = None) -> Path:
+        return folder.path / self.name
+
+
 class RunFolder:
     """Paths of the files of a run."""
 
+    config = _Inside("config.yaml")
+    metrics = _Inside("metrics.jsonl")
+    summary = _Inside("summary.json")
+    log = _Inside("train.log")
+    checkpoint = _Inside("checkpoints/last.ckpt")
+    healthy = _Inside("checkpoints/healthy.ckpt")
+    splits = _Inside("splits.json")
+    places = _Inside("places.json")
+    rescues = _Inside("rescues.json")
+    start = _Inside("start.safetensors")
+    best = _Inside("checkpoints/best.safetensors")
+    exported = _Inside("exported")
+    evaluation = _Inside("evaluation.npz")
+    features = _Inside("cached-features")
+    labelled = _Inside("labelled.npz")
+    given_labels = _Inside("given-labels.csv")
+    inherited_labels = _Inside("inherited-labels.json")
+    label_table = _Inside("refit-labels.jsonl")
+    neighbours = _Inside("neighbours.npz")
+    vectors = _Inside("vectors")
+    known_vectors = _Inside("known-vectors")
+    cheap_head = _Inside("cheap-head.pt")
+    cheap_vectors = _Inside("cheap-vectors")
+    material = _Inside("material.pt")
+    teacher_run = _Inside("teacher")
+    small_run = _Inside("small-network")
+    sheet = _Inside("views.png")
+    report = _Inside("report.html")
+    tensorboard = _Inside("tensorboard")
+
     def __init__(self, path: Path):
         self.path = path
-        self.config = path / "config.yaml"
-        self.metrics = path / "metrics.jsonl"
-        self.summary = path / "summary.json"
-        self.log = path / "train.log"
-        self.checkpoint = path / "checkpoints" / "last.ckpt"
-        self.healthy = path / "checkpoints" / "healthy.ckpt"
-        self.splits = path / "splits.json"
-        self.places = path / "places.json"
-        self.rescues = path / "rescues.json"
-        self.start = path / "start.safetensors"
-        self.best = path / "checkpoints" / "best.safetensors"
-        self.exported = path / "exported"
-        self.evaluation = path / "evaluation.npz"
-        self.features = path / "cached-features"
-        self.labelled = path / "labelled.npz"
-        self.given_labels = path / "given-labels.csv"
-        self.inherited_labels = path / "inherited-labels.json"
-        self.label_table = path / "refit-labels.jsonl"
-        self.neighbours = path / "neighbours.npz"
-        self.vectors = path / "vectors"
-        self.known_vectors = path / "known-vectors"
-        self.cheap_head = path / "cheap-head.pt"
-        self.cheap_vectors = path / "cheap-vectors"
-        self.material = path / "material.pt"
-        self.teacher_run = path / "teacher"
-        self.small_run = path / "small-network"
-        self.sheet = path / "views.png"
-        self.report = path / "report.html"
-        self.tensorboard = path / "tensorboard"
 
     @classmethod
     def existing(cls, path: Path) -> "RunFolder":
@@ -79,6 +90,10 @@ class RunFolder:
             if (folder := cls(place)).config.is_file():
                 return folder
         raise UsageError(f"{path}: not a run folder (no config.yaml); name the folder that --out gave")
+
+    def all_paths(self) -> list[Path]:
+        """Return all files and folders that are named above, whether or not they exist."""
+        return [self.path / one.name for one in vars(RunFolder).values() if isinstance(one, _Inside)]
 
     def is_run(self) -> bool:
         """Whether the folder holds any of the main files of a run."""
