@@ -190,6 +190,7 @@ def test_the_order_of_images_and_patients_changes_no_held_out_class():
 
 
 @pytest.mark.parametrize("each", [1, 4])
+@torch.inference_mode()  # the many small operations take less time
 def test_fair_coins_lie_above_chance_as_rarely_as_the_interval_promises(each):
     groups, random, claims = torch.arange(64) // each, np.random.default_rng(0), 0
     space, unseen = Space(noise(64, 4)[groups] + 0.2 * noise(128, 4)[64:]), np.ones(64, bool)

@@ -14,6 +14,7 @@ import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.labels.sheet import csv_text
 
+from ..adaptation.savings import batch_quickly
 from ..prepared import load_run, write_run
 from .savings import adapt_briefly, leave_out_the_report, list_onnx_operators_once
 
@@ -63,6 +64,7 @@ def quick_jobs():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
         adapt_briefly(patch)
+        batch_quickly(patch)
         yield
 
 
@@ -86,6 +88,7 @@ def first_run(photos, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
         adapt_briefly(patch)
+        batch_quickly(patch)
         leave_out_the_report(patch)
         run = adapt(photos, tmp_path_factory.mktemp("runs") / "first")
     sg.search(run, "000.png", quiet=True)  # embeds them

@@ -3,10 +3,12 @@
 import io
 import shlex
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pytest
 import tifffile
+from fastapi import APIRouter
 from PIL import Image
 from starlette.testclient import TestClient
 
@@ -24,8 +26,14 @@ from .conftest import KINDS, adapt, kind, rows_of
 FILE = Path("labels.csv")
 
 
+def no_routes(_):
+    return APIRouter()
+
+
 def page_of(work, run):
-    app = create_app([Path(run)], Path("store"), LabelPage(work).router())
+    """Return a client of the server, without the routes of theory and runs, which are slow to set up."""
+    with mock.patch.multiple("stopgrad.explorer.app", _theory=no_routes, _runs=no_routes):
+        app = create_app([Path(run)], Path("store"), LabelPage(work).router())
     client = TestClient(app, base_url="http://127.0.0.1:8474/api/label")
     client.headers["x-table"] = client.get("summary").json()["table"]
     return client

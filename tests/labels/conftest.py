@@ -16,6 +16,8 @@ from stopgrad.adaptation.rule import Traits
 from stopgrad.data.sources import DataSettings
 from stopgrad.labels.record import Record
 
+from ..adaptation.savings import batch_quickly, leave_out
+
 COUNT, EACH = 160, 4
 """The images of the run, and of each patient."""
 
@@ -109,7 +111,8 @@ def adapt(data, out, weights="patches", **more):
 @pytest.fixture(autouse=True)
 def in_scratch(tmp_path, monkeypatch, quick_probes):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+    leave_out(monkeypatch, "report", "export", "cheap head")
+    batch_quickly(monkeypatch)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)  # only the `study` needs good filters
     monkeypatch.setattr("stopgrad.adaptation.inputs.Inputs.traits", lambda *_: Traits())  # none is used
 
@@ -124,7 +127,8 @@ def study(tmp_path_factory):
     """A folder with ``data``, and a ``run`` that has seen no label."""
     folder = tmp_path_factory.mktemp("study")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+        leave_out(patch, "report", "export", "cheap head")
+        batch_quickly(patch)
         adapt({"name": paint(folder / "data", range(COUNT)), "workers": 0}, folder / "run")
         sg.embed(folder / "run", part="all", quiet=True)
     return folder

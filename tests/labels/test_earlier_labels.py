@@ -1,6 +1,8 @@
 """Tables, confirmed labels and classifiers that 07ae715b wrote, see ``make_archive.py``."""
 
+import io
 import json
+import lzma
 import tarfile
 from pathlib import Path
 
@@ -14,9 +16,14 @@ from stopgrad.jobs.inputs import Inputs
 from .conftest import labels_of, read, write
 
 
+@pytest.fixture(scope="module")
+def decompressed():
+    return lzma.decompress(Path(__file__).with_name("07ae715b.tar.xz").read_bytes())
+
+
 @pytest.fixture(autouse=True)
-def unpacked(in_scratch):
-    with tarfile.open(Path(__file__).with_name("07ae715b.tar.xz")) as archive:
+def unpacked(in_scratch, decompressed):
+    with tarfile.open(fileobj=io.BytesIO(decompressed)) as archive:
         archive.extractall(filter="data")
 
 

@@ -17,6 +17,7 @@ from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.stored.run import Run
 
+from ..adaptation.savings import leave_out
 from ..layouts.test_table_kinds import workbook
 from .conftest import COUNT, EACH, adapt, coin, fill, number_of, opened, paint, pixels, read, table_of
 
@@ -172,7 +173,7 @@ def teacher(taught, study, tmp_path_factory, quick_probes):
     folder = tmp_path_factory.mktemp("teacher")
     table = table_of(range(taught), lambda i: coin(i // EACH), folder / "first.csv")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("stopgrad.jobs.new_runs.write_report", lambda *_: None)
+        leave_out(patch, "report", "export")
         patch.setattr("stopgrad.adaptation.labels.wins", lambda *_: False)  # or luck may discard the labels
         sg.refit(study / "run", table, folder / "taught")
     return str(folder / "taught")

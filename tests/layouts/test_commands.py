@@ -22,6 +22,7 @@ from stopgrad.report.answer import answer
 from stopgrad.report.data import what_was_read
 from stopgrad.stored.run import Run
 
+from ..adaptation.savings import batch_quickly, leave_out, stretch_quickly
 from ..jobs.savings import (
     adapt_briefly,
     leave_out_the_measures_of_epochs,
@@ -39,10 +40,13 @@ TINY = {
 
 @pytest.fixture(scope="module", autouse=True)
 def quick_jobs():
-    """No test here reads a report, the measured speed, or the guessed symmetries."""
+    """No test here reads a report, the export of `adapt`, the measured speed, or the guessed symmetries."""
     with pytest.MonkeyPatch.context() as patch:
         leave_out_the_report(patch)
+        leave_out(patch, "export")
         adapt_briefly(patch)
+        batch_quickly(patch)
+        stretch_quickly(patch)
         patch.setattr("stopgrad.training.trainer.TRIED", 2)
         yield
 

@@ -8,6 +8,7 @@ import stopgrad as sg
 from stopgrad.data.sources import load_all
 from stopgrad.errors import UsageError
 
+from ..adaptation.savings import assume_a_pace, batch_quickly, choose_quickly
 from .trees import at, read
 
 
@@ -74,7 +75,8 @@ def test_a_damaged_header_is_not_quoted(tmp_path):
 @pytest.mark.usefixtures("quick_probes")
 def test_no_file_of_a_run_names_a_patient(tmp_path, monkeypatch):
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)
-    monkeypatch.setattr("stopgrad.evaluation.passes.Passes.pace", lambda *_, **__: (1e-3, 1e-3))
+    for saving in (assume_a_pace, batch_quickly, choose_quickly):
+        saving(monkeypatch)
     scans(tmp_path / "data")
     small = {"sources": [{"weights": "patches", "size": 16}], "ignore": "none", "views": 1, "width": 16}
     sg.adapt(data=tmp_path / "data", out=(run := tmp_path / "run"), quiet=True, **small)
