@@ -57,6 +57,16 @@ def test_the_model_is_plain_sklearns(standardise):
     assert result.accuracy == pytest.approx(expected, abs=0.004)
 
 
+@pytest.mark.parametrize("classes", [2, 4])
+def test_fewer_images_than_features_give_sklearns_weights(classes):
+    train, labels = clusters(24, 0.4, 0, classes, width=60)
+    solver = linear._Solver.of(part := linear._Part(train, labels), "cpu")
+    weights = solver.fit(part, linear._moments(train, True), 0.1).weights
+    standardised = StandardScaler().fit_transform(train.double().numpy())
+    peer = LogisticRegression(C=0.1, tol=1e-10, max_iter=5000).fit(standardised, labels.numpy())
+    torch.testing.assert_close(weights[:, :-1], torch.from_numpy(peer.coef_), atol=1e-3, rtol=0)
+
+
 def test_top5_is_sklearns(monkeypatch):
     monkeypatch.setattr(linear, "SCORES_AT_ONCE", 20 * 300)  # the test images in several parts
     (train, labels), (test, truth) = (clusters(1000, 0.4, seed, classes=20) for seed in (0, 1))

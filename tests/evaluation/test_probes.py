@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import torch
@@ -10,6 +11,7 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.adaptation.labels import fit_labels
 from stopgrad.config.schema import EvaluationSettings
+from stopgrad.evaluation import probes
 from stopgrad.evaluation.probes import Probed
 
 
@@ -36,3 +38,17 @@ def test_a_folder_gets_the_raw_probe_unless_time_is_limited(given, raw, draw, tm
         Image.fromarray(draw(16, 16, i)).save(tmp_path / f"{i}.png")
     monkeypatch.setattr("stopgrad.training.pretrain.plan", plan)
     assert sg.pretrain(tmp_path, plan=True, quiet=True, **given)["raw"] == {raw}
+
+
+@pytest.mark.parametrize(("count", "raw", "fits"), [(40, True, 2), (40, False, 2), (42, True, 4)])
+def test_probes_share_a_fit_only_if_few_labels_are_all_labels(count, raw, fits, quick_probes, monkeypatch):
+    labels = torch.arange(count) % 2
+    plain = torch.randn(3, count, 6, generator=torch.Generator().manual_seed(0)) + 0.5 * labels[:, None]
+    probed, part = Probed(*plain * torch.logspace(-2, 2, 6), hits=labels > 0), SimpleNamespace(labels=labels)
+    given = SimpleNamespace(probe=part, val=part, test=part), EvaluationSettings(raw=raw)
+    alone = {name: probed.fit_probe(name, *given) for name in probes.LINEAR}
+    monkeypatch.setattr(probes, "is_uneven", lambda _: False)
+    monkeypatch.setattr(probes, "linear_probe", Mock(wraps=probes.linear_probe))
+    (figures,) = probes.figures_of([probed], *given, "cpu")
+    assert figures.items() >= {name: one and one.accuracy for name, one in alone.items()}.items()
+    assert len(probes.linear_probe.call_args_list) == fits

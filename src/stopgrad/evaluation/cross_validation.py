@@ -26,7 +26,10 @@ def few_label_hits(queries: Tensor, truth: Tensor, bank: Tensor, labels: Tensor,
     for seed in range(draws):
         rows = few_labels(labels, LABELS, seed=seed)
         x, y = bank[rows], one_hot(labels[rows]).float()
-        weights = torch.linalg.solve(x.T @ x + RIDGE * torch.eye(x.shape[1]), x.T @ y)
+        if len(x) < x.shape[1]:  # the same weights from a smaller system
+            weights = x.T @ torch.linalg.solve(x @ x.T + RIDGE * torch.eye(len(x)), y)
+        else:
+            weights = torch.linalg.solve(x.T @ x + RIDGE * torch.eye(x.shape[1]), x.T @ y)
         hits += (queries @ weights).argmax(1) == truth
     return hits / draws
 

@@ -5,7 +5,8 @@ the features are scaled along their principal axes. One decomposition serves all
 loss and its gradient are summed over parts of the rows, so that no second copy of a large training part is
 needed. They are computed on a GPU if there is one.
 
-Shapes: N training images, V validation images, M test images, D features, K classes, B rows of a part.
+Shapes: N training images, V validation images, M test images, D features, K classes, B rows of a part,
+A principal axes.
 """
 
 from collections.abc import Iterator
@@ -102,9 +103,18 @@ class _Rows:
 
     @cached_property
     def axes(self) -> tuple[Tensor, Tensor]:
-        """Variances (D,) along the principal axes, and the axes as columns (D, D), float64 on the CPU."""
+        """Variances (A,) along the principal axes, and the axes as columns (D, A), float64 on the CPU.
+
+        If there are few rows, the axes span only these. The optimal weights have no part outside their span.
+        """
+        count, width = self.part.features.shape
+        if 2 * count <= width:
+            vectors, lengths, _ = torch.linalg.svd(
+                torch.cat([x.cpu().double() for x, _ in self]).T, full_matrices=False
+            )
+            return lengths.square() / count, vectors
         second = sum(((x.T @ x).cpu().double() for x, _ in self), torch.zeros(()))
-        values, vectors = torch.linalg.eigh(second / len(self.part.labels))
+        values, vectors = torch.linalg.eigh(second / count)
         return values.clamp(min=0), vectors
 
     def _made(self) -> Iterator[tuple[Tensor, Tensor]]:
@@ -312,10 +322,9 @@ def _minimise(rows: _Rows, strength: float, tolerance: float) -> Tensor:
     The search stops when the loss changes by less than ``tolerance``, relative to its size.
     Stopping at MAX_ITERATIONS is accurate enough: the accuracy converges long before the weights.
     """
-    count, width = rows.part.features.shape
+    count, (variances, vectors) = len(rows.part.labels), rows.axes
     # with two classes, the first always scores zero: the same model, and C has its usual meaning
-    shape = (rows.classes if rows.classes > 2 else 1, width + 1)
-    variances, vectors = rows.axes
+    shape = (rows.classes if rows.classes > 2 else 1, len(variances) + 1)
     # along each of these, the curvature at the start is 1
     steps = vectors / (variances / rows.classes + 1 / (strength * count)).sqrt()
 
@@ -329,9 +338,8 @@ def _minimise(rows: _Rows, strength: float, tolerance: float) -> Tensor:
         penalised = weights[:, :-1]
         loss = loss / count + float(penalised.square().sum()) / (2 * strength * count)
         gradient = gradient.div_(count)
-        gradient[:, :-1] += penalised / (strength * count)
-        gradient[:, :-1] = gradient[:, :-1] @ steps
-        return loss, gradient.flatten().numpy()
+        along_steps = (gradient[:, :-1] + penalised / (strength * count)) @ steps
+        return loss, torch.cat([along_steps, gradient[:, -1:]], dim=1).flatten().numpy()
 
     options = {"maxiter": MAX_ITERATIONS, "maxls": 50, "gtol": 1e-4, "ftol": tolerance}
     from scipy.optimize import minimize  # here, because it takes half a second that would delay each run

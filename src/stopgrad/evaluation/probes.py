@@ -121,6 +121,15 @@ class Probed:
         truth = dataset.test.labels
         return linear_probe(fit, labels, self.test, truth, chosen_on, standardise, device=device)
 
+    def _same_as(self, name: str, dataset: Dataset, settings: EvaluationSettings) -> str:
+        """Return the first of the `LINEAR` probes that has the same result. Few labels may be all labels."""
+        (few, standardise), labels = LINEAR[name], dataset.probe.labels
+        if not few or labels is None or self.label_matrix is not None or not (standardise or settings.raw):
+            return name
+        if len(few_labels(labels, LABELS_A_CLASS, seed=0)) < len(labels):
+            return name
+        return "linear_probe" if standardise else "linear_probe_raw"
+
     def _undone(self, matrix: Tensor) -> "Probed":
         undo = matrix.cpu().double().inverse()
         fit, val, test = ((x.cpu().double() @ undo).float() for x in (self.fit, self.val, self.test))
@@ -205,7 +214,11 @@ def figures_of(
     for row, one in zip(figures, encoders, strict=True):
         if uneven and one is not None and dataset.test.labels is not None:
             row["knn_balanced"] = balanced_accuracy(one.hits, dataset.test.labels)
-    jobs = [(i, name) for name in LINEAR for i, one in enumerate(encoders) if one is not None]
+    jobs: dict[tuple[int, str], list[str]] = {}  # an encoder and a probe -> the figures that this fit gives
+    for name in LINEAR:
+        for i, one in enumerate(encoders):
+            if one is not None:
+                jobs.setdefault((i, one._same_as(name, dataset, settings)), []).append(name)
 
     def fit(job: tuple[int, str]) -> ProbeResult | None:
         own = encoders[job[0]]
@@ -216,7 +229,7 @@ def figures_of(
     with phase("Fitting linear probes", len(jobs)) as fitting, together as each:
         for (i, name), fitted in zip(jobs, each(fit, jobs), strict=True):
             if fitted is not None:
-                figures[i][name] = fitted.accuracy
+                figures[i] |= dict.fromkeys(jobs[i, name], fitted.accuracy)
                 if name == "linear_probe":
                     figures[i][TOP5] = fitted.top5
                     figures[i] |= {"linear_probe_balanced": fitted.balanced} if uneven else {}
