@@ -20,13 +20,17 @@ RESIZED_TOLERANCE = 0.05
 """For the user's files, relative to the largest feature. Libraries round resized pixels differently."""
 
 # Encodes batches of two sizes. Neither is the traced size, so this checks that the batch axis is dynamic.
+# The libraries create very many objects that are never garbage, and searching them takes a third of the time.
 _PROGRAM = """
-import json, sys
+import gc, json, sys
+gc.disable()
 from pathlib import Path
 import numpy as np
 scratch, names = Path(sys.argv[1]), {}
 task, images = json.loads((scratch / "task.json").read_bytes()), np.load(scratch / "images.npy")
 exec(task["loading"], names)
+gc.freeze()
+gc.enable()
 features = [names["encode"](images[:1]), names["encode"](images[1:])]
 assert "stopgrad" not in sys.modules
 for names["path"] in task["files"]:
