@@ -59,6 +59,13 @@ def test_twice_the_image_size_is_less_than_twice_the_work_for_a_small_encoder(na
     assert small < large < 2 * small
 
 
+@pytest.mark.parametrize("name", ["resnet-s", "resnet-p"])
+def test_resnets_take_a_single_pixel(name):
+    encoder = unset_encoder(EncoderSettings(name=name), channels=3, image_size=1)
+    assert encoder.training
+    assert encoder(torch.rand(2, 3, 1, 1)).shape == (2, encoder.width)
+
+
 def test_resnets_are_those_of_torchvision_without_a_classifier():
     torchvision = pytest.importorskip("torchvision")
     for name, classifier in (("resnet18", 512 * 1000 + 1000), ("resnet50", 2048 * 1000 + 1000)):

@@ -193,6 +193,8 @@ def build_encoder(
         raise unknown("encoder.name", settings.name, KNOWN)
     if isinstance(body, Adapted):  # it has tried its sources
         width = body.head.out_features
+    elif settings.name in RESNETS or settings.name in SMALL:  # they take images of any size
+        width = cast(int, body.num_classes or body.num_features)
     else:
         width = _measure_width(body, settings.name, channels, image_size)
     encoder = Encoder(body, settings, channels, image_size, width)

@@ -5,6 +5,7 @@ import re
 import torch
 from torch import nn
 
+from stopgrad.networks._unset import ZerosForDraws
 from stopgrad.networks.adapted import ADAPTED, parse_name
 from stopgrad.networks.encoders import timm_model
 from stopgrad.networks.timm_names import TIMM_PREFIX, published_config
@@ -24,7 +25,8 @@ def is_transformer(name: str) -> bool:
     if not name.startswith(TIMM_PREFIX):
         return False
     size = published_config(name).get("input_size", [224])[-1]
-    with torch.random.fork_rng(devices=[]), torch.device("meta"):  # no memory, and no time for random weights
+    # no memory, and no time for random weights: on the meta device, torch checks each draw in Python
+    with torch.random.fork_rng(devices=[]), torch.device("meta"), ZerosForDraws():
         network = timm_model(name, 3, size)
     return any(
         _attends(path, layer) for path, layer in network.named_modules() if not path.startswith("head")
