@@ -3,12 +3,13 @@
 from pathlib import Path
 
 from stopgrad.adaptation import labels, refit, results
+from stopgrad.data.sample import Sample
 from stopgrad.data.sources.decoding.decode import read_image
 from stopgrad.jobs import new_runs
 from stopgrad.networks.encoders import SMALL
 
 STEPS = {
-    "report": [(new_runs, "write_report")],
+    "report": [(new_runs, "write_report"), (Sample, "show")],
     "export": [(results, "save_export"), (refit, "save_export")],
     "vectors": [(results, "keep_vectors")],
     "cheap head": [(results, "fit_cheap_head")],

@@ -25,7 +25,7 @@ from stopgrad.evaluation.published import Published
 from stopgrad.exports.raw_input import RawInput
 from stopgrad.stored.run import Run
 
-from ..adaptation.savings import assume_a_pace, choose_quickly
+from ..adaptation.savings import assume_a_pace, choose_quickly, narrow_encoders
 from ..jobs.savings import leave_out_the_measures_of_epochs, leave_out_the_report
 
 slow = pytest.mark.slow
@@ -56,6 +56,7 @@ def _quick_runs(quick_probes):
         assume_a_pace(patch)
         leave_out_the_measures_of_epochs(patch)
         choose_quickly(patch)
+        narrow_encoders(patch)
         patch.setattr("stopgrad.networks.patches.DRAWN", 2000)
         yield
 
