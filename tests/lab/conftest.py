@@ -5,16 +5,17 @@ from concurrent.futures import Future
 from contextlib import nullcontext
 from copy import deepcopy
 from functools import partial
-from pathlib import Path
 
 import pytest
 
 from stopgrad.lab.ledger import executors
 from stopgrad.lab.ledger.rules import Always
 from stopgrad.lab.ledger.schema import Arm, Experiment, Result, Trial
-from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral
+
+from ..theory.shared_views import views_drawn_once  # noqa: F401
 
 
 class InThisProcess(nullcontext):
@@ -59,12 +60,6 @@ def store(tmp_path) -> TrialStore:
     return TrialStore(
         tmp_path / "store", lambda trial: {"training": "a", "exact": "b"}[trial.kind], {"python": "3"}
     )
-
-
-@pytest.fixture(scope="session")
-def committed() -> TrialStore:
-    """The store of the repository, whose thousands of files are read once. Tests must not change it."""
-    return TrialStore(Path(__file__).parents[2] / DEFAULT)
 
 
 @pytest.fixture

@@ -72,7 +72,7 @@ def ending_early(*given):
 
 
 @pytest.fixture(scope="module")
-def drawn():
+def drawn(views_drawn_once):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(fig3, "log_times", ending_early)
         return {name: make_figure(name, **SMALL[name]) for name in FIGURES}

@@ -60,6 +60,7 @@ def parts(rule):
 
 
 @pytest.mark.parametrize("name", OUTCOMES)
+@pytest.mark.usefixtures("views_drawn_once")
 def test_exact_claims(name):
     verdict = BY_ID[name].rule.judge(numbers_of(name))
     assert verdict.outcome == OUTCOMES[name], verdict.why

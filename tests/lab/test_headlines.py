@@ -141,16 +141,6 @@ def test_on_other_images_every_learning_rate_has_all_seeds(photos):
     assert (len(ours["IsoLoss, rate 0.1"]), len(ours["IsoLoss, rate 0.4"])) == (1, 6)
 
 
-@pytest.mark.parametrize("name", ["tian2021-tbl9", "halvagal2023-isoloss"])
-def test_the_candidates_that_win_in_the_stored_trials_have_their_seeds(name, committed):
-    claim = EXPERIMENTS[name].at(replace(SCALES["photographs"], images=CHOSEN_ON))
-    row = read_row(claim, committed)
-    found = row.verdict.statistics
-    if "conditional" in found:
-        found = found["conditional"]["statistics"]["parts"][0]["statistics"]
-    assert min(len(row.records[arm]) for arm in found["chosen"].values()) == 3
-
-
 def test_a_divergence_on_a_seed_that_the_other_arm_lacks_decides_nothing():
     a, b = ({seed: {"knn": value} for seed in (1, 2, 3)} for value in (0.6, 0.5))
     b[4] = {"diverged": 1.0}

@@ -1,31 +1,15 @@
 """Stored trials stay valid. first_release/ has files that commit 405c27a0 shipped, unchanged."""
 
 import json
-from dataclasses import replace
 from pathlib import Path
 
 from stopgrad.lab.ledger import runner, schema
 from stopgrad.lab.ledger.migrations import MOVED, upgraded
 from stopgrad.lab.ledger.rows import read_row
-from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.papers import EXPERIMENTS
 
 FIRST = TrialStore(Path(__file__).parent / "first_release")
-
-
-def test_the_committed_trials_are_reused(committed):
-    """If this fails, a default or a recipe has changed, or the function of a claim has moved."""
-    scale = replace(SCALES["photographs"], images=committed.images)
-    on_photographs = ("tian2021-fig2", "raft2021-tbl1", "zhang2022-tbl1")
-    jobs = runner.plan([*EXPERIMENTS.values(), *(EXPERIMENTS[name].at(scale) for name in on_photographs)], 1)
-    at_one_rate = replace(EXPERIMENTS["halvagal2023-isoloss"], rule_at={})
-    jobs |= runner.plan([at_one_rate.at(scale)], 1)
-    features = replace(SCALES["features"], images=committed.images_of_features)
-    on_features = ("tian2021-tbl3", "raft2021-lpi", "zhang2022-tbl2")
-    jobs |= runner.plan([EXPERIMENTS[name].at(features) for name in on_features], 1)
-    assert len(jobs) > 300
-    assert [jobs[i].name for i in jobs.keys() - runner.stored(jobs, committed).reused] == []
 
 
 def test_trials_of_the_first_release_are_reused_except_its_wrong_moving_average():

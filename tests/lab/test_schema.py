@@ -63,6 +63,14 @@ def test_arms_share_their_seeds_and_differ_in_what_they_change(training):
     assert a == b
 
 
+def test_each_seed_has_the_identity_of_a_trial_that_is_made_alone(training, experiment):
+    for made in (training, experiment(seeds=(3, 4))):
+        for trials in made.trials().values():
+            assert len({trial.identity for trial in trials.values()}) == len(made.seeds)
+            for trial in trials.values():
+                assert trial.identity == Trial(trial.kind, trial.arguments, trial.function).identity
+
+
 def test_seeds_and_quick(training, experiment):
     assert list(training.trials(seeds=7)["a"]) == [1, 2, 3, 4, 5, 6, 7]
     quick = training.trials(quick=True)["b"]

@@ -1,6 +1,8 @@
 import numpy as np
 import pytest
 
+from .shared_views import views_drawn_once  # noqa: F401
+
 
 @pytest.fixture
 def random() -> np.random.Generator:

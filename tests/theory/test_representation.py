@@ -169,6 +169,7 @@ def test_derivatives_of_the_expected_cosine(q, k):
 
 @pytest.mark.parametrize("loss", LOSSES)
 @pytest.mark.parametrize("variant", VARIANTS)
+@pytest.mark.usefixtures("views_drawn_once")
 def test_flow_is_the_mean_of_gradient_descent(loss, variant):
     siamese = Siamese(loss, variant, power(0.5), 0.2, 0.1)
     w0 = random_w(3, 4, 1)

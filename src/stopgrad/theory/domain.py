@@ -66,6 +66,14 @@ def reals(name: str, value: Any, domain: tuple[float, bool] | None = None) -> Te
     return numbers
 
 
+def array(name: str, value: Any, domain: tuple[float, bool]) -> np.ndarray:
+    """Validate like :func:`reals`, but return a float64 array."""
+    is_ready = type(value) is np.ndarray and value.dtype == np.float64 and value.size > 0
+    if is_ready and all(_inside(one, *domain) for one in value.ravel().tolist()):
+        return np.asarray(value)  # without a tensor, since solvers call this in every step
+    return reals(name, value, domain).numpy()
+
+
 def _inside(value: float, low: float, closed: bool) -> bool:
     return math.isfinite(value) and (value >= low if closed else value > low)
 

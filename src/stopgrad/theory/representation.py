@@ -26,7 +26,7 @@ Shapes: N pairs of views, n inputs, M outputs, T times; W (M, n), zhat (N, M), l
 time of the gradient flow: steps times learning rate.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple, get_args
@@ -35,7 +35,7 @@ import numpy as np
 from scipy.integrate import solve_ivp
 
 from stopgrad.errors import UsageError, unknown
-from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, REAL, increasing, matrix, number, reals, whole
+from stopgrad.theory.domain import NONNEGATIVE, POSITIVE, REAL, array, increasing, matrix, number, whole
 
 Loss = Literal["euclidean", "cosine"]
 Variant = Literal["plain", "no-stop-gradient", "no-predictor", "isoloss"]
@@ -85,7 +85,7 @@ def rates(
     _known("loss", loss, Loss)
     _known("variant", variant, Variant)
     z1, z2 = matrix("z1", z1), matrix("z2", z2)
-    lam = reals("lam", lam, REAL).numpy()
+    lam = array("lam", lam, REAL)
     if z1.shape != z2.shape or lam.shape != z1.shape[1:]:
         raise UsageError(f"z1, z2, lam: the shapes {z1.shape}, {z2.shape}, {lam.shape} do not go together")
     if variant == "no-predictor":
@@ -132,7 +132,7 @@ def euclidean_rates(
         ([0.1875, 0.25], [0.75, 0.5])
     """
     _known("variant", variant, Variant)
-    lam = reals("lam", lam, REAL).numpy()
+    lam = array("lam", lam, REAL)
     q, k = number("sigma2_query", sigma2_query, NONNEGATIVE), number("sigma2_key", sigma2_key, NONNEGATIVE)
     if variant == "no-predictor":
         return np.full_like(lam, -q)
@@ -169,7 +169,7 @@ def expected_cosine(
         >>> round(expected_cosine(s=[1.0], lam=[1.0], sigma2_key=1.0).value, 3)
         0.5
     """
-    s, lam = reals("s", s, NONNEGATIVE).numpy(), reals("lam", lam, NONNEGATIVE).numpy()
+    s, lam = array("s", s, NONNEGATIVE), array("lam", lam, NONNEGATIVE)
     q, k = number("sigma2_query", sigma2_query, NONNEGATIVE), number("sigma2_key", sigma2_key, NONNEGATIVE)
     if s.ndim != 1 or lam.shape != s.shape:
         raise UsageError(f"s, lam: must be vectors of one length, the shapes are {s.shape} and {lam.shape}")
@@ -193,7 +193,7 @@ def expected_cosine(
     through += total
     through *= inverse
     through *= measure
-    plain, times_z = np.moveaxis(through @ of_z.mT, 2, 0)
+    plain, times_z = (through @ of_z.mT).transpose(2, 0, 1)
     by_z = -((1 + free * p) * times_z).sum(axis=1)
     by_p = -(per_lam * (plain + free * times_z)).sum(axis=1)
     return ExpectedCosine(float(lam @ direct), direct + by_p, lam * direct + by_z)
@@ -255,7 +255,7 @@ class Siamese:
         2 lam_m dPhi/dlam_m with Phi of :func:`expected_cosine`; IsoLoss has no factor lam_m, and without
         stop-gradient 2 dPhi/dmu_m is added. Raises UsageError unless s is a vector of numbers >= 0.
         """
-        s = reals("s", s, NONNEGATIVE).numpy()
+        s = array("s", s, NONNEGATIVE)
         if s.ndim != 1:
             raise UsageError(f"s: must be a vector, its shape is {s.shape}")
         noise = {"sigma2_query": self.sigma2_query, "sigma2_key": self.sigma2_key}
@@ -326,14 +326,9 @@ class Siamese:
         w = matrix("w0", w0).copy()
         steps, batch, every = whole("steps", steps), whole("batch", batch), whole("every", every)
         size = number("learning_rate", learning_rate, POSITIVE)
-        rng = np.random.default_rng(seed)
+        views = _views(steps, (batch, w.shape[1]), (self.sigma2_query, self.sigma2_key), seed)
         recorded = [w.copy()]
-        for step in range(1, steps + 1):
-            image = rng.standard_normal((batch, w.shape[1]))
-            x1, x2 = (
-                image + variance**0.5 * rng.standard_normal(image.shape)
-                for variance in (self.sigma2_query, self.sigma2_key)
-            )
+        for step, (x1, x2) in enumerate(views, start=1):
             w += size * self.update(w, x1, x2, activation=activation, correlation=correlation)
             if step % every == 0:
                 recorded.append(w.copy())
@@ -360,6 +355,16 @@ class Siamese:
         if activation == "relu":
             by_z1, by_z2 = by_z1 * (z1 > 0), by_z2 * (z2 > 0)
         return (by_z1.T @ x1 + by_z2.T @ x2) / len(x1)
+
+
+def _views(
+    steps: int, shape: tuple[int, int], variances: tuple[float, float], seed: int
+) -> Iterator[list[np.ndarray]]:
+    """Yield two views of new Gaussian images for each step, with these variances of noise. (N, n) each"""
+    rng = np.random.default_rng(seed)
+    for _ in range(steps):
+        image = rng.standard_normal(shape)
+        yield [image + variance**0.5 * rng.standard_normal(shape) for variance in variances]
 
 
 def _known(name: str, value: str, literal: Any) -> None:

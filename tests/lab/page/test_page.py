@@ -343,16 +343,6 @@ def test_the_title_of_a_picture_becomes_text_of_the_page():
     assert "p alone describes a mode" in page
 
 
-@pytest.mark.parametrize("pictures", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_the_committed_page_is_what_the_committed_store_gives(pictures, committed, monkeypatch, capsys):
-    """Pictures take most of the time; the tests of the papers' figures draw made-up results."""
-    monkeypatch.chdir(ROOT)
-    monkeypatch.setattr(command, "TrialStore", lambda folder: {committed.folder: committed}[ROOT / folder])
-    if not pictures:
-        monkeypatch.setattr(html, "render", lambda *_: "")
-    assert command.main(["--check"]) == 0, capsys.readouterr().err
-
-
 def test_trials_of_one_spec_are_counted_once(store, fill):
     fill(trained())
     (row,) = read(store, trained())

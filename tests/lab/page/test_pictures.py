@@ -1,17 +1,12 @@
 """What holds for the pictures of all claims."""
 
-import re
-from pathlib import Path
-
 import numpy as np
 import pytest
 
 from stopgrad.lab.ledger.rows import Row
-from stopgrad.lab.page import html
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.theory.figures import style
 
-ROOT = Path(__file__).parents[3]
 DRAWN = [name for name, experiment in EXPERIMENTS.items() if experiment.picture]
 
 
@@ -35,15 +30,3 @@ def test_a_logarithmic_axis_has_gaps_at_values_that_it_cannot_show():
     np.testing.assert_array_equal(linear.y, [5, 0, -1, 7])
     np.testing.assert_array_equal(logarithmic.y, [5, np.nan, np.nan, 7])
     np.testing.assert_array_equal(logarithmic.x, [0, 1, 2, 3])
-
-
-def test_the_script_of_the_page_can_draw_every_picture_of_the_committed_trials(committed):
-    """Plotly draws nothing, and says nothing, for a kind of trace that its script lacks."""
-    script = (ROOT / "src/stopgrad/report/plotly-cartesian.min.js").read_text(encoding="utf-8")
-    known = set(re.findall(r'moduleType:"trace",name:"(\w+)"', script))
-    for name in DRAWN:
-        trials = EXPERIMENTS[name].trials()
-        records = {arm: {seed: committed.get(t) for seed, t in own.items()} for arm, own in trials.items()}
-        kinds = {trace.type for trace in html.draw(Row(EXPERIMENTS[name], None, frozenset(), records)).data}
-        assert kinds, name
-        assert kinds <= known, name

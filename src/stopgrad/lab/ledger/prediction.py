@@ -332,13 +332,12 @@ def trials(
 
     Left out are arms without a counterpart, the untrained encoder, and all scales except `PREDICTED_AT`.
     """
-    if experiment.kind == "exact" or experiment.scale not in PREDICTED_AT:
+    if experiment.kind == "exact" or experiment.scale not in PREDICTED_AT or seeds == 0:
         return {}
     found: dict[str, dict[int, Trial]] = {}
     for arm, of_seed in experiment.trials(seeds, quick).items():
-        for seed, trained in of_seed.items():
-            settings = resolve(trained.arguments)
-            trial = None if is_still(settings) else trial_for(settings, experiment.images)
-            if trial is not None and seed is not None:
-                found.setdefault(arm, {})[seed] = trial
+        settings = resolve(next(iter(of_seed.values())).arguments)  # the others differ only in their seed
+        first = None if is_still(settings) else trial_for(settings, experiment.images)
+        if first is not None:
+            found[arm] = {seed: first.with_seed(seed) for seed in of_seed if seed is not None}
     return found

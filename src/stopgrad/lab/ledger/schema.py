@@ -103,6 +103,15 @@ class Trial:
     images: str | None = None
     folder: Path | None = field(default=None, compare=False)
     linear: Mapping[str, Any] | None = None
+    _origin: "Trial | None" = field(default=None, init=False, repr=False, compare=False)
+
+    def with_seed(self, seed: int | None) -> "Trial":
+        """Return the same trial with another seed. The two share the work of finding their `spec`."""
+        if seed is None or seed == self.arguments["seed"]:
+            return self
+        other = replace(self, arguments={**self.arguments, "seed": seed})
+        object.__setattr__(other, "_origin", self)
+        return other
 
     @property
     def uses_gpu(self) -> bool:
@@ -122,6 +131,9 @@ class Trial:
             UsageError: for settings that do not exist.
         """
         spec: dict[str, Any]
+        if self._origin is not None:  # no other setting depends on the seed
+            spec, part = self._origin.spec, "settings" if self.function is None else "arguments"
+            return {**spec, part: {**spec[part], "seed": self.arguments["seed"]}}
         if self.function is not None:
             arguments = {name: _anywhere(value) for name, value in self.arguments.items()}
             spec = {"kind": self.kind, "function": name_of(self.function), "arguments": arguments}
@@ -392,7 +404,8 @@ class Experiment:
         trials = {}
         for arm in self.arms:
             own = chosen[: len(self.seeds_of(arm)) or None] if seeds is None else chosen
-            trials[arm.name] = {seed: make(arm, seed, quick) for seed in own}
+            first = make(arm, next(iter(own), None), quick)
+            trials[arm.name] = {seed: first.with_seed(seed) for seed in own}
         return trials
 
     def seeds_of(self, arm: Arm) -> tuple[int, ...]:

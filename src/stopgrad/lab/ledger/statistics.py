@@ -91,7 +91,7 @@ def _interval_of_mean(values: tuple[float, ...], resamples: int) -> tuple[float,
     level = min(1 - 2 * ndtr(-wide), 1 - 1e-12)
     tail = (1 - level) / 2
     means = x[np.random.default_rng(GENERATOR).integers(0, n, (resamples, n))].mean(axis=1)
-    low, high = np.quantile(means, [tail, 1 - tail])
+    low, high = np.quantile(np.sort(means), [tail, 1 - tail])  # faster if sorted
     return float(low), float(high)
 
 

@@ -15,7 +15,7 @@ import shutil
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property
 from importlib.metadata import version
@@ -159,7 +159,8 @@ class TrialStore:
         kept = self.folder / RUNS / path.stem
         if trial.folder is not None and not kept.exists():
             trial.folder.rename(kept)
-        content = {key: value for key, value in asdict(record).items() if key != "name"}
+        content = vars(record) | {"result": vars(result)}  # `asdict` would copy each number
+        del content["name"]
         write_text(path, to_json(TRIAL.stamped(content)) + "\n")
         vars(self).pop("_records", None)  # `get` must read the folder again
         return path

@@ -1,7 +1,7 @@
 """Rules that combine others, or say when they can decide."""
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from statistics import fmean
 
 from stopgrad.lab.ledger.rules.verdicts import (
@@ -147,7 +147,7 @@ class All(DecisionRule):
             }
             why = f"{len(deciding)} of {len(verdicts)} checks {verb[outcome]}: {'; '.join(deciding)}"
         parts = [
-            {"rule": str(rule), **asdict(verdict)} for rule, verdict in zip(self.rules, verdicts, strict=True)
+            {"rule": str(rule), **vars(verdict)} for rule, verdict in zip(self.rules, verdicts, strict=True)
         ]
         uncertain = all(verdict.uncertain for verdict in verdicts if verdict.outcome == outcome)
         too_short = any(verdict.too_short for verdict in verdicts if verdict.outcome == outcome)
@@ -180,8 +180,8 @@ class HoldsIf(DecisionRule):
         general, conditional = self.general.judge(numbers), self.conditional.judge(numbers)
         statistics = {
             "condition": self.condition,
-            "general": asdict(general),
-            "conditional": asdict(conditional),
+            "general": dict(vars(general)),
+            "conditional": dict(vars(conditional)),
         }
         if general.outcome == HOLDS:
             return Verdict(HOLDS, general.why, statistics)

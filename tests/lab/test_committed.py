@@ -1,0 +1,70 @@
+"""The store of the repository. Its tests are in one file, so that only one process has to read it."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from stopgrad.lab.ledger import runner
+from stopgrad.lab.ledger.rows import Row, read_row
+from stopgrad.lab.ledger.scale import SCALES
+from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.page import __main__ as command
+from stopgrad.lab.page import html
+from stopgrad.lab.papers import EXPERIMENTS
+from stopgrad.lab.papers.halvagal2023.isoloss import CHOSEN_ON
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture(scope="module")
+def committed() -> TrialStore:
+    """The store of the repository, whose thousands of files are read once. Tests must not change it."""
+    return TrialStore(ROOT / DEFAULT)
+
+
+def test_the_committed_trials_are_reused(committed):
+    """If this fails, a default or a recipe has changed, or the function of a claim has moved."""
+    scale = replace(SCALES["photographs"], images=committed.images)
+    on_photographs = ("tian2021-fig2", "raft2021-tbl1", "zhang2022-tbl1")
+    jobs = runner.plan([*EXPERIMENTS.values(), *(EXPERIMENTS[name].at(scale) for name in on_photographs)], 1)
+    at_one_rate = replace(EXPERIMENTS["halvagal2023-isoloss"], rule_at={})
+    jobs |= runner.plan([at_one_rate.at(scale)], 1)
+    features = replace(SCALES["features"], images=committed.images_of_features)
+    on_features = ("tian2021-tbl3", "raft2021-lpi", "zhang2022-tbl2")
+    jobs |= runner.plan([EXPERIMENTS[name].at(features) for name in on_features], 1)
+    assert len(jobs) > 300
+    assert [jobs[i].name for i in jobs.keys() - runner.stored(jobs, committed).reused] == []
+
+
+@pytest.mark.parametrize("name", ["tian2021-tbl9", "halvagal2023-isoloss"])
+def test_the_candidates_that_win_in_the_stored_trials_have_their_seeds(name, committed):
+    claim = EXPERIMENTS[name].at(replace(SCALES["photographs"], images=CHOSEN_ON))
+    row = read_row(claim, committed)
+    found = row.verdict.statistics
+    if "conditional" in found:
+        found = found["conditional"]["statistics"]["parts"][0]["statistics"]
+    assert min(len(row.records[arm]) for arm in found["chosen"].values()) == 3
+
+
+@pytest.mark.parametrize("pictures", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_the_committed_page_is_what_the_committed_store_gives(pictures, committed, monkeypatch, capsys):
+    """Pictures take most of the time; the tests of the papers' figures draw made-up results."""
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setattr(command, "TrialStore", lambda folder: {committed.folder: committed}[ROOT / folder])
+    if not pictures:
+        monkeypatch.setattr(html, "render", lambda *_: "")
+    assert command.main(["--check"]) == 0, capsys.readouterr().err
+
+
+def test_the_script_of_the_page_can_draw_every_picture_of_the_committed_trials(committed):
+    """Plotly draws nothing, and says nothing, for a kind of trace that its script lacks."""
+    script = (ROOT / "src/stopgrad/report/plotly-cartesian.min.js").read_text(encoding="utf-8")
+    known = set(re.findall(r'moduleType:"trace",name:"(\w+)"', script))
+    for name in (name for name, experiment in EXPERIMENTS.items() if experiment.picture):
+        trials = EXPERIMENTS[name].trials()
+        records = {arm: {seed: committed.get(t) for seed, t in own.items()} for arm, own in trials.items()}
+        kinds = {trace.type for trace in html.draw(Row(EXPERIMENTS[name], None, frozenset(), records)).data}
+        assert kinds, name
+        assert kinds <= known, name
