@@ -32,16 +32,23 @@ def equations_of(inputs: ModeInputs) -> ModeEquations:
     return Learned(inputs) if inputs.stops else Unstopped(inputs)
 
 
+def final_state(equations: ModeEquations) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
+    """Return which modes survive, and their p and s at the end, or raise `Beyond`. (n,) each"""
+    inputs = equations.x
+    check_steps(inputs.lr, equations.speed(equations.start, inputs.s0).max())
+    alive = equations.survivors()
+    p, s = equations.ends(alive)
+    check_steps(inputs.lr, equations.speed(p, s).max())
+    return alive, p, s
+
+
 def of_modes(inputs: ModeInputs, steps: int | None = None) -> Prediction:
     """Predict how a training ends, without remedies; ``cause`` is the theory's general cause of a collapse.
 
     Raises `Beyond` if the theory does not cover the inputs.
     """
     equations = equations_of(inputs)
-    check_steps(inputs.lr, equations.speed(equations.start, inputs.s0).max())
-    alive = equations.survivors()
-    p, s = equations.ends(alive)
-    check_steps(inputs.lr, equations.speed(p, s).max())
+    alive, p, s = final_state(equations)
     times = arrivals(equations, alive, p, s)
     columns = (inputs.l_d, inputs.l_s, alive, p, s, times, times / inputs.lr)
     modes = tuple(ModePrediction(*row) for row in zip(*(c.tolist() for c in columns), strict=True))
@@ -84,7 +91,7 @@ def arrivals(equations: ModeEquations, alive: np.ndarray, p: np.ndarray, s: np.n
         second = np.where(alive, np.abs(now.w) - end, now.w_a) / second_unit
         return np.abs([first, second]) / NEAR
 
-    t, path = equations.course(lambda now: bool((away(now) < 0.99).all()))
+    t, path = equations.course(lambda now: bool(away(now).max() < 0.99))
     distances = away(path)
     there = np.all(distances <= 1, axis=0)
     later = np.argmax(there, axis=0).clip(min=1)

@@ -246,7 +246,7 @@ class ModeEquations(ABC):
                     solver = solver_at(before, old, size)
                     continue
                 size = solver.t - before
-                reached = int(np.searchsorted(t, solver.t, side="right"))
+                reached = int(t.searchsorted(solver.t, side="right"))
                 if reached > seen:
                     states.extend(solver.dense_output()(t[seen:reached]).T)
                     seen = reached
@@ -255,7 +255,8 @@ class ModeEquations(ABC):
     def _leapt(self, old: np.ndarray, new: np.ndarray) -> bool:
         """Return whether a step was so long that LSODA missed the fast rise of a tiny weight."""
         u, rise = new[..., 0], new[..., 0] - old[..., 0]
-        return not np.isfinite(new).all() or bool((~self.plain & (u > -3) & (rise > 2)).any())
+        missed = rise.max() > 2 and (~self.plain & (u > -3) & (rise > 2)).any()
+        return bool(missed or not np.isfinite(new).all())
 
     def _weights(self, y: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
         """Return w and w_a. (..., n) each"""

@@ -10,7 +10,7 @@ import numpy as np
 from stopgrad.methods.predictors import Linear
 from stopgrad.methods.target import Ema, Same
 from stopgrad.theory.predict.answers import Beyond, Prediction
-from stopgrad.theory.predict.fates import equations_of, of_modes
+from stopgrad.theory.predict.fates import equations_of, final_state
 from stopgrad.theory.predict.learned import Learned
 from stopgrad.theory.predict.mode_equations import ModeEquations, ModeInputs, tau_of
 from stopgrad.theory.predict.reach import reached
@@ -34,9 +34,10 @@ def with_remedies(found: Prediction, inputs: ModeInputs) -> Prediction:
 def _prevents(inputs: ModeInputs, name: str, value: Any) -> bool:
     """Return whether some mode survives after a single change."""
     try:
-        return not of_modes(_changed(inputs, name, value)).collapses
+        alive, _, _ = final_state(equations_of(_changed(inputs, name, value)))
     except Beyond:
         return False
+    return bool(alive.any())
 
 
 def _changed(inputs: ModeInputs, name: str, value: Any) -> ModeInputs:
