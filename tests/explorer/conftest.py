@@ -1,6 +1,8 @@
 import json
+from functools import cache
 from pathlib import Path
 
+import httpx2
 import numpy as np
 import pytest
 from PIL import Image
@@ -10,6 +12,14 @@ import stopgrad as sg
 from stopgrad.explorer.app import create_app
 
 HOME = "http://127.0.0.1:8474"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _certificates_read_once():
+    """Each new client would read all trusted certificates, although no server here uses TLS."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("httpx2._transports.default.create_ssl_context", cache(httpx2.create_ssl_context))
+        yield
 
 
 def write_run(folder, epochs=3):

@@ -125,8 +125,16 @@ def test_a_rate_that_diverges_loses(monkeypatch):
     assert comparison.try_rate({"recipe": "digits-smoke"}).numbers == {"validation": 0.0}
 
 
+def narrow(channels):
+    """An encoder with short vectors. Each probe of the recipe's encoder takes half a second."""
+    return nn.Sequential(
+        nn.Conv2d(channels, 8, 4, stride=2), nn.BatchNorm2d(8), nn.AdaptiveAvgPool2d(2), nn.Flatten()
+    )
+
+
 @pytest.mark.usefixtures("quick_probes")
 def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, monkeypatch):
+    monkeypatch.setattr("stopgrad.networks.encoders._convnet_m", narrow)
     monkeypatch.setattr(comparison, "METHODS", ("isoloss",))
     monkeypatch.setattr(comparison, "REFERENCES", ())
     monkeypatch.setattr(comparison, "FACTORS", (0.5, 1.0))

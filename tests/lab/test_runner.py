@@ -7,6 +7,7 @@ import time
 from functools import partial
 
 import pytest
+from sklearn.datasets import load_digits
 from threadpoolctl import threadpool_limits
 
 from stopgrad._utils.progress import Phase
@@ -177,8 +178,9 @@ TINY = {
 
 
 # The worker is short-lived: it need not collect garbage during its imports, nor take its modules apart.
+# It gets scikit-learn's 8x8 digits as arrays, and writes nothing for TensorBoard: both are slow to import.
 BEGIN = """
-import atexit, gc, os
+import atexit, gc, os, sys, types
 
 gc.disable()
 atexit.register(os._exit, 0)
@@ -187,7 +189,9 @@ from stopgrad.evaluation import linear
 from stopgrad.lab.ledger import executors, prediction
 
 executors._begin()
-linear.GRID, linear.MAX_ITERATIONS, prediction.MODES = {}
+linear.GRID, linear.MAX_ITERATIONS, prediction.MODES = constants
+sys.modules["sklearn.datasets"] = types.SimpleNamespace(load_digits=lambda return_X_y: originals)
+sys.modules["torch.utils.tensorboard"] = None
 """
 
 
@@ -195,8 +199,11 @@ linear.GRID, linear.MAX_ITERATIONS, prediction.MODES = {}
 def quick_trials(quick_probes, monkeypatch):
     """Quick probes and predictions of few modes, here and in new workers."""
     monkeypatch.setattr(prediction, "MODES", 4)
-    begin = BEGIN.format((linear.GRID, linear.MAX_ITERATIONS, prediction.MODES))
-    monkeypatch.setattr(executors, "_begin", partial(exec, begin, {}))  # a worker cannot import this file
+    given = {
+        "constants": (linear.GRID, linear.MAX_ITERATIONS, prediction.MODES),
+        "originals": load_digits(return_X_y=True),
+    }
+    monkeypatch.setattr(executors, "_begin", partial(exec, BEGIN, given))  # a worker cannot import this file
 
 
 @pytest.mark.usefixtures("quick_trials")

@@ -5,7 +5,7 @@ import pytest
 import torch
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from scipy.integrate import solve_ivp
+from scipy.integrate import LSODA
 
 from stopgrad.errors import UsageError
 from stopgrad.theory import solver
@@ -27,21 +27,22 @@ def integrated(mode: Modes) -> bool:
         return True  # w = 0 does not move
 
     def rates(t, y):
-        p, w = y[0], y[1]
-        target = held * w if held is not None else y[2]
+        p, w, w_a = y.tolist()
+        target = held * w if held is not None else w_a
         pull = target - (1 + sigma2) * p * w
-        return [alpha_p * w * pull - eta * p, p * pull - eta * w, beta * (w - y[2])]
+        return [alpha_p * w * pull - eta * p, p * pull - eta * w, beta * (w - w_a)]
 
-    def dead(t, y):
+    def dead(p, w, w_a):
         # a small w comes back as long as p pulls it up by more than it decays
-        pulled = y[0] * (1 if held is None else held) - eta if eta else -1
-        return max(abs(y[1]) - 1e-14, abs(y[2]) - 1e-14 if held is None else -1, pulled)
+        pulled = p * (1 if held is None else held) - eta if eta else -1
+        return max(abs(w) - 1e-14, abs(w_a) - 1e-14 if held is None else -1, pulled) <= 0
 
-    dead.terminal = True
     start = [p0, np.sqrt(s0), tau0 * np.sqrt(s0)]
     small = [1e-22, 1e-100, 1e-100]
-    end = solve_ivp(rates, (0, 4e3), start, "LSODA", events=dead, rtol=1e-11, atol=small)
-    return bool(end.y[1, -1] ** 2 < 1e-10)
+    course = LSODA(rates, 0, start, 4e3, rtol=1e-11, atol=small)
+    while course.status == "running" and not dead(*course.y.tolist()):
+        course.step()
+    return bool(course.y[1] ** 2 < 1e-10)
 
 
 @st.composite

@@ -23,8 +23,8 @@ def triplet(l_d, l_s, alpha_p, beta, eta, p0, s0, t):
     """p, w and w_a over time; beta None: the target is the online network."""
 
     def rates(_, y):
-        p, w = y[:2]
-        w_a = w if beta is None else y[2]
+        p, w, target = y.tolist()
+        w_a = w if beta is None else target
         pull = w_a * l_d - p * w * l_s
         return [alpha_p * pull * w - eta * p, p * pull - eta * w, (beta or 0) * (w - w_a)]
 

@@ -22,6 +22,7 @@ START = Weights(
     np.linspace(0.4, 1, N), np.full(N, 0.2), np.linspace(0.5, 1, N), np.linspace(0.6, 0.9, N), np.full(N, 0.1)
 )
 NO_NOISE = 10**18
+SHARED, OWN = (torch.tensor(x).float().sqrt()[:, None] for x in (DATA.l_d, L_S - DATA.l_d))
 
 
 @pytest.fixture(autouse=True)
@@ -32,8 +33,7 @@ def seeded():
 def gradients(W, W_p, W_a, batch_size):
     """Autograd of the true cosine on a new batch, for matrices or stacks of them."""
     draws = torch.randn(3, *W.shape[:-2], N, batch_size)
-    shared, own = (torch.tensor(x).float().sqrt()[:, None] for x in (DATA.l_d, L_S - DATA.l_d))
-    views = shared * draws[0] + own * draws[1:]
+    views = SHARED * draws[0] + OWN * draws[1:]
     W, W_p = W.clone().requires_grad_(), W_p.clone().requires_grad_()
     cosines = torch.cosine_similarity(W_p @ W @ views, W_a @ views.flip(0), dim=-2)
     return torch.autograd.grad(-cosines.mean(dim=(0, -1)).sum(), (W, W_p))
