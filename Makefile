@@ -13,7 +13,7 @@ demo: export IMAGES := $(if $(findstring command,$(origin DATA)),$(value DATA))
 demo: $(READY)
 	$(BIN)/python -m stopgrad.lab.demo $${IMAGES:+--data="$$IMAGES"}
 
-# mypy uses one core, so it runs beside the tests
+# mypy runs beside the tests, mostly while they wait
 test: $(READY)
 	@$(MAKE) --no-print-directory -j2 check pytest
 
@@ -82,7 +82,7 @@ test-search: $(READY)
 check: $(READY)
 	$(BIN)/ruff format --check
 	$(BIN)/ruff check
-	$(BIN)/mypy
+	nice $(BIN)/mypy
 
 format: $(READY)
 	$(BIN)/ruff format

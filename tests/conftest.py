@@ -59,6 +59,18 @@ def pytest_collection_finish() -> None:
     gc.enable()
 
 
+def pytest_unconfigure(config: pytest.Config) -> None:
+    """A worker has nothing more to report. Freeing its objects one by one would keep the others waiting."""
+
+    def end() -> None:
+        atexit.unregister(end)
+        atexit._run_exitfuncs()
+        os._exit(0)
+
+    if hasattr(config, "workerinput"):
+        atexit.register(end)
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _no_metadata_requests() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
@@ -77,9 +89,7 @@ def _caches(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture(autouse=True)
 def _own_cache(_caches: Iterator[Path], monkeypatch: pytest.MonkeyPatch) -> None:
-    folder = next(_caches)
-    folder.mkdir()
-    monkeypatch.setenv("XDG_CACHE_HOME", str(folder))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(next(_caches)))
 
 
 @pytest.fixture(autouse=True)

@@ -41,7 +41,8 @@ def state_kept() -> Iterator[None]:
         torch.set_default_dtype(dtype)
         if torch.get_num_threads() != threads:
             torch.set_num_threads(threads)
-        logger.setLevel(level)
+        if logger.level != level:
+            logger.setLevel(level)
         logger.handlers = handlers
 
 
