@@ -82,7 +82,7 @@ test-search: $(READY)
 check: $(READY)
 	$(BIN)/ruff format --check
 	$(BIN)/ruff check
-	nice $(BIN)/mypy
+	nice -n 14 $(BIN)/mypy
 
 format: $(READY)
 	$(BIN)/ruff format

@@ -5,6 +5,7 @@ import os
 from collections.abc import Iterator
 from functools import cache, partial, wraps
 from typing import Any
+from zipfile import ZipFile
 
 import pytest
 
@@ -102,6 +103,39 @@ def no_waiting_for_the_disk() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "fsync", os.fstat)
         yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def pickles_checked_once() -> Iterator[None]:
+    """The safe unpickler of torch is written in Python. A pickle that it has accepted needs it no more."""
+    import torch
+
+    load, accepted = torch.load, set()
+
+    @wraps(load)
+    def loading(file: Any, *given: Any, **named: Any) -> Any:
+        pickled = _pickle_in(file) if named.get("weights_only") else None
+        if pickled in accepted:
+            return load(file, *given, **named | {"weights_only": False})
+        content = load(file, *given, **named)
+        if pickled is not None:
+            accepted.add(pickled)
+        return content
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(torch, "load", loading)
+        yield
+
+
+def _pickle_in(file: Any) -> bytes | None:
+    """Return the structure of a file of `torch.save`, without the values of its tensors."""
+    if not isinstance(file, os.PathLike):
+        return None
+    try:
+        with ZipFile(file) as archive:
+            return archive.read(next(name for name in archive.namelist() if name.endswith("/data.pkl")))
+    except Exception:  # torch says what is wrong with it
+        return None
 
 
 @pytest.fixture(scope="session", autouse=True)
