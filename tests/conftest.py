@@ -22,12 +22,14 @@ from weakref import WeakSet
 import numpy as np
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 from numpy.typing import NDArray
 
 from . import offline
 from .logs import caplog, pytest_runtest_call  # noqa: F401
 from .pictures import *  # noqa: F403
 from .shortcuts import *  # noqa: F403
+from .workers import pytest_runtest_protocol, pytest_unconfigure  # noqa: F401
 
 # as in `make test`, and before torch is imported: with a process a core, more threads wait for each other
 os.environ.setdefault("OMP_NUM_THREADS", "1")
@@ -41,6 +43,12 @@ collect_ignore_glob = ["*/make_*.py"]  # these scripts import earlier releases
 TURNS = {"training": -1, "test_machine_failures.py": 1, "methods": 2, "distances": 2, "theorems": 2}
 """The order of files and folders; all others have 0. A long file that begins last keeps the other processes
 waiting, and the audit hook of `test_machine_failures.py` cannot be removed and slows all later tests."""
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Hypothesis also draws the constants of the imported source, so each edit would change the draws."""
+    if config.getoption("--hypothesis-profile") != "search":
+        providers.is_local_module_file = lambda _: False
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
@@ -57,18 +65,6 @@ def pytest_collection_finish() -> None:
     atexit.register(gc.unfreeze)  # or triton reports its frozen objects as leaks
     gc.set_threshold(20_000)
     gc.enable()
-
-
-def pytest_unconfigure(config: pytest.Config) -> None:
-    """A worker has nothing more to report. Freeing its objects one by one would keep the others waiting."""
-
-    def end() -> None:
-        atexit.unregister(end)
-        atexit._run_exitfuncs()
-        os._exit(0)
-
-    if hasattr(config, "workerinput"):
-        atexit.register(end)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -174,12 +174,13 @@ def small_encoder(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(scope="module", autouse=True)
 def small_maps(request: pytest.FixtureRequest) -> Iterator[None]:
-    """t-SNE takes seconds for each report. Only the tests of pages need all of its points."""
+    """t-SNE takes seconds for each report. Only the tests of pages need it; the others get the PCA."""
     from stopgrad.evaluation import neighbours
 
     with pytest.MonkeyPatch.context() as patch:
         if request.path.parent.name not in ("browser", "evaluation", "explorer", "report"):
             patch.setattr(neighbours, "embedding_map", partial(neighbours.embedding_map, limit=32))
+            patch.setattr(neighbours, "LEAST_FOR_TSNE", 33)
         yield
 
 

@@ -38,6 +38,8 @@ def read_ignored(given: str | Iterable[str]) -> tuple[str, ...]:
     >>> read_ignored("Color, rotation"), read_ignored("none")
     (('rotation', 'colour'), ())
     """
+    if given == ():
+        return ()
     known = list(_operations(1))
     words = given if isinstance(given, Iterable) and not isinstance(given, str) else str(given).split(",")
     names = {str(word).strip().lower().replace("color", "colour") for word in words} - {""}
