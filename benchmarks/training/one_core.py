@@ -2,9 +2,9 @@
 
     python -m benchmarks.training.one_core CIFAR --write
 
-All sides take turns of some steps on one thread, and their CPU time is measured. A step includes the views,
-the optimiser and the diagnostics. Its operations are those of convolutions and matrix products, as PyTorch
-counts them. The limit is the speed of a large matrix product in the same turns.
+All sides take turns of some steps, and the CPU time of all their threads is measured. A step includes the
+views, the optimiser and the diagnostics. Its operations are those of convolutions and matrix products, as
+PyTorch counts them. The limit is the speed of a large matrix product in the same turns.
 """
 
 import time

@@ -4,8 +4,9 @@
 
 The peer has lightly's heads, loss, momentum update, schedules and transforms. It shares with our runs the
 encoder, the widths, the strengths of the views, the optimiser with its learning rate, the images and the
-evaluation. It has the seed 1, one thread, and no DataLoader workers. `stopgrad reproduce table` must have
-chosen the learning rate before, and our side of the table is read from its store.
+evaluation. It also gets our memory format and our settings of malloc. It has the seed 1, one thread, and no
+DataLoader workers. `stopgrad reproduce table` must have chosen the learning rate before, and our side of the
+table is read from its store. Our runs use a second core if it is free, so run two at a time on two cores.
 
 The whole runs were not made at the same time. So the speed is also measured side by side: both sides take
 turns of some steps, and the ratio is that of their CPU times.
@@ -41,7 +42,7 @@ from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.page import comparison as shown
-from stopgrad.lab.page.traces import collect
+from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.training.muon import Muon
 from stopgrad.training.session import Session
 
@@ -59,7 +60,7 @@ class Peer:
         self.per_epoch = len(session.dataset.train) // settings.batch_size
         self.total = settings.epochs * self.per_epoch
         projector, self.predictor = heads(settings, session.learner.encoder.width)
-        self.online = nn.Sequential(session.learner.encoder, projector)
+        self.online = nn.Sequential(session.learner.encoder, projector).to(memory_format=torch.channels_last)
         self.target = None
         if settings.method == "byol":
             self.target = copy.deepcopy(self.online)
@@ -176,17 +177,18 @@ def whole_run(session: Session) -> dict[str, Any]:
 def section(line: Line, peer: dict[str, Any]) -> str:
     """Return the tables of one method."""
     _, seeds, _, knn, linear, _, minutes = shown.cells(line)
-    theirs = (f"{100 * peer['knn']:.1f}", f"{100 * peer['linear_probe']:.1f}", f"{peer['minutes']:.0f}")
+    if peer["rate"] != line.rate:
+        return f"## {shown.NAMES[line.name]}\n\nlightly ran with another learning rate. Run it again.\n"
+    accuracies = [
+        "-" if peer[name] is None else f"{100 * peer[name]:.1f}" for name in ("knn", "linear_probe")
+    ]
     ends = [
         ("", "seeds", "test kNN, %", "test linear probe, %", "minutes of training"),
         ("stopgrad", seeds, knn, linear, minutes),
-        ("lightly", 1, *theirs),
+        ("lightly", 1, *accuracies, f"{peer['minutes']:.0f}"),
     ]
-    band = collect([record.result.series for record in line.records.values()], "knn", "images")
-    ours = {
-        x: f"{100 * low:.1f} to {100 * high:.1f}"
-        for x, low, high in zip(band.x, band.low, band.high, strict=True)
-    }
+    band = shown.curve(line)
+    ours = {x: f"{low:.1f} to {high:.1f}" for x, low, high in zip(band.x, band.low, band.high, strict=True)}
     course = [("images seen", "validation kNN of our seeds, %", "lightly, %")]
     for images, accuracy in zip(peer["curve"]["images"], peer["curve"]["knn"], strict=True):
         course.append((f"{images:,}", ours.get(images, "-"), f"{100 * accuracy:.1f}"))
@@ -209,9 +211,13 @@ def main() -> None:
         if (job := jobs.get(f"{args.method}, seed 1")) is None:
             parser.error("the learning rate is not chosen yet; run `stopgrad reproduce table` first")
         ours = Training.start(resolve({**job.trial.arguments["changes"], "device": "cpu"}))
-        ratios = speed_ratios(ours)
-        print(f"our CPU time is {median(ratios):.2f} of lightly's", flush=True)
-        measured[args.method] = {**whole_run(new_session(ours)), "ratios": ratios, "machine": machine()}
+        with freed_memory_kept():
+            ratios = speed_ratios(ours)
+            print(f"our CPU time is {median(ratios):.2f} of lightly's", flush=True)
+            peer = whole_run(new_session(ours))
+        about = {"rate": ours.settings.optimizer.lr, "ratios": ratios, "machine": machine()}
+        measured[args.method] = peer | about
+        print(measured, flush=True)
     peers = load(NAME) | measured
     sections = [section(line, peers[line.name]) for line in table.lines(store) if line.name in peers]
     written = "Written by `python -m benchmarks.training.whole_run CIFAR --method byol --write`"

@@ -31,10 +31,6 @@ def changes_of(job):
     return job.trial.arguments["changes"]
 
 
-def narrow_encoder(channels):
-    return nn.Sequential(nn.Conv2d(channels, 8, 3), nn.BatchNorm2d(8), nn.AdaptiveAvgPool2d(2), nn.Flatten())
-
-
 def finish_search(table, store, best):
     """Store the short runs, in which each method does best at the rate ``best(method)``."""
     for job in table.search().values():
@@ -71,6 +67,43 @@ def test_the_methods_differ_only_in_their_own_parts_and_their_rate(store):
         assert (run.any_teacher, run.has_start, run.frozen_stages) == (None, False, 0)
         assert (run.encoder.first_layer, run.encoder.last_layer) == ("random", "trained")
         assert run.evaluation.labelled is None
+
+
+def test_the_untrained_encoder_is_measured_on_as_many_images(store):
+    jobs = {job.name: resolve(changes_of(job)) for job in table_of().long_runs(store, planned=True).values()}
+    untrained, trained = jobs["untrained"], jobs["byol, seed 1"]
+    assert untrained.encoder == trained.encoder
+    for name in ("images", "labelled", "knn_k", "scored"):
+        assert getattr(untrained.evaluation, name) == getattr(trained.evaluation, name)
+
+
+def test_the_recipe_has_the_values_of_the_stored_trials():
+    run = resolve({"recipe": RECIPE, "method": "byol"})
+    assert table_of().rates == [0.01, 0.03, 0.1]
+    assert (run.encoder.name, run.views, run.view_size) == ("convnet-m", "reduced", 32)
+    assert (run.epochs, run.batch_size, run.schedule.warmup_epochs) == (32, 128, 1)
+    assert (run.projector.hidden, run.projector.out, run.predictor.hidden) == ((256,), 64, 256)
+    own = run.optimizer
+    assert (own.name, own.momentum, own.weight_decay, own.predictor.lr_scale) == ("muon", 0.9, 0.05, 4)
+    assert run.target.tau == 0.95
+
+
+def test_a_rate_at_the_edge_of_the_search_is_named(store):
+    table = table_of()
+    finish_search(table, store, lambda method: table.rates[{"raft": 0, "simclr": 2}.get(method, 1)])
+    (sentence,) = shown.edges(table.lines(store))
+    assert sentence.endswith(": RAFT, SimCLR.")
+
+
+def test_a_curve_ends_where_a_seed_has_diverged(store):
+    table = table_of(seeds=2)
+    finish_search(table, store, lambda _: table.rates[1])
+    jobs = {job.name: job for job in table.long_runs(store).values()}
+    for seed, knn in ((1, [0.3, 0.5, 0.7]), (2, [0.3, 0.4])):
+        series = {"images": [0, 10, 20][: len(knn)], "knn": knn}
+        store.put(jobs[f"raft, seed {seed}"].trial, Result({}, series), 1.0)
+    curve = shown.curve(line_of(table, store, "raft"))
+    assert (curve.x.tolist(), curve.mean.tolist()) == ([10], [45])
 
 
 def test_no_long_run_is_chosen_before_all_its_rates_are_tried(store):
@@ -117,9 +150,12 @@ def test_a_failed_seed_is_never_left_out_of_a_mean(store):
     ]
 
 
-def test_a_rate_that_diverges_loses(monkeypatch):
+@pytest.mark.parametrize("in_the_last_step", [False, True])
+def test_a_rate_that_diverges_loses(in_the_last_step, monkeypatch):
     def diverge(training):
-        raise Diverged(1, 0)
+        if not in_the_last_step:
+            raise Diverged(1, 0)
+        next(training.learner.encoder.parameters()).data.fill_(float("nan"))
 
     monkeypatch.setattr(Training, "finish", diverge)
     assert comparison.try_rate({"recipe": "digits-smoke"}).numbers == {"validation": 0.0}
@@ -138,7 +174,6 @@ def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, m
     monkeypatch.setattr(comparison, "METHODS", ("isoloss",))
     monkeypatch.setattr(comparison, "REFERENCES", ())
     monkeypatch.setattr(comparison, "FACTORS", (0.5, 1.0))
-    monkeypatch.setattr("stopgrad.networks.encoders._convnet_m", narrow_encoder)
     probe, scored = Training.probe, []
     monkeypatch.setattr(Training, "probe", lambda own, part: scored.append(part) or probe(own, part))
     command = ("table", "--data-dir", folder, "--seeds", 1, *(f"--set={change}" for change in TINY))

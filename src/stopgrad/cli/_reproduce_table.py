@@ -35,7 +35,7 @@ def print_table(lines: list[Line], store: TrialStore, counts: Mapping[str, objec
         show({**counts, "methods": methods, "picture": picture and str(picture)}, True, [])
         return
     console().print(table(shown.HEAD, [shown.cells(line) for line in lines]))
-    sentences = [shown.LEGEND, *shown.failures(lines), *shown.processors(lines)]
+    sentences = [shown.LEGEND, *shown.failures(lines), *shown.edges(lines), *shown.processors(lines)]
     if picture is not None:
         sentences.append(f"Open {picture} to see the accuracy during the training.")
     for sentence in sentences:

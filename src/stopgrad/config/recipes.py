@@ -86,7 +86,7 @@ ONE_CORE: dict[str, Any] = {
     "target": {"ema": {"tau": 0.95}},
     "optimizer": {
         "name": "muon",
-        "lr": 0.01,
+        "lr": 0.03,
         "momentum": 0.9,
         "weight_decay": 0.05,
         "predictor": {"lr_scale": 4},

@@ -146,6 +146,7 @@ class Trainer:
         if self.state.step == 0:
             self._write_epoch_row(loss=None)
         self._began = time.monotonic(), self.state.step
+        self.progress.skip_time()
         with self.progress.shown(), noted_signals() as asked:
             saved_at = time.perf_counter()
             for _ in self.steps():

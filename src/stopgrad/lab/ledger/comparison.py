@@ -20,6 +20,7 @@ from stopgrad.lab.ledger.schema import Result, Trial
 from stopgrad.lab.ledger.store import Record, TrialStore
 
 RECIPE = "one-core"
+"""Stored trials name it without its values. So other values need a recipe with another name."""
 METHODS = ("byol", "simsiam", "directpred", "isoloss", "raft")
 REFERENCES = ("simclr", "supervised")
 UNTRAINED = "untrained"
@@ -28,13 +29,13 @@ SCALES = ("photographs", "cifar10")
 
 SEEDS, SEARCH_SEED = 3, 0
 """The long runs of a method have the seeds 1 to `SEEDS`, and those of a reference the seed 1."""
-FACTORS = (0.3, 1.0, 3.0)
+FACTORS = (1 / 3, 1.0, 10 / 3)
 """The learning rates that each method tries, as multiples of the recipe's."""
 SHORTER = 10
 """How many times shorter the runs are that try them."""
 SEARCH_LABELS = 10_000
 POINTS, POINT_IMAGES = 8, 4096
-"""Number of evaluations during a long run, for the picture, and of the images in each."""
+"""Number of evaluations during a long run, for the picture, and of the images in each and in the rank."""
 CIFAR_IMAGES, MOST_EPOCHS = 60_000, 200
 """The recipe's epochs are for so many images. Other folders get other epochs, for the same work."""
 MINUTES = 45.0
@@ -51,7 +52,9 @@ def try_rate(changes: Mapping[str, Any], folder: Path | None = None) -> Result:
         training.finish()
     except Diverged:
         return Result({"validation": 0.0})
-    return Result({"validation": training.probe("val")})
+    # the last steps can ruin the weights before a loss shows it
+    is_finite = all(values.isfinite().all() for values in training.learner.encoder.state_dict().values())
+    return Result({"validation": training.probe("val") if is_finite else 0.0})
 
 
 def train_long(changes: Mapping[str, Any], folder: Path | None = None) -> Result:
@@ -122,7 +125,7 @@ class Comparison:
     def rates(self) -> list[float]:
         """The learning rates that each method tries."""
         usual = resolve({**self.base, "method": METHODS[0]}).optimizer.lr
-        return [usual * factor for factor in FACTORS]
+        return [float(f"{usual * factor:.3g}") for factor in FACTORS]
 
     def search(self) -> dict[str, Job]:
         """Return the short runs, by `Trial.identity`."""
@@ -192,7 +195,8 @@ class Comparison:
     def _untrained(self) -> Job:
         """Its weights stay as they are drawn, but batch normalisation learns the statistics of the images."""
         still = {name: value for name, value in STILL.items() if name != "encoder"}
-        return self._job(UNTRAINED, train_long, {"method": "simsiam", "seed": 1, **still}, MINUTES / SHORTER)
+        own = merge({"method": "simsiam", "seed": 1, "evaluation": {"images": POINT_IMAGES}}, still)
+        return self._job(UNTRAINED, train_long, own, MINUTES / SHORTER)
 
     def _job(self, name: str, function: Any, own: Mapping[str, Any], minutes: float) -> Job:
         changes = merge(self.base, own)

@@ -29,7 +29,8 @@ MEASURES = {
 """Name in JSON -> the number of a trial."""
 LEGEND = (
     "Accuracies are on test images, as the mean and standard deviation over the seeds. The rate is the "
-    "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of training."
+    "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of training, "
+    "by the clock."
 )
 
 
@@ -58,6 +59,15 @@ def failures(lines: Sequence[Line]) -> list[str]:
             elif numbers.get("z.collapsed") and line.name != UNTRAINED:
                 sentences.append(f"{NAMES[line.name]} collapsed with seed {seed}, which is in its mean.")
     return sentences
+
+
+def edges(lines: Sequence[Line]) -> list[str]:
+    """Return a sentence about the methods that might do better with a rate outside the search."""
+    chosen = [line for line in lines if line.rate is not None]
+    names = [NAMES[line.name] for line in chosen if line.rate in (min(line.tried), max(line.tried))]
+    if not names:
+        return []
+    return [f"The best rate was the lowest or the highest that was tried for: {', '.join(names)}."]
 
 
 def processors(lines: Sequence[Line]) -> list[str]:
@@ -91,18 +101,21 @@ def picture(lines: Sequence[Line]) -> style.Sketch:
     for line in lines:
         if line.name == UNTRAINED:
             continue
-        series = [record.result.series for record in line.records.values()]
-        in_percent = [
-            {
-                "images": own["images"],
-                "knn": [None if one is None else 100 * one for one in own.get("knn", [])],
-            }
-            for own in series
-        ]
-        band = traces.collect(in_percent, "knn", along="images", since=1)
-        traces.draw(figure, band, NAMES[line.name], colours[line.name])
+        traces.draw(figure, curve(line), NAMES[line.name], colours[line.name])
     style.axes(figure, "images seen", "kNN accuracy on a sample of the validation images, %")
     return figure
+
+
+def curve(line: Line) -> traces.Band:
+    """Return the validation kNN in % by the images seen, at the points that all finished seeds have."""
+    seeds = []
+    for record in line.records.values():
+        series = record.result.series
+        points = zip(series.get("images", []), series.get("knn", []), strict=False)
+        seeds.append({images: 100 * knn for images, knn in points if knn is not None})
+    shared = sorted({images for own in seeds for images in own if all(images in other for other in seeds)})
+    in_percent = [{"images": shared, "knn": [own[images] for images in shared]} for own in seeds]
+    return traces.collect(in_percent, "knn", along="images", since=1)
 
 
 def _values(line: Line, measure: str) -> list[float]:
