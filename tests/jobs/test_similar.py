@@ -64,6 +64,16 @@ def test_exact_copies_agree_in_all_slices_frames_and_bits(run, tmp_path):
     assert [float(row["score"]) for row in rows_of("copies.csv")] == found.table["score"].tolist()
 
 
+@pytest.mark.parametrize(("mode", "suffix"), [("RGB", "png"), ("RGB", "jpg"), ("L", "png")])
+def test_exact_copies_of_different_images_are_different_groups(mode, suffix, run, tmp_path):
+    (folder := tmp_path / "d").mkdir()
+    for i, file in enumerate(sorted(paint(tmp_path, range(8)).glob("*.png"))):
+        for name in "ab" if i < 3 else "a":
+            Image.open(file).convert(mode).save(folder / f"{i}{name}.{suffix}")
+    found = [(group["ids"], group["exact"]) for group in sg.duplicates(run, folder).groups]
+    assert found == [([f"{i}a.{suffix}", f"{i}b.{suffix}"], True) for i in range(3)]
+
+
 def test_the_query_and_the_images_may_be_objects(run, photos):
     pictures = [Image.open(photos / f"00{i}.png").copy() for i in (0, 1, 2, 3, 4, 1)]
     for query in (pictures[3], np.array(pictures[3]), "3"):

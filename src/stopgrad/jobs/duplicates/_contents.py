@@ -28,9 +28,10 @@ from stopgrad.evaluation.copies import SIDE, small_greys
 
 
 def summaries(part: Part, workers: int | None) -> tuple[Tensor, Ints, Ints]:
-    """Return the `small_greys` of all images, digests (N,) of all their values, and their sizes (N,).
+    """Return the `small_greys` of all images, a number (N,) for each content, and their sizes (N,).
 
-    An image that can no longer be read is blank, has the size 0, and equals no other.
+    Images get the same number if all their values are equal. One that can no longer be read is blank, has the
+    size 0, and equals no other.
     """
     greys = np.empty((len(part), 1, 2 * SIDE, 2 * SIDE), np.float16)
     digests, sizes = np.empty((2, len(part)), np.int64)
@@ -39,11 +40,11 @@ def summaries(part: Part, workers: int | None) -> tuple[Tensor, Ints, Ints]:
     for row, found in enumerate(in_parallel(summary, range(len(part)), "Reading images", workers)):
         greys[row], digests[row], sizes[row] = found
     _, place, counts = np.unique(digests, return_inverse=True, return_counts=True)
+    full = np.zeros_like(digests)
     if part.reading is not None and (equal := np.flatnonzero(counts[place] > 1).tolist()):
-        digests[equal] ^= np.fromiter(
-            in_parallel(of_all_values, equal, "Checking equal images", workers), np.int64
-        )
-    return torch.from_numpy(greys), digests, sizes
+        full[equal] = list(in_parallel(of_all_values, equal, "Checking equal images", workers))
+    _, contents = np.unique(np.stack([digests, full], axis=1), axis=0, return_inverse=True)
+    return torch.from_numpy(greys), contents.ravel(), sizes
 
 
 def picture(part: Part, row: int) -> Tensor:
