@@ -274,6 +274,8 @@ def test_the_file_and_the_writer(tmp_path):
 def test_wrong_use_is_named():
     with pytest.raises(ValueError, match=r"no submodule 'projecter'; its children are backbone"):
         Monitor().attach(SimSiam(), projector="projecter")
+    with pytest.raises(ValueError, match="projector must be the name of a submodule"):
+        Monitor().attach(model := SimSiam(), projector=model.backbone)
     with pytest.raises(ValueError, match="budget"):
         Monitor(budget=0)
     with pytest.raises(ValueError, match="every"):

@@ -255,9 +255,11 @@ def _estimate(interval: Interval) -> Estimate:
 def _percent(share: float) -> str:
     """Round to whole percent, but not to 0 or 100.
 
-    >>> [_percent(share) for share in (0, 0.0004, 0.916, 0.997, 0.99903, 1)]
-    ['0', '0.04', '92', '99.7', '99.9', '100']
+    >>> [_percent(share) for share in (0, 0.0004, 0.916, 0.997, 0.99903, 0.9999999, 1)]
+    ['0', '0.04', '92', '99.7', '99.9', '99.99', '100']
     """
+    if 0.9999 < share < 1 - 1e-11:
+        return "99.99"
     margin = 100 * min(share, 1 - share)
     digits = -math.floor(math.log10(margin)) if 1e-9 < margin <= 0.5 else 0
     text = f"{100 * share:.{digits}f}"
@@ -292,7 +294,7 @@ def _verdict(
         if has_groups:
             sentences.append("It holds for this folder, not for new groups.")
     elif labels.known.all():
-        sentences = ["Every image has a label."]
+        sentences = ["Every image has a label, so this folder needs no estimate."]
     elif sample.has_gaps and sample.size >= FEWEST:
         sentences = ["The random sample does not cover the folder: images were added or left out.", request]
     elif needed:

@@ -218,6 +218,11 @@ class Monitor:
         """
         if self._attached is not None:
             raise ValueError("attach: the monitor is attached already; call detach() first")
+        for role, name in {"projector": projector, "predictor": predictor, "encoder": encoder}.items():
+            if isinstance(name, nn.Module):
+                raise ValueError(
+                    f"attach: {role} must be the name of a submodule; put loose modules into an nn.ModuleDict"
+                )
         names = (target,) if isinstance(target, str | nn.Module) else target
         self._attached = Attached(
             model, projector, predictor, encoder, names, due=lambda: self.due, stepped=self._stepped

@@ -24,8 +24,8 @@ def sentences(about: JsonObject) -> Iterator[str]:
     aside = f", of which {labels['set_aside']:,} were set aside for this" if labels["set_aside"] else ""
     yield f"Labels withheld to test it: {labels['withheld']:,}{aside}."
     yield (
-        f"Of {compared['images']:,} images that it was not trained on, it classifies "
-        f"{100 * compared['differing']:.0f} % otherwise than its teacher, which expects to be wrong on "
+        f"Of {compared['images']:,} images that it was not trained on, it disagrees with its teacher on "
+        f"{100 * compared['differing']:.0f} %. The teacher expects to be wrong on "
         f"{100 * compared['doubted']:.0f} %."
     )
     if compared.get("overruled"):
