@@ -30,24 +30,27 @@ from lightly.utils.scheduler import CosineWarmupScheduler, cosine_schedule
 from torch import Tensor, nn
 from torch.utils.data import DataLoader
 
-from benchmarks.harness import in_turns, load, machine, markdown, options, save, spread
+from benchmarks.harness import ROOT, in_turns, load, machine, markdown, options, save, spread
 from benchmarks.training.byol_epoch.peer import Epochs, Pictures
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.measures import materialise
 from stopgrad.evaluation.probes import probe_features
+from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger.comparison import Comparison, Line
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.page import comparison as shown
 from stopgrad.runs.memory import freed_memory_kept
+from stopgrad.theory.figures import style
 from stopgrad.training.muon import Muon
 from stopgrad.training.session import Session
 
 NAME = "whole_run"
 METHODS = ("byol", "simsiam")
+PICTURE = ROOT / "docs/img/methods.svg"
 TURNS, STEPS_OF_A_TURN = 5, 10
 
 
@@ -197,6 +200,17 @@ def section(line: Line, peer: dict[str, Any]) -> str:
     return "\n".join([head, markdown(ends), f"{speed}\n", markdown(course)])
 
 
+def picture(lines: list[Line], peers: dict[str, Any]) -> style.Sketch:
+    """Return the picture of the table, with lightly's curves as dashed lines."""
+    figure = shown.picture(lines)
+    for line in lines:
+        if line.name in peers and peers[line.name]["rate"] == line.rate:
+            curve, name = peers[line.name]["curve"], f"{shown.NAMES[line.name]}, lightly"
+            percent = [100 * accuracy for accuracy in curve["knn"]]
+            style.line(figure, curve["images"], percent, name, shown.COLOURS[line.name], dash="dash")
+    return figure
+
+
 def main() -> None:
     parser = options(__doc__)
     parser.add_argument("folder", type=Path, help="the --data-dir of `stopgrad reproduce table`")
@@ -219,12 +233,14 @@ def main() -> None:
         measured[args.method] = peer | about
         print(measured, flush=True)
     peers = load(NAME) | measured
-    sections = [section(line, peers[line.name]) for line in table.lines(store) if line.name in peers]
+    lines = table.lines(TrialStore(args.store))  # with the trials that have ended meanwhile
+    sections = [section(line, peers[line.name]) for line in lines if line.name in peers]
     written = "Written by `python -m benchmarks.training.whole_run CIFAR --method byol --write`"
     page = "\n".join([f"# A whole run beside lightly\n\n{written}, and the same for simsiam.\n", *sections])
     print(page)
     if args.write:
         save(NAME, page, peers)
+        write_figure(picture(lines, peers).figure(), PICTURE)
 
 
 if __name__ == "__main__":

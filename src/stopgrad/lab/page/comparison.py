@@ -19,6 +19,7 @@ NAMES = {
     "supervised": "supervised",
     UNTRAINED: "untrained",
 }
+COLOURS = traces.colours(METHODS) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
 HEAD = ("method", "seeds", "rate", "kNN, %", "linear, %", "rank", "minutes")
 MEASURES = {
     "knn": "knn",
@@ -97,11 +98,10 @@ def to_dict(line: Line) -> dict[str, Any]:
 def picture(lines: Sequence[Line]) -> style.Sketch:
     """Draw the accuracy on validation images against the number of images seen."""
     figure = style.sketch("The methods in one set-up", traces.SEE, height=400)
-    colours = traces.colours(METHODS) | dict(zip(REFERENCES, (style.INK, style.GREY), strict=True))
     for line in lines:
         if line.name == UNTRAINED:
             continue
-        traces.draw(figure, curve(line), NAMES[line.name], colours[line.name])
+        traces.draw(figure, curve(line), NAMES[line.name], COLOURS[line.name])
     style.axes(figure, "images seen", "kNN accuracy on a sample of the validation images, %")
     return figure
 
