@@ -26,10 +26,10 @@ from hypothesis.internal.conjecture import providers
 from numpy.typing import NDArray
 
 from . import offline
-from .logs import caplog, pytest_runtest_call  # noqa: F401
+from .logs import caplog, pytest_runtest_call  # noqa: F401  (pytest finds them here)
 from .pictures import *  # noqa: F403
 from .shortcuts import *  # noqa: F403
-from .workers import pytest_runtest_protocol, pytest_unconfigure  # noqa: F401
+from .workers import pytest_runtest_protocol, pytest_unconfigure  # noqa: F401  (pytest finds them here)
 
 # as in `make test`, and before torch is imported: with a process a core, more threads wait for each other
 os.environ.setdefault("OMP_NUM_THREADS", "1")

@@ -15,7 +15,7 @@ from stopgrad.lab.ledger.store import TrialStore
 from stopgrad.lab.ledger.trials import run_trial
 from stopgrad.lab.papers.tian2021.integral import integral
 
-from ..theory.shared_views import views_drawn_once  # noqa: F401
+from ..theory.shared_views import views_drawn_once  # noqa: F401  (a fixture)
 
 
 class InThisProcess(nullcontext):

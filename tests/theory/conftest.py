@@ -1,7 +1,7 @@
 import numpy as np
 import pytest
 
-from .shared_views import views_drawn_once  # noqa: F401
+from .shared_views import views_drawn_once  # noqa: F401  (a fixture)
 
 
 @pytest.fixture
