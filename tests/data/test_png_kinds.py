@@ -1,15 +1,12 @@
 """Every colour type and bit depth of PNG, plain and interlaced, as in the basic files of PngSuite."""
 
-import io
 import struct
 import zlib
 
 import numpy as np
 import pytest
 
-from stopgrad.data.sources.decoding.decode import UnreadableImage, read_header, read_image
-from stopgrad.data.sources.decoding.formats import small_png
-from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.sources.decoding.decode import read_image
 
 GREY, RGB, PALETTE, GREY_ALPHA, RGBA = 0, 2, 3, 4, 6
 DEPTHS = {GREY: (1, 2, 4, 8, 16), RGB: (8, 16), PALETTE: (1, 2, 4, 8), GREY_ALPHA: (8, 16), RGBA: (8, 16)}
@@ -42,31 +39,3 @@ def test_its_pixels(kind, depth, interlaced, tmp_path):
     (tmp_path / "a.png").write_bytes(png(values, kind, depth, interlaced, palette))
     found = read_image(str(tmp_path / "a.png"), 3).transpose(1, 2, 0).astype(float)
     assert np.abs(found - expected).max() <= (depth == 16)
-
-
-def read_in_all_ways(content):
-    """Return the header and the pixels of some readings, or for each why it fails."""
-
-    def outcome(reading):
-        try:
-            if reading is None:
-                return read_header(io.BytesIO(content))
-            pixels = read_image(io.BytesIO(content), reading)
-        except UnreadableImage as error:
-            return str(error)
-        return pixels.tolist(), pixels.strides[1:], pixels.flags.writeable
-
-    return [outcome(reading) for reading in (None, 1, 3, Reading(bands=(3, 1)))]
-
-
-@pytest.mark.parametrize("kind", [GREY, RGB])
-def test_a_small_file_is_read_as_by_pillow_also_if_it_is_damaged(kind, monkeypatch):
-    values = np.random.default_rng(0).integers(256, size=(3, 4, 3 if kind == RGB else 1))
-    whole = png(values, kind, 8, 0, values)
-    assert small_png.open_small_png(io.BytesIO(whole), whole) is not None
-    cut = [whole[:at] for at in (20, 40, 45, -13, -12, -1)]
-    changed = [whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :] for at in range(len(whole))]
-    files = [whole, whole + b"more", *cut, *changed]
-    found = list(map(read_in_all_ways, files))
-    monkeypatch.setattr(small_png, "open_small_png", lambda *_: None)
-    assert found == list(map(read_in_all_ways, files))

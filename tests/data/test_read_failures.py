@@ -115,15 +115,11 @@ def test_a_training_outlives_one_deleted_file_but_not_many(folder):
         part[5]
 
 
-@pytest.mark.parametrize(
-    ("mode", "decoder"), [("RGB", "PIL.Image.Image.frombytes"), ("RGBA", "PIL.ImageFile.ImageFile.load")]
-)
-def test_a_codec_that_fails_without_memory_is_not_believed(mode, decoder, folder, monkeypatch):
-    def broken(*_):
+def test_a_codec_that_fails_without_memory_is_not_believed(folder, monkeypatch):
+    def broken(_):
         raise OSError("broken data stream when reading image file")
 
-    Image.fromarray(VALUES[:8, :8]).convert(mode).save(folder / "0.png")
-    monkeypatch.setattr(decoder, broken)
+    monkeypatch.setattr("PIL.ImageFile.ImageFile.load", broken)
     with pytest.raises(UnreadableImage):
         read_image(str(folder / "0.png"), 3)
     monkeypatch.setattr(failures, "_BYTES_A_VALUE", 2**52)

@@ -32,15 +32,7 @@ from stopgrad.data.sources.decoding.failures import (
     raise_if_no_room,
     watched,
 )
-from stopgrad.data.sources.decoding.formats import (
-    arrays,
-    channel_files,
-    dicom,
-    jpeg2000,
-    nifti,
-    small_png,
-    tiff,
-)
+from stopgrad.data.sources.decoding.formats import arrays, channel_files, dicom, jpeg2000, nifti, tiff
 from stopgrad.data.sources.decoding.formats.pillow import (
     COLOUR,
     JPEG,
@@ -302,8 +294,6 @@ def _raster(file: IO[bytes], head: bytes, stack: ExitStack) -> Raster | None:
         return arrays.open_npy(file)
     if dicom.starts_as_dicom(head):  # before TIFF: its preamble may be a TIFF header
         return dicom.open_dicom(file)
-    if head.startswith(small_png.MAGIC):
-        return small_png.open_small_png(file, head)
     if head.startswith(jpeg2000.MAGIC):
         return jpeg2000.open_jpeg2000(file)
     if head.startswith(nifti.MAGIC):
