@@ -20,7 +20,7 @@ from stopgrad.classifiers.labels import GIVEN, RANDOM, Ints, Labels, Mask
 from stopgrad.classifiers.regression import fit_values
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
-from stopgrad.classifiers.trust import FEWEST, Estimate, share_right
+from stopgrad.classifiers.trust import FEWEST, Estimate, in_percent, share_right
 from stopgrad.data.sources.assemble import grouped
 from stopgrad.data.sources.labels.usual_names import counted, some
 from stopgrad.evaluation._nearest import nearest
@@ -289,9 +289,9 @@ def _sentences(figures: BatchFigures, examples: Examples, batch: Ints, most_join
     )
     if (left_out := figures["left_out"]) and (mixed := figures["mixed"]):
         yield (
-            f"With their batch left out, {100 * left_out['value']:.0f} % of {left_out['images']:,} labelled "
-            f"images are right ({left_out['text']} for new batches); with mixed folds, "
-            f"{100 * mixed['value']:.0f} %."
+            f"With their batch left out, {in_percent(left_out['value'])} % of {left_out['images']:,} "
+            f"labelled images are right ({left_out['text']} for new batches); with mixed folds, "
+            f"{in_percent(mixed['value'])} %."
         )
     elif error := figures["error"]:
         yield (

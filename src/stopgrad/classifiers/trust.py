@@ -248,20 +248,20 @@ def _shares(labels: Labels, sample: RandomSample, strata: Ints | None) -> list[E
 
 def _estimate(interval: Interval) -> Estimate:
     value, low, high = interval
-    ends = dict.fromkeys([_percent(low), _percent(high)])
+    ends = dict.fromkeys([in_percent(low), in_percent(high)])
     return Estimate(value=value, low=low, high=high, text=f"{' to '.join(ends)} %")
 
 
-def _percent(share: float) -> str:
+def in_percent(share: float) -> str:
     """Round to whole percent, but not to 0 or 100.
 
-    >>> [_percent(share) for share in (0, 0.0004, 0.916, 0.997, 0.99903, 0.9999999, 1)]
-    ['0', '0.04', '92', '99.7', '99.9', '99.99', '100']
+    >>> [in_percent(share) for share in (0, 0.0004, 0.005, 0.916, 0.995, 0.997, 0.99903, 0.9999999, 1)]
+    ['0', '0.04', '0.5', '92', '99.5', '99.7', '99.9', '99.99', '100']
     """
     if 0.9999 < share < 1 - 1e-11:
         return "99.99"
     margin = 100 * min(share, 1 - share)
-    digits = -math.floor(math.log10(margin)) if 1e-9 < margin <= 0.5 else 0
+    digits = -math.floor(math.log10(margin)) if 1e-9 < margin <= 0.5 + 1e-9 else 0
     text = f"{100 * share:.{digits}f}"
     return text.rstrip("0") if digits else text
 
@@ -270,7 +270,7 @@ def _headline(accuracy: Estimate) -> str:
     """No sample shows that all images are right, so 100 % is never the headline."""
     if accuracy["high"] - accuracy["low"] > NARROW or accuracy["value"] == 1:
         return accuracy["text"]
-    return f"{_percent(accuracy['value'])} % ({accuracy['text']})"
+    return f"{in_percent(accuracy['value'])} % ({accuracy['text']})"
 
 
 def _verdict(
