@@ -326,3 +326,12 @@ def test_the_correlation_of_neighbouring_pixels_is_that_of_the_process_that_made
     reading = Monitor().step(torch.randn(8, 4), torch.randn(8, 4), views=(images, images))
     assert reading.scalars["pixel_correlation"] == pytest.approx(alike, abs=0.02)
     assert reading.scalars["channels"] == 3
+
+
+@pytest.mark.parametrize(("every", "said"), [(100, True), (1, False), (5, False)])
+def test_the_verdict_says_if_most_steps_came_after_the_last_reading(every, said):
+    monitor = Monitor(every=every)
+    for z in torch.randn(10, 32, 4):
+        monitor.step(z, z + 0.1)
+    found = [line.partition(",")[0] for line in monitor.verdict().unjudged if "are judged" in line]
+    assert found == ["Only the first 1 of 10 steps are judged"] * said

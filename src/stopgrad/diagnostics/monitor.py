@@ -157,7 +157,17 @@ class Monitor:
             )
         inferred = {"predictor": "identity"} if _lacks_predictor(self.readings) else {}
         found = examine(self.readings, {**self._found, **inferred, **self.facts})
-        return replace(found, unjudged=unjudged(self.readings, self._found))
+        return replace(found, unjudged=(*self._unread_end(), *unjudged(self.readings, self._found)))
+
+    def _unread_end(self) -> list[str]:
+        """Return a sentence if most steps came after the last reading, as in a short loop of fast steps."""
+        read = self.readings[-1].step + 1
+        if self._step <= 2 * read:
+            return []
+        return [
+            f"Only the first {read} of {self._step} steps are judged, because no later one was read: "
+            "make the monitor with a small every=, such as every=1."
+        ]
 
     def state_dict(self, readings: bool = True) -> dict[str, Any]:
         """Return the state for resuming a run, as plain values and tensors.
