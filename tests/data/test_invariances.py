@@ -1,12 +1,13 @@
 """What ``--ignore`` does to the views."""
 
+import numpy as np
 import pytest
 import torch
 
 from stopgrad.adaptation.request import settings_for
 from stopgrad.config.resolve import resolve
 from stopgrad.data.augment import QuarterTurns
-from stopgrad.data.invariances import ignoring
+from stopgrad.data.invariances import ignoring, read_ignored
 from stopgrad.data.views import Views
 
 
@@ -40,3 +41,7 @@ def test_a_training_stores_them_as_views_and_resumes_with_the_same_flag():
     assert turned.views == ignoring(usual.make_views(), ["rotation"]) != usual.make_views()
     assert resolve({**turned.model_dump(mode="json"), "ignore": "rotation"}) == turned
     assert resolve({"ignore": "none"}) == usual
+
+
+def test_the_names_can_be_an_array():
+    assert read_ignored(np.array(["colour", "rotation"])) == ("rotation", "colour")

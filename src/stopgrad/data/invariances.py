@@ -38,7 +38,7 @@ def read_ignored(given: str | Iterable[str]) -> tuple[str, ...]:
     >>> read_ignored("Color, rotation"), read_ignored("none")
     (('rotation', 'colour'), ())
     """
-    if given == ():
+    if isinstance(given, tuple) and not given:
         return ()
     known = list(_operations(1))
     words = given if isinstance(given, Iterable) and not isinstance(given, str) else str(given).split(",")
