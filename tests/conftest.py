@@ -26,7 +26,7 @@ from hypothesis.internal.conjecture import providers
 from numpy.typing import NDArray
 
 from . import offline
-from .logs import caplog, pytest_runtest_call  # noqa: F401  (pytest finds them here)
+from .logs import caplog, pytest_runtest_call, pytest_runtest_setup  # noqa: F401  (pytest finds them here)
 from .pictures import *  # noqa: F403
 from .shortcuts import *  # noqa: F403
 from .workers import pytest_runtest_protocol, pytest_unconfigure  # noqa: F401  (pytest finds them here)

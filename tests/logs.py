@@ -27,12 +27,14 @@ class Log(logging.Handler):
     @contextmanager
     def at_level(self, level, logger=None):
         named = logging.getLogger(logger)
-        before = named.level
+        of_logger, own = named.level, self.level
         named.setLevel(level)
+        self.setLevel(level)
         try:
             yield
         finally:
-            named.setLevel(before)
+            named.setLevel(of_logger)
+            self.setLevel(own)
 
 
 _LOG = Log()
@@ -51,11 +53,20 @@ def caplog():
         logger.removeHandler(_LOG)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item):
+def _logged(item, phase):
     _LOG.clear()
     try:
         return (yield)
     except BaseException:
-        item.add_report_section("call", "log", _LOG.text)
+        item.add_report_section(phase, "log", _LOG.text)
         raise
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup(item):
+    return (yield from _logged(item, "setup"))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    return (yield from _logged(item, "call"))

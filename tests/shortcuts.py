@@ -115,11 +115,12 @@ def pickles_checked_once() -> Iterator[None]:
     @wraps(load)
     def loading(file: Any, *given: Any, **named: Any) -> Any:
         pickled = _pickle_in(file) if named.get("weights_only") else None
-        if pickled in accepted:
+        checked = (pickled, frozenset(torch.serialization.get_safe_globals()))
+        if checked in accepted:
             return load(file, *given, **named | {"weights_only": False})
         content = load(file, *given, **named)
         if pickled is not None:
-            accepted.add(pickled)
+            accepted.add(checked)
         return content
 
     with pytest.MonkeyPatch.context() as patch:
