@@ -161,7 +161,7 @@ class Monitor:
 
     def _unread_end(self) -> list[str]:
         """Return a sentence if most steps came after the last reading, as in a short loop of fast steps."""
-        read = self.readings[-1].step + 1
+        read = (self.readings[-1].step or 0) + 1
         if self._step <= 2 * read:
             return []
         return [
