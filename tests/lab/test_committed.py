@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 
 from stopgrad.lab.ledger import runner
+from stopgrad.lab.ledger.comparison import Comparison
 from stopgrad.lab.ledger.rows import Row, read_row
 from stopgrad.lab.ledger.scale import SCALES
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 from stopgrad.lab.page import __main__ as command
+from stopgrad.lab.page import comparison as shown
 from stopgrad.lab.page import html
 from stopgrad.lab.papers import EXPERIMENTS
 from stopgrad.lab.papers.halvagal2023.isoloss import CHOSEN_ON
@@ -68,3 +70,19 @@ def test_the_script_of_the_page_can_draw_every_picture_of_the_committed_trials(c
         kinds = {trace.type for trace in html.draw(Row(EXPERIMENTS[name], None, frozenset(), records)).data}
         assert kinds, name
         assert kinds <= known, name
+
+
+def table_of(page):
+    """Return the rows of the page's table that has a column for the linear probe, as dicts."""
+    text = (ROOT / page).read_text(encoding="utf-8")
+    table = re.search(r"^\| method .*linear, %.*\n(\|.*\n)+", text, re.MULTILINE).group()
+    head, _, *rows = ([cell.strip() for cell in row.split("|")[1:-1]] for row in table.splitlines())
+    return [dict(zip(head, row, strict=True)) for row in rows]
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/measurements/methods.md"])
+def test_the_table_of_methods_is_what_the_committed_store_gives(page, committed):
+    table = Comparison.on(replace(SCALES["photographs"], images=committed.images))
+    stored = [dict(zip(shown.HEAD, shown.cells(line), strict=True)) for line in table.lines(committed)]
+    printed = table_of(page)
+    assert printed == [{column: row[column] for column in printed[0]} for row in stored]
