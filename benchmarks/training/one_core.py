@@ -21,6 +21,7 @@ from benchmarks.harness import in_turns, machine, markdown, options, save, sprea
 from stopgrad.config.resolve import resolve
 from stopgrad.lab.ledger.comparison import METHODS, RECIPE, REFERENCES
 from stopgrad.lab.ledger.training import Training
+from stopgrad.training.muon import Muon
 
 TURNS, IMAGES_OF_A_TURN = 5, 1024
 SIDE, PRODUCTS = 1024, 20
@@ -52,10 +53,11 @@ def operations_of_an_image(training: Training) -> float:
     batches.close()
     views = [session.embedder.normalise(view) for view in batch.views]
     labels = torch.zeros(len(views[0]), dtype=torch.int64)
+    optimizer = Muon(training.learner.parameters(), session.settings.optimizer.lr)
     with FlopCounterMode(display=False) as counter:
         training.learner(views, labels).loss.backward()
-        training.trainer.optimizer.step()
-    training.trainer.optimizer.zero_grad()
+        optimizer.step()
+    optimizer.zero_grad()
     return counter.get_total_flops() / len(labels)
 
 
@@ -75,7 +77,9 @@ def main() -> None:
         ("step", "ms an image", "time against byol", "million operations an image", "share of the limit")
     ]
     for name, training in trainings.items():
-        of_image, operations = median(seconds[name]) / IMAGES_OF_A_TURN, operations_of_an_image(training)
+        of_image = median(seconds[name]) / IMAGES_OF_A_TURN
+        is_eager = training.settings.compile == "none"
+        operations = operations_of_an_image(training if is_eager else trainings["byol"])
         ratios = spread([own / byol for own, byol in zip(seconds[name], seconds["byol"], strict=True)])
         share = f"{operations / of_image / limit:.0%}"
         lines.append((name, f"{1000 * of_image:.2f}", ratios, f"{operations / 1e6:.0f}", share))
