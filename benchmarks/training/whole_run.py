@@ -41,6 +41,7 @@ from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger.comparison import Comparison, Line
 from stopgrad.lab.ledger.scale import named
 from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+from stopgrad.lab.ledger.table_images import TableImages
 from stopgrad.lab.ledger.training import Training
 from stopgrad.lab.page import comparison as shown
 from stopgrad.runs.memory import freed_memory_kept
@@ -218,7 +219,8 @@ def main() -> None:
     parser.add_argument("--store", type=Path, default=DEFAULT, help="the --store of that command")
     args = parser.parse_args()
     torch.set_num_threads(1)
-    table, store = Comparison.on(named("photographs", args.folder).found()), TrialStore(args.store)
+    store = TrialStore(args.store)
+    table = Comparison.on(TableImages.find(named("photographs", args.folder), store).scale)
     measured = {}
     if args.method:
         jobs = {job.name: job for job in table.long_runs(store).values()}
@@ -229,10 +231,11 @@ def main() -> None:
             ratios = speed_ratios(ours)
             print(f"our CPU time is {median(ratios):.2f} of lightly's", flush=True)
             peer = whole_run(new_session(ours))
-        about = {"rate": ours.settings.optimizer.lr, "ratios": ratios, "machine": machine()}
+        rate = ours.settings.optimizer.lr
+        about = {"rate": rate, "ratios": ratios, "machine": machine(), "images": table.images}
         measured[args.method] = peer | about
         print(measured, flush=True)
-    peers = load(NAME) | measured
+    peers = {name: own for name, own in load(NAME).items() if own["images"] == table.images} | measured
     lines = table.lines(TrialStore(args.store))  # with the trials that have ended meanwhile
     sections = [section(line, peers[line.name]) for line in lines if line.name in peers]
     written = "Written by `python -m benchmarks.training.whole_run CIFAR --method byol --write`"

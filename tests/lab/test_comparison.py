@@ -1,13 +1,19 @@
 """The table of methods: which runs it asks for, how it chooses, and what it shows of them."""
 
+import shutil
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
+import yaml
 from PIL import Image
 from torch import nn
 
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import validate
+from stopgrad.data.augment import ColorJitter, Grayscale, RandomResizedCrop
+from stopgrad.data.views import preset
 from stopgrad.lab.ledger import comparison
 from stopgrad.lab.ledger.comparison import METHODS, RECIPE, REFERENCES, Comparison
 from stopgrad.lab.ledger.scale import SCALES
@@ -77,15 +83,23 @@ def test_the_untrained_encoder_is_measured_on_as_many_images(store):
         assert getattr(untrained.evaluation, name) == getattr(trained.evaluation, name)
 
 
-def test_the_recipe_has_the_values_of_the_stored_trials():
-    run = resolve({"recipe": RECIPE, "method": "byol"})
-    assert table_of().rates == [0.01, 0.03, 0.1]
-    assert (run.encoder.name, run.views, run.view_size) == ("convnet-m", "reduced", 32)
-    assert (run.epochs, run.batch_size, run.schedule.warmup_epochs) == (32, 128, 1)
-    assert (run.projector.hidden, run.projector.out, run.predictor.hidden) == ((256,), 64, 256)
-    own = run.optimizer
-    assert (own.name, own.momentum, own.weight_decay, own.predictor.lr_scale) == ("muon", 0.9, 0.05, 4)
-    assert run.target.tau == 0.95
+def test_the_defaults_are_those_of_the_stored_trials(store):
+    """A trial has only the names of its recipe, method and views, so it would be reused after a change."""
+    wrote = yaml.safe_load(Path(__file__).with_name("table_runs.yaml").read_text(encoding="utf-8"))
+    table = table_of()
+    assert table.rates == [0.01, 0.03, 0.1]
+    finish_search(table, store, lambda method: wrote[method]["optimizer"]["lr"])
+    jobs = {job.name: job for job in table.long_runs(store).values()}
+    for method in (*METHODS, *REFERENCES):
+        today = resolve(changes_of(jobs[f"{method}, seed 1"]))
+        assert today.model_dump() == validate(wrote["shared"] | wrote[method]).model_dump()
+    views = preset(today.views, today.view_size)
+    assert views.first == views.second
+    assert views.first == (
+        RandomResizedCrop(size=24, scale=(0.4, 1.0), flip=0.5),
+        ColorJitter(brightness=0.4, contrast=0.4, saturation=0.4, hue=0.1, p=0.8),
+        Grayscale(p=0.1),
+    )
 
 
 def test_a_rate_at_the_edge_of_the_search_is_named(store):
@@ -143,11 +157,24 @@ def test_a_failed_seed_is_never_left_out_of_a_mean(store):
     byol, simsiam, raft = (shown.cells(line_of(table, store, name)) for name in ("byol", "simsiam", "raft"))
     assert byol == ("BYOL", "2", rate, "40.0 ± 28.3", "70.0 ± 0.0", "26", "40")
     assert simsiam == ("SimSiam", "1 of 2", rate, "60.0", "70.0", "50", "40")
-    assert raft[3:6] == ("-", "-", "-")
+    assert raft[3:] == ("-", "-", "-", "-")
     assert shown.failures(table.lines(store)) == [
         "BYOL collapsed with seed 2, which is in its mean.",
         "RAFT diverged with seed 2.",
     ]
+
+
+def test_uneven_classes_and_copies_do_not_flatter(store):
+    table = table_of(seeds=1)
+    finish_search(table, store, lambda _: table.rates[1])
+    numbers = {"knn": 0.95, "linear_probe": 0.96, "knn_balanced": 0.5, "linear_probe_balanced": 0.55}
+    numbers |= {"copies.exact": 16.0, "copies.near": 1.0, "copies.of": 200.0}
+    jobs = {job.name: job for job in table.long_runs(store).values()}
+    store.put(jobs["byol, seed 1"].trial, Result(numbers), 1.0)
+    assert shown.cells(line_of(table, store, "byol"))[3:5] == ("50.0", "55.0")
+    uneven, copies = shown.cautions(table.lines(store), {})
+    assert "balanced" in uneven
+    assert "17 of 200" in copies
 
 
 @pytest.mark.parametrize("in_the_last_step", [False, True])
@@ -176,12 +203,15 @@ def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, m
     monkeypatch.setattr(comparison, "FACTORS", (0.5, 1.0))
     probe, scored = Training.probe, []
     monkeypatch.setattr(Training, "probe", lambda own, part: scored.append(part) or probe(own, part))
+    shutil.copytree(folder / "a", folder / "unlabelled")
     command = ("table", "--data-dir", folder, "--seeds", 1, *(f"--set={change}" for change in TINY))
 
     first = reproduce(*command, "--json")
     assert first.status == 0, first.err
     trained, untrained = first.json["methods"]
     assert scored == ["val", "val"]
+    assert list(first.json["read"]["classes"]) == ["a", "b"]
+    assert "2 classes: a (20), b (20); 20 images without a label" in first.err
     assert trained["lr"] == max(trained["tried"], key=lambda tried: tried["validation"])["lr"]
     assert trained["minutes"]["mean"] > 0
     assert 0 <= untrained["linear_probe"]["mean"] <= 1
@@ -191,6 +221,8 @@ def test_the_command_trains_prints_and_repeats_nothing(reproduce, ran, folder, m
     again = reproduce(*(moved if word == folder else word for word in command))
     assert len(ran) == 4
     assert f"{100 * trained['knn']['mean']:.1f}" in again.out
+    assert "The test images are few" in again.out
+    assert "for changed settings: epochs=2" in again.out
     assert again.out.endswith("4 trials, 4 in the store before, 0 run now\n")
 
 
@@ -198,7 +230,9 @@ def test_the_plan_lists_both_rounds_and_trains_nothing(reproduce, ran, folder, m
     monkeypatch.setattr(
         "stopgrad.lab.ledger.timing.seconds_of", lambda jobs, *_: {job.name: 60 for job in jobs}
     )
-    plan = reproduce("table", "--data-dir", folder, "--plan", "--jobs", 3, "--json").json
+    plan = reproduce(
+        "table", "--data-dir", folder, "--plan", "--jobs", 3, "--set=batch_size=8", "--json"
+    ).json
     assert (len(plan["to_run"]), plan["total_seconds"], ran) == (21 + 18, 13 * 60, [])
 
 
@@ -212,6 +246,8 @@ def test_the_plan_lists_both_rounds_and_trains_nothing(reproduce, ran, folder, m
         (("--data-dir", "images", "--set", "method=byol"), "its own methods"),
         (("--data-dir", "images", "--set", "epochs=many"), "epochs"),
         (("--data-dir", "images/a"), "a subfolder of images for each class"),
+        (("--data-dir", "images"), "--set batch_size=16"),
+        (("--data-dir", ".", "--set", "batch_size=8"), "lies in --data-dir"),
     ],
 )
 def test_bad_input_gets_one_line(reproduce, ran, folder, words, said):

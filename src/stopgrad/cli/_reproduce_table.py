@@ -2,15 +2,27 @@
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import Any
 
-from stopgrad._utils.progress import warn
+from stopgrad._utils.progress import note, warn
 from stopgrad.cli.output import console, show, table
+from stopgrad.data.sources.describe import describe
 from stopgrad.errors import MissingExtra
 from stopgrad.lab.figures import write_figure
-from stopgrad.lab.ledger.comparison import Comparison, Line
+from stopgrad.lab.ledger.comparison import Comparison, Line, try_rate
 from stopgrad.lab.ledger.runner import Finished, Job
 from stopgrad.lab.ledger.store import RUNS, TrialStore
+from stopgrad.lab.ledger.table_images import TableImages
 from stopgrad.lab.page import comparison as shown
+
+
+def announce(images: TableImages, store: TrialStore) -> None:
+    """Say on stderr what was read, and whether the store's trials are of no use for it."""
+    for line in describe(images.read) if images.read else ():
+        note(line)
+    stored = store.images_of(try_rate)
+    if stored and images.scale.images not in stored:
+        note("The store has a table only for other images or labels, so all trials are new.")
 
 
 def run_rounds(
@@ -27,15 +39,20 @@ def run_rounds(
     )
 
 
-def print_table(lines: list[Line], store: TrialStore, counts: Mapping[str, object], as_json: bool) -> None:
-    """Print the table, and write its picture into the store. ``counts`` are added to the JSON."""
+def print_table(
+    lines: list[Line], read: dict[str, Any], store: TrialStore, counts: Mapping[str, object], as_json: bool
+) -> None:
+    """Print the table, and write its picture into the store. ``read`` and ``counts`` go into the JSON."""
     picture = _write_picture(lines, store)
+    cautions = shown.cautions(lines, read)
     if as_json:
         methods = [shown.to_dict(line) for line in lines]
-        show({**counts, "methods": methods, "picture": picture and str(picture)}, True, [])
+        images = {"read": read, "cautions": cautions}
+        show({**counts, "methods": methods, "picture": picture and str(picture), **images}, True, [])
         return
     console().print(table(shown.HEAD, [shown.cells(line) for line in lines]))
-    sentences = [shown.LEGEND, *shown.failures(lines), *shown.edges(lines), *shown.processors(lines)]
+    sentences = [shown.LEGEND, *cautions, *shown.failures(lines), *shown.edges(lines)]
+    sentences += shown.processors(lines)
     if picture is not None:
         sentences.append(f"Open {picture} to see the accuracy during the training.")
     for sentence in sentences:

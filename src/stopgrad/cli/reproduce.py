@@ -117,8 +117,9 @@ def reproduce(
     if "table" in names:
         if len(names) > 1 or quick:
             raise UsageError("table: takes no other name and not --quick; --set epochs=2 shortens it")
-        images = _images_of_table(scale, data_dir, download, changes or [])
-        _table(images, download, seeds, store, _Placement(jobs, executor, repeat_older), plan, quiet, as_json)
+        asked = _scale_of_table(scale, data_dir, download, changes or [])
+        where = _Placement(jobs, executor, repeat_older)
+        _table(asked, changes or [], download, seeds, store, where, plan, quiet, as_json)
         return
 
     from stopgrad.lab.papers import EXPERIMENTS, HEADLINES, MAIN_TABLES
@@ -147,10 +148,14 @@ def reproduce(
     from stopgrad.lab.ledger.store import DEFAULT, TrialStore
 
     results = TrialStore(store or DEFAULT)
+    check = None
     with display(not quiet):
         if there is not None and any(experiment.trains for experiment in chosen):
             found = there.found(download)
             chosen = [_continued(e, found, results, seeds) for e in chosen]
+            if found.folder is not None and any(experiment.keeps_runs for experiment in chosen):
+                results.check_outside(found.folder)
+            check = found.check
         trials = runner.plan(chosen, seeds, quick)
         at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values()))
         if plan:
@@ -161,7 +166,9 @@ def reproduce(
             if scale == "photographs" and not as_json:
                 _print_outlook([read_row(experiment, results, seeds=seeds) for experiment in chosen])
             return
-        done = runner.run(trials, results, at_once=at_once, executor=executor, repeat_older=repeat_older)
+        done = runner.run(
+            trials, results, at_once=at_once, executor=executor, repeat_older=repeat_older, check=check
+        )
     rows = [read_row(experiment, results, seeds=seeds, quick=quick) for experiment in chosen]
     counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
     runs = _runs(done, results)
@@ -190,7 +197,7 @@ class _Placement(NamedTuple):
     repeat_older: bool
 
 
-def _images_of_table(scale: str | None, data_dir: Path | None, download: bool, changes: list[str]) -> "Scale":
+def _scale_of_table(scale: str | None, data_dir: Path | None, download: bool, changes: list[str]) -> "Scale":
     from stopgrad.lab.ledger.comparison import SCALES
 
     if scale not in (None, *SCALES):
@@ -203,19 +210,24 @@ def _images_of_table(scale: str | None, data_dir: Path | None, download: bool, c
 
 
 def _table(
-    images: "Scale", download: bool, seeds: int | None, folder: Path | None, where: _Placement, plan: bool,
-    quiet: bool, as_json: bool,
+    asked: "Scale", changes: list[str], download: bool, seeds: int | None, folder: Path | None,
+    where: _Placement, plan: bool, quiet: bool, as_json: bool,
 ) -> None:  # fmt: skip
     from stopgrad._utils.progress import display
-    from stopgrad.cli._reproduce_table import print_table, run_rounds
+    from stopgrad.cli._reproduce_table import announce, print_table, run_rounds
     from stopgrad.lab.ledger import runner
     from stopgrad.lab.ledger.comparison import Comparison
     from stopgrad.lab.ledger.store import DEFAULT, TrialStore
+    from stopgrad.lab.ledger.table_images import TableImages
     from stopgrad.lab.ledger.timing import seconds_of
 
     store = TrialStore(folder or DEFAULT)
     with display(not quiet):
-        comparison = Comparison.on(images.found(download), seeds)
+        images = TableImages.find(asked, store, download)
+        if images.scale.folder is not None:
+            store.check_outside(images.scale.folder)
+        announce(images, store)
+        comparison = Comparison.on(images.scale, seeds)
         at_once = where.jobs or runner.usual_at_once(comparison.search().values())
         if plan:
             trials = comparison.search() | comparison.long_runs(store, planned=True)
@@ -223,13 +235,16 @@ def _table(
             _plan(done, seconds_of(done.missing, store, where.executor), at_once, as_json)
             return
         run = partial(
-            runner.run, store=store, at_once=at_once, executor=where.executor, repeat_older=where.repeat_older
-        )
+            runner.run, store=store, at_once=at_once, executor=where.executor,
+            repeat_older=where.repeat_older, check=images.check,
+        )  # fmt: skip
         done = run_rounds(comparison, store, run)
     counts = {**_counts(done), "ran": len(done.attempts) - len(done.failed)}
-    said = {**counts, "failed": done.failed, "runs": _runs(done, store)}
-    print_table(comparison.lines(store), store, said, as_json)
+    said = {**counts, "failed": done.failed, "runs": _runs(done, store), "set": changes}
+    print_table(comparison.lines(store), images.read, store, said, as_json)
     if not as_json:
+        if changes:
+            console().print(f"This table is for changed settings: {', '.join(changes)}", markup=False)
         _print_failed(done.failed)
         _summary(counts, f"{counts['ran']} run now")
     if done.failed:
@@ -332,7 +347,7 @@ def _plan(done: "Finished", seconds: dict[str, float], at_once: int, as_json: bo
     if seconds:
         console().print(
             f"The {len(seconds)} timed trials take about {total / 3600:,.2f} hours with --jobs {at_once}, "
-            "if each has its own GPU or core."
+            "if each has its own GPU, or two free cores."
         )
 
 

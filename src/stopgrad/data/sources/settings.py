@@ -17,6 +17,7 @@ from stopgrad.errors import refuse_credentials
 RULES = 5
 TABLE_RULES = 3
 """The first rules that know tables, layouts and groups."""
+FOR_FOLDERS = {"labels", "layout", "group", "batch", "exclude", "channel_files", "tile"}
 NONE = "none"
 
 
@@ -224,12 +225,7 @@ class DataSettings(Reading):
     @property
     def for_folders(self) -> list[str]:
         """The settings that are set, of those that only folders have."""
-        return list(
-            self.model_dump(
-                include={"labels", "layout", "group", "batch", "exclude", "channel_files", "tile"},
-                exclude_defaults=True,
-            )
-        )
+        return list(self.model_dump(include=FOR_FOLDERS, exclude_defaults=True))
 
     @property
     def rules_in_use(self) -> int:

@@ -12,6 +12,7 @@ from typing import Any
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import RECIPES
 from stopgrad.config.resolve import resolve
+from stopgrad.config.schema import RunSettings
 from stopgrad.errors import UsageError
 from stopgrad.lab.ledger.control import STILL
 from stopgrad.lab.ledger.runner import Job
@@ -122,9 +123,14 @@ class Comparison:
         return cls(base, scale.images, seeds or SEEDS)
 
     @property
+    def settings(self) -> RunSettings:
+        """The settings of the first method, before its learning rate is chosen."""
+        return resolve({**self.base, "method": METHODS[0]})
+
+    @property
     def rates(self) -> list[float]:
         """The learning rates that each method tries."""
-        usual = resolve({**self.base, "method": METHODS[0]}).optimizer.lr
+        usual = self.settings.optimizer.lr
         return [float(f"{usual * factor:.3g}") for factor in FACTORS]
 
     def search(self) -> dict[str, Job]:

@@ -1,6 +1,6 @@
 """Runs the trials that are not in the store yet, several at a time."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -120,6 +120,7 @@ def run(
     at_once: int = 1,
     executor: str = "processes",
     repeat_older: bool = False,
+    check: Callable[[], None] | None = None,
 ) -> Finished:
     """Run the trials that are not in the store, and store each one as soon as it ends.
 
@@ -132,6 +133,7 @@ def run(
         at_once: number of trials at the same time, >= 1.
         executor: where the trials run, a key of `EXECUTORS`.
         repeat_older: also run the stored trials that other source code or another environment made.
+        check: called before each trial with a kept run. Its error ends the work, as an interrupt does.
 
     Raises:
         UsageError: for a number of trials below 1, an unknown executor, or one that is not installed.
@@ -155,6 +157,8 @@ def run(
                 identity = waiting.pop(0)
                 trial = jobs[identity].trial
                 if jobs[identity].kept:
+                    if check is not None:
+                        check()
                     trial = replace(trial, folder=store.begin(trial))
                 running[workers.submit(trial)] = identity, trial
             for ended in wait(running, return_when=FIRST_COMPLETED).done:

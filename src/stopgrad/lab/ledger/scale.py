@@ -11,7 +11,8 @@ about ten minutes, and at ``features`` ten seconds. All but ``features`` use a G
 
 import hashlib
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -25,7 +26,8 @@ from stopgrad.config.parse import merge
 from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
 from stopgrad.data.sources import survey
 from stopgrad.data.sources.finding.folder_index import index_folder
-from stopgrad.data.sources.settings import DataSettings
+from stopgrad.data.sources.labels.usual_names import UNLABELLED, core, some, splits_among
+from stopgrad.data.sources.settings import FOR_FOLDERS, DataSettings
 from stopgrad.data.sources.standard.archives import Official, locate
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100
 from stopgrad.data.sources.standard.imagenet import ILSVRC, images_in
@@ -39,7 +41,7 @@ ISOLOSS_CODE = "isoloss-code"
 DIGEST = 12
 """Digits of the hash that tells folders of images apart."""
 SPLIT_RULES = 2
-"""``data.rules`` of all trials on folders, so that new trials have the parts of the stored ones."""
+"""``data.rules`` of the claims' trials on folders, so that new trials have the parts of the stored ones."""
 
 
 @dataclass(frozen=True)
@@ -159,8 +161,8 @@ class Scale:
         results of one folder for those of another.
 
         Raises:
-            UsageError: if the data are missing, with the same message as from ``stopgrad pretrain``, or if
-                they have no classes.
+            UsageError: if the data are missing, with the same message as from ``stopgrad pretrain``, if they
+                have no classes, or if other folders would be taken for classes.
         """
         folder = _classes(self.dir) == self.classes
         settings = DataSettings(name=self.data, dir=self.dir, download=download and not folder)
@@ -176,17 +178,59 @@ class Scale:
         classes = survey(settings).classes
         assert self.dir is not None
         if classes is None:
-            raise UsageError(f"--data-dir {self.dir}: needs a subfolder of images for each class")
+            raise without_classes(self.dir)
+        other_rules = {"rules", "held_out", *FOR_FOLDERS} & self.changes.get("data", {}).keys()
+        if settings.name == FOLDER and not other_rules:
+            _check_classes(self.dir, classes)
         if self.data == ILSVRC and (settings.name, len(classes)) != (ILSVRC, self.classes):
             lack = f"{len(classes)} classes" if settings.name == ILSVRC else "no val/"
             warn(f"--data-dir {self.dir}: has {lack}, so accuracies do not compare with those on ImageNet")
-        count, digest = listing(images_in(self.dir) if settings.name == ILSVRC else self.dir)
+        count, digest = listing(images_in(self.dir) if settings.name == ILSVRC else self.dir.expanduser())
         return replace(self, data=settings.name, images=f"{count} images, {len(classes)} classes, {digest}")
 
+    @property
+    def folder(self) -> Path | None:
+        """``dir``, if all images in it are read; None for a standard data set."""
+        return self.dir.expanduser() if self.data == FOLDER and self.dir is not None else None
 
-def listing(folder: Path) -> tuple[int, str]:
-    """Return the number of images in a folder, and a hash of their names and sizes."""
-    paths = list(index_folder(folder, every=True).store.paths)
+    def check(self) -> None:
+        """Raise `UsageError` if the folder has changed since `found`: later trials would get other splits."""
+        if self.folder and self.images and not self.images.endswith(listing(self.folder)[1]):
+            raise self.has_changed()
+
+    def has_changed(self) -> UsageError:
+        """Return the error of `check`."""
+        return UsageError(
+            f"--data-dir {self.dir}: has changed while the trials ran; undo the change and repeat the "
+            "command to go on, or else all trials start anew"
+        )
+
+
+def without_classes(folder: Path) -> UsageError:
+    """Return the error for a folder whose images have no labels."""
+    return UsageError(f"--data-dir {folder}: needs a subfolder of images for each class")
+
+
+def _check_classes(folder: Path, classes: Sequence[str]) -> None:
+    """Refuse a folder in which `SPLIT_RULES` take splits, unlabelled images or runs for classes."""
+    strangers = {*splits_among(classes), *(name for name in classes if core(name) in UNLABELLED)}
+    folder = folder.expanduser()
+    tops = {path.partition("/")[0] for path in index_folder(folder).store.paths}
+    if tops & set(classes):  # the classes are the top folders, and this listing leaves runs out
+        strangers |= set(classes) - tops
+    if strangers:  # "train" can be a class of vehicles
+        with suppress(UsageError):
+            strangers -= set(survey(DataSettings(name=FOLDER, dir=folder)).classes or ())
+    if strangers:
+        raise UsageError(
+            f"--data-dir {folder}: the claims would take {some(sorted(strangers))} for classes; give them "
+            f"only folders of classes, alone or in train/ and test/ (--set data.rules={SPLIT_RULES} goes on)"
+        )
+
+
+def listing(folder: Path, every: bool = True) -> tuple[int, str]:
+    """Return the number of images in a folder, and a hash of their names and sizes; see `index_folder`."""
+    paths = list(index_folder(folder, every=every).store.paths)
     digest = hashlib.sha256()
     for path in paths:
         digest.update(f"{path}\0{os.path.getsize(folder / path)}\0".encode(errors="surrogateescape"))

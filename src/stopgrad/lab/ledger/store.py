@@ -24,7 +24,7 @@ from typing import Any
 
 from stopgrad._utils.files import scratch_folder, to_json, whole_file, write_text
 from stopgrad.errors import UsageError
-from stopgrad.lab.ledger.schema import Experiment, Result, Trial, canonical
+from stopgrad.lab.ledger.schema import Experiment, Function, Result, Trial, canonical, name_of
 from stopgrad.lab.ledger.source import commit, source_of
 from stopgrad.stored.formats import KEY, TRIAL
 
@@ -246,6 +246,17 @@ class TrialStore:
     def images_of_features(self) -> str | None:
         """The same as `images`, of the trials on features."""
         return self._most_used(features=True)
+
+    def images_of(self, function: Function) -> set[str]:
+        """Return the `Trial.images` of the finished trials of a function."""
+        specs = (same[-1].spec for same in self._records.values())
+        own = (spec for spec in specs if spec.get("function") == name_of(function))
+        return {spec["images"] for spec in own if "images" in spec}
+
+    def check_outside(self, images: Path) -> None:
+        """Raise `UsageError` if the store lies in this folder: the pictures of runs would join its images."""
+        if self.folder.resolve().is_relative_to(images.resolve()):
+            raise UsageError(f"--store {self.folder}: lies in --data-dir {images}; choose another folder")
 
     def _most_used(self, features: bool) -> str | None:
         from stopgrad.lab.ledger.features.encoder import PREFIX  # imports torch

@@ -7,6 +7,7 @@ from typing import Any
 from stopgrad.lab.ledger.comparison import METHODS, REFERENCES, UNTRAINED, Line
 from stopgrad.lab.ledger.statistics import summarise
 from stopgrad.lab.page import traces
+from stopgrad.report import cautions as of_a_run
 from stopgrad.theory.figures import style
 
 NAMES = {
@@ -26,12 +27,14 @@ MEASURES = {
     "linear_probe": "linear_probe",
     "effective_rank": "h.effective_rank",
     "minutes": "minutes",
+    "knn_balanced": "knn_balanced",
+    "linear_probe_balanced": "linear_probe_balanced",
 }
 """Name in JSON -> the number of a trial."""
 LEGEND = (
     "Accuracies are on test images, as the mean and standard deviation over the seeds. The rate is the "
     "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of training, "
-    "by the clock."
+    "by the clock. A run uses a second core if one is free."
 )
 
 
@@ -42,11 +45,24 @@ def cells(line: Line) -> tuple[str, ...]:
         NAMES[line.name],
         f"{len(line.records)} of {wanted}" if line.missing else str(wanted),
         "-" if line.rate is None else f"{line.rate:g}",
-        _percent(_values(line, "knn")),
-        _percent(_values(line, "linear_probe")),
+        _percent(_values(line, "knn_balanced") or _values(line, "knn")),
+        _percent(_values(line, "linear_probe_balanced") or _values(line, "linear_probe")),
         _mean(_values(line, "effective_rank")),
         "-" if line.name == UNTRAINED else _mean(_values(line, "minutes")),
     )
+
+
+def cautions(lines: Sequence[Line], read: dict[str, Any]) -> list[str]:
+    """Return sentences on the test images: uneven classes, copies, too few. ``read`` describes the splits."""
+    finished = (record.result.numbers for line in lines for record in line.records.values())
+    scored = next((numbers for numbers in finished if "knn" in numbers), None)
+    if scored is None:
+        return []
+    copies = {kind: int(scored.get(f"copies.{kind}", 0)) for kind in ("exact", "near", "of")}
+    sentences = of_a_run.cautions({"knn": scored["knn"], "copies": copies, "read": read})
+    if "knn_balanced" in scored:
+        sentences.insert(0, "The classes are uneven, so the accuracies are balanced: each counts the same.")
+    return sentences
 
 
 def failures(lines: Sequence[Line]) -> list[str]:
@@ -122,6 +138,8 @@ def _values(line: Line, measure: str) -> list[float]:
     """Return a measure of each seed; none if a seed lacks it, because the mean of the rest would flatter."""
     numbers = [record.result.numbers for record in line.records.values()]
     name = MEASURES[measure]
+    if measure == "minutes" and any(own.get("diverged") for own in numbers):  # it ended early
+        return []
     return [own[name] for own in numbers] if all(name in own for own in numbers) else []
 
 

@@ -1,0 +1,92 @@
+"""The images of the table of methods. A folder is read as `stopgrad pretrain` reads it."""
+
+import hashlib
+from dataclasses import dataclass, replace
+from typing import Any
+
+from stopgrad.config.parse import merge
+from stopgrad.data.sources import DataSettings, listed_once, load_all, survey
+from stopgrad.errors import UsageError
+from stopgrad.lab.ledger.comparison import Comparison
+from stopgrad.lab.ledger.scale import DIGEST, FOLDER, Scale, listing, without_classes
+from stopgrad.lab.ledger.store import TrialStore
+
+RULES = 5
+"""``data.rules`` of the table. It stays when later rules come, so that stored trials stay valid."""
+
+
+@dataclass(frozen=True)
+class TableImages:
+    """The images that were found.
+
+    Attributes:
+        scale: its ``images`` tell them from others, and its settings say how they are read.
+        read: `Partition.to_dict`, or empty for an official archive.
+    """
+
+    scale: Scale
+    read: dict[str, Any]
+
+    @classmethod
+    def find(cls, asked: Scale, store: TrialStore, download: bool = False) -> "TableImages":
+        """Find the images. A table that was begun with the splits of the claims keeps these.
+
+        Raises:
+            UsageError: if the images are missing, have no classes, or do not fill a batch.
+        """
+        scale = _as_for_claims(asked, download)
+        if scale is not None and scale.images is None:
+            return cls(scale, {})
+        if scale is None or not _is_begun(scale, store):
+            scale = replace(asked, data=FOLDER, changes=merge({"data": {"rules": RULES}}, asked.changes))
+            scale = replace(scale, images=_described(_data_of(scale)))
+        settings = Comparison.on(scale).settings
+        found = survey(settings.data)
+        if found.images < settings.batch_size:
+            fits = 1 << (found.images.bit_length() - 1)
+            raise UsageError(
+                f"--data-dir {asked.dir}: its {found.images} training images do not fill a batch; "
+                f"add --set batch_size={fits}"
+            )
+        return cls(scale, found.read)
+
+    def check(self) -> None:
+        """Raise `UsageError` if the folder has changed, since later trials would get other splits."""
+        if "rules" not in self.scale.changes.get("data", {}):
+            self.scale.check()
+        elif _described(_data_of(self.scale)) != self.scale.images:
+            raise self.scale.has_changed()
+
+
+def _as_for_claims(asked: Scale, download: bool) -> Scale | None:
+    """Return the official archive, or the folder as the claims read it; None if they cannot."""
+    try:
+        scale = asked.found(download)
+    except UsageError:
+        if asked.official is not None:
+            raise
+        return None
+    return None if scale.images is not None and "rules" in asked.changes.get("data", {}) else scale
+
+
+def _is_begun(scale: Scale, store: TrialStore) -> bool:
+    return any(store.get(job.trial) for job in Comparison.on(scale).search().values())
+
+
+def _data_of(scale: Scale) -> DataSettings:
+    return Comparison.on(scale).settings.data
+
+
+def _described(settings: DataSettings) -> str:
+    """Return `Trial.images`. The hash covers labels and splits too, which may come from a table."""
+    assert settings.dir is not None
+    with listed_once():
+        partition = load_all(settings).partition
+        _, files = listing(settings.dir, every=False)
+    if partition.classes is None:
+        raise without_classes(settings.dir)
+    digest = hashlib.sha256(repr((files, partition.classes)).encode())
+    for numbers in (partition.label, partition.split):
+        digest.update(numbers.astype("<i8").tobytes())
+    count = sum(len(rows) for rows in partition.used(None).values())
+    return f"{count} images, {len(partition.classes)} classes, {digest.hexdigest()[:DIGEST]}"
