@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
+from functools import cached_property
 from importlib.util import find_spec
 
 from rich.console import Console
@@ -83,7 +84,13 @@ class Display:
         widgets = self.console.is_jupyter and find_spec("ipywidgets") is not None
         self.live = visible and (self.console.is_terminal or widgets)
         self.visible = visible
-        self._bars = Progress(
+        self.phases: list[Phase] = []
+        self.started, self._ended = time.monotonic(), threading.Event()
+
+    @cached_property
+    def _bars(self) -> Progress:
+        """The bars of a ``live`` display. Most displays are hidden, and need none."""
+        return Progress(
             SpinnerColumn(finished_text=" "),
             TextColumn("{task.description}"),
             BarColumn(bar_width=None),
@@ -91,20 +98,18 @@ class Display:
             _Time(),
             TextColumn("{task.fields[figures]}"),
             console=self.console,
-            disable=not self.live,
         )
-        self.phases: list[Phase] = []
-        self.started, self._ended = time.monotonic(), threading.Event()
 
     def __enter__(self) -> "Display":
-        self._bars.start()
-        if self.visible and not self.live:
+        if self.live:
+            self._bars.start()
+        elif self.visible:
             threading.Thread(target=self._tell, daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self._ended.set()
-        if self.live:  # older versions of rich would print an empty line
+        if self.live:
             self._bars.stop()
 
     @contextmanager

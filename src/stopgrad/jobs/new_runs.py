@@ -23,15 +23,11 @@ def resumes(asked: bool, out: str | Path | None) -> bool:
 
 def new_folder(data: str, method: str, seed: int) -> Path:
     """Return the first of `run_names` that is free."""
-    return next(path for path in _names(data, method, seed) if not path.exists())
+    return next(path for path in run_names(data, method, seed) if not path.exists())
 
 
-def run_names(data: str, method: str, seed: int) -> list[Path]:
-    """Return the folders that a run without ``out`` may get, the first choice first."""
-    return list(_names(data, method, seed))
-
-
-def _names(data: str, method: str, seed: int) -> Iterator[Path]:
+def run_names(data: str, method: str, seed: int) -> Iterator[Path]:
+    """Yield the folders that a run without ``out`` may get, the first choice first."""
     stem = f"{Path(data).resolve().name}-{method}-{seed}"
     if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
         stem = re.sub(r'[<>:"|?*]', "-", stem)

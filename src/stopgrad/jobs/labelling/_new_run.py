@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path, PureWindowsPath
 from typing import Any
 
@@ -81,11 +82,12 @@ class NewRun:
         changes = changes_of({"data": Path(images), "device": device}, settings)
         new = cls(Path(), changes, None if time is None else seconds_of(time))
         given = new.settings
-        places = jobs.run_names(given.data.name, given.method, given.seed) if out is None else [Path(out)]
-        for place in _runs_near(Path(images), places[0].name) if out is None else places:
+        rest = jobs.run_names(given.data.name, given.method, given.seed) if out is None else iter([Path(out)])
+        first = next(rest)
+        for place in _runs_near(Path(images), first.name) if out is None else [first]:
             if (there := replace(new, out=place))._is_begun:
                 return there
-        for place in places:
+        for place in chain([first], rest):
             if not (there := replace(new, out=place)).out.exists():
                 return there
         if there.out.is_dir() and not any(there.out.iterdir()):
