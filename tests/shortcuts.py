@@ -11,66 +11,62 @@ import pytest
 
 
 @pytest.fixture(scope="session", autouse=True)
-def memory_kept() -> Iterator[None]:
-    """New pages of memory can cost more than the small computation that fills them."""
+def shortcuts_of_all_tests() -> Iterator[None]:
+    """One fixture for all of them, because pytest looks up each fixture again for each test."""
     from stopgrad.runs.memory import freed_memory_kept
 
-    with freed_memory_kept():
+    # new pages of memory can cost more than the small computation that fills them
+    with freed_memory_kept(), pytest.MonkeyPatch.context() as patch:
+        _digits_made_once(patch)
+        _plugins_found_once(patch)
+        _gpus_counted_once(patch)
+        _commands_built_once(patch)
+        _patches_clustered_once(patch)
+        _no_waiting_for_the_disk(patch)
+        _pickles_checked_once(patch)
+        _quick_unused_guesses(patch)
         yield
 
 
 @pytest.fixture(scope="module", autouse=True)
 def memory_not_returned(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Each job would end `memory_kept`."""
+    """Each job would end `freed_memory_kept`."""
     with pytest.MonkeyPatch.context() as patch:
         if request.path.name != "test_memory.py":
             patch.setattr("stopgrad.runs.memory._LIBRARY", None)
         yield
 
 
-@pytest.fixture(scope="session", autouse=True)
-def digits_made_once() -> Iterator[None]:
+def _digits_made_once(patch: pytest.MonkeyPatch) -> None:
     """Making the bundled digits takes longer than many of the hundreds of small runs that load them."""
     from stopgrad.data import sources
 
     made = cache(sources.load_digits)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(sources.DATASETS, "digits", lambda settings: made())
-        yield
+    patch.setitem(sources.DATASETS, "digits", lambda settings: made())
 
 
-@pytest.fixture(scope="session", autouse=True)
-def plugins_found_once() -> Iterator[None]:
+def _plugins_found_once(patch: pytest.MonkeyPatch) -> None:
     """Each new Fabric would read the metadata of all installed packages."""
     from lightning_fabric.utilities import registry
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(registry, "entry_points", cache(registry.entry_points))
-        yield
+    patch.setattr(registry, "entry_points", cache(registry.entry_points))
 
 
-@pytest.fixture(scope="session", autouse=True)
-def gpus_counted_once() -> Iterator[None]:
+def _gpus_counted_once(patch: pytest.MonkeyPatch) -> None:
     """Without a GPU, torch would look for NVIDIA's library again whenever settings are resolved."""
     import torch
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(torch.cuda, "device_count", cache(torch.cuda.device_count))
-        yield
+    patch.setattr(torch.cuda, "device_count", cache(torch.cuda.device_count))
 
 
-@pytest.fixture(scope="session", autouse=True)
-def commands_built_once() -> Iterator[None]:
+def _commands_built_once(patch: pytest.MonkeyPatch) -> None:
     """Each call of the command line would read the signatures of all commands."""
     import typer.main
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(typer.main, "get_command", cache(typer.main.get_command))
-        yield
+    patch.setattr(typer.main, "get_command", cache(typer.main.get_command))
 
 
-@pytest.fixture(scope="session", autouse=True)
-def patches_clustered_once() -> Iterator[None]:
+def _patches_clustered_once(patch: pytest.MonkeyPatch) -> None:
     """The same images and state of the generator give the same filters, and leave it in the same state."""
     import torch
 
@@ -92,21 +88,15 @@ def patches_clustered_once() -> Iterator[None]:
         torch.set_rng_state(state)
         return tuple(values.clone() for values in found)
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(patches, "_patterns", remembering)
-        yield
+    patch.setattr(patches, "_patterns", remembering)
 
 
-@pytest.fixture(scope="session", autouse=True)
-def no_waiting_for_the_disk() -> Iterator[None]:
+def _no_waiting_for_the_disk(patch: pytest.MonkeyPatch) -> None:
     """`fsync` guards against a power cut, which no test causes. `fstat` also fails for a closed file."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(os, "fsync", os.fstat)
-        yield
+    patch.setattr(os, "fsync", os.fstat)
 
 
-@pytest.fixture(scope="session", autouse=True)
-def pickles_checked_once() -> Iterator[None]:
+def _pickles_checked_once(patch: pytest.MonkeyPatch) -> None:
     """The safe unpickler of torch is written in Python. A pickle that it has accepted needs it no more."""
     import torch
 
@@ -123,9 +113,7 @@ def pickles_checked_once() -> Iterator[None]:
             accepted.add(checked)
         return content
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(torch, "load", loading)
-        yield
+    patch.setattr(torch, "load", loading)
 
 
 def _pickle_in(file: Any) -> bytes | None:
@@ -139,8 +127,7 @@ def _pickle_in(file: Any) -> bytes | None:
         return None
 
 
-@pytest.fixture(scope="session", autouse=True)
-def quick_unused_guesses() -> Iterator[None]:
+def _quick_unused_guesses(patch: pytest.MonkeyPatch) -> None:
     """With ``ignore``, the symmetries that patch features find are only reported, and change no vector."""
     from stopgrad.adaptation.inputs import Inputs
 
@@ -148,15 +135,13 @@ def quick_unused_guesses() -> Iterator[None]:
 
     @wraps(traits)
     def quickly(inputs: Inputs, *arguments: Any) -> Any:
-        with pytest.MonkeyPatch.context() as patch:
+        with pytest.MonkeyPatch.context() as briefly:
             if inputs.given.ignore is not None and all(source.is_patches for source in inputs.found):
-                patch.setattr("stopgrad.networks.patches.DRAWN", 4000)
-                patch.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
+                briefly.setattr("stopgrad.networks.patches.DRAWN", 4000)
+                briefly.setattr("stopgrad.adaptation.sources.LOOKED_AT", 24)
             return traits(inputs, *arguments)
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Inputs, "traits", quickly)
-        yield
+    patch.setattr(Inputs, "traits", quickly)
 
 
 @pytest.fixture
