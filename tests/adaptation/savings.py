@@ -1,6 +1,6 @@
 """Work that runs of `adapt` and `refit` can do without in tests that are about something else."""
 
-from pathlib import Path
+import os
 
 from stopgrad.adaptation import labels, refit, results
 from stopgrad.data.sample import Sample
@@ -48,9 +48,10 @@ def decode_once(patch):
     """Remember the pixels of PNG files by their bytes. Each run reads the same few files many times."""
 
     def remembering(source, reading, *more):
-        if not (isinstance(source, str) and source.endswith(".png") and Path(source).is_file()):
+        if not (isinstance(source, str) and source.endswith(".png") and os.path.isfile(source)):
             return read_image(source, reading, *more)
-        key = Path(source).read_bytes(), reading
+        with open(source, "rb", buffering=0) as file:
+            key = file.read(), reading
         if key not in _DECODED:
             _DECODED[key] = read_image(source, reading, *more)
         return _DECODED[key].copy(order="K")

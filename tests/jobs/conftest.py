@@ -14,7 +14,7 @@ import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.labels.sheet import csv_text
 
-from ..adaptation.savings import batch_quickly
+from ..adaptation.savings import batch_quickly, decode_once
 from ..prepared import load_run, write_run
 from .savings import adapt_briefly, leave_out_the_report, list_onnx_operators_once
 
@@ -65,6 +65,7 @@ def quick_jobs():
         patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
         adapt_briefly(patch)
         batch_quickly(patch)
+        decode_once(patch)
         yield
 
 
@@ -89,6 +90,7 @@ def first_run(photos, tmp_path_factory):
         patch.setattr("stopgrad.networks.patches.DRAWN", PATCHES)
         adapt_briefly(patch)
         batch_quickly(patch)
+        decode_once(patch)
         leave_out_the_report(patch)
         run = adapt(photos, tmp_path_factory.mktemp("runs") / "first")
     sg.search(run, "000.png", quiet=True)  # embeds them

@@ -16,7 +16,7 @@ from stopgrad.adaptation.rule import Traits
 from stopgrad.data.sources import DataSettings
 from stopgrad.labels.record import Record
 
-from ..adaptation.savings import batch_quickly, leave_out
+from ..adaptation.savings import batch_quickly, decode_once, leave_out
 
 COUNT, EACH = 160, 4
 """The images of the run, and of each patient."""
@@ -113,6 +113,7 @@ def in_scratch(tmp_path, monkeypatch, quick_probes):
     monkeypatch.chdir(tmp_path)
     leave_out(monkeypatch, "report", "export", "cheap head")
     batch_quickly(monkeypatch)
+    decode_once(monkeypatch)
     monkeypatch.setattr("stopgrad.networks.patches.DRAWN", 2000)  # only the `study` needs good filters
     monkeypatch.setattr("stopgrad.adaptation.inputs.Inputs.traits", lambda *_: Traits())  # none is used
 
