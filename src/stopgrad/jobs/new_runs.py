@@ -23,11 +23,16 @@ def resumes(asked: bool, out: str | Path | None) -> bool:
 
 def new_folder(data: str, method: str, seed: int) -> Path:
     """Return the first of `run_names` that is free."""
-    return next(path for path in run_names(data, method, seed) if not path.exists())
+    return next(path for path in each_run_name(data, method, seed) if not path.exists())
 
 
-def run_names(data: str, method: str, seed: int) -> Iterator[Path]:
-    """Yield the folders that a run without ``out`` may get, the first choice first."""
+def run_names(data: str, method: str, seed: int) -> list[Path]:
+    """Return the folders that a run without ``out`` may get, the first choice first."""
+    return list(each_run_name(data, method, seed))
+
+
+def each_run_name(data: str, method: str, seed: int) -> Iterator[Path]:
+    """Yield the `run_names`. They are thousands, and the first few are mostly enough."""
     stem = f"{Path(data).resolve().name}-{method}-{seed}"
     if WINDOWS:  # hf:NAME and patterns of shards have characters that it forbids
         stem = re.sub(r'[<>:"|?*]', "-", stem)

@@ -23,6 +23,7 @@ from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.splits.splits_file import Kept
 from stopgrad.errors import UsageError, local_input, local_output
 from stopgrad.jobs.inputs import changes_of, data_changes
+from stopgrad.jobs.new_runs import each_run_name
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.runs.whereabouts import images_of, keep_images, keep_places, other_place
 from stopgrad.stored.links import real
@@ -82,7 +83,7 @@ class NewRun:
         changes = changes_of({"data": Path(images), "device": device}, settings)
         new = cls(Path(), changes, None if time is None else seconds_of(time))
         given = new.settings
-        rest = jobs.run_names(given.data.name, given.method, given.seed) if out is None else iter([Path(out)])
+        rest = each_run_name(given.data.name, given.method, given.seed) if out is None else iter([Path(out)])
         first = next(rest)
         for place in _runs_near(Path(images), first.name) if out is None else [first]:
             if (there := replace(new, out=place))._is_begun:
