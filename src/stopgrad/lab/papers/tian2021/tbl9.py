@@ -67,7 +67,7 @@ TBL9 = Trained(
     "predictor was untuned; its factor 30 was added after 10 had won",
     rule=_on_small_images(*_LEADS),
     compared="On both, DirectPred and two layers clearly beat an untuned linear predictor. It was tuned only "
-    "on CIFAR-10, and there it catches up. On digits, DirectPred is also better than two layers. On CIFAR-10 "
+    "on CIFAR-10, and there it gets ahead. On digits, DirectPred is also better than two layers. On CIFAR-10 "
     "with an EMA it is within a point of them, as in the paper (docs/papers/tian2021.md).",
     # In the first three seeds, DirectPred minus two layers had a standard deviation of 1.2 points. If the
     # true gap is the paper's 0.1, 16 seeds show with a probability of 80 % that it is below 1.
