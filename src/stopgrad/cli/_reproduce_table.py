@@ -18,7 +18,7 @@ from stopgrad.lab.page import comparison as shown
 
 def announce(images: TableImages, store: TrialStore) -> None:
     """Say on stderr what was read, and whether the store's trials are of no use for it."""
-    for line in describe(images.read) if images.read else ():
+    for line in describe(images.read):
         note(line)
     stored = store.images_of(try_rate)
     if stored and images.scale.images not in stored:
