@@ -247,7 +247,6 @@ def test_the_plan_lists_both_rounds_and_trains_nothing(reproduce, ran, folder, m
         (("--data-dir", "images", "--set", "epochs=many"), "epochs"),
         (("--data-dir", "images/a"), "a subfolder of images for each class"),
         (("--data-dir", "images"), "--set batch_size=16"),
-        (("--data-dir", ".", "--set", "batch_size=8"), "lies in --data-dir"),
     ],
 )
 def test_bad_input_gets_one_line(reproduce, ran, folder, words, said):

@@ -14,6 +14,7 @@ MISREAD = {
     "train/a train/b test/a test/b unlabelled": "test, train, unlabelled",
     "training/a training/b testing/a testing/b": "testing, training",
     "a b unlabelled": "unlabelled",
+    "labelled/a labelled/b other": "labelled, other",
 }
 """Folders -> those that the rules of the claims would take for classes."""
 
@@ -22,7 +23,7 @@ def write(place, folders):
     for own, folder in enumerate(folders.split()):
         (place / folder).mkdir(parents=True, exist_ok=True)
         for number in range(10):
-            Image.new("RGB", (8, 8), (20 * number, 40 * own, 0)).save(place / folder / f"{own}-{number}.png")
+            Image.new("RGB", (8, 8), (20 * number, 20 * own, 0)).save(place / folder / f"{own}-{number}.png")
     return named("photographs", place).changed(SMALL)
 
 
@@ -40,7 +41,47 @@ def test_the_claims_refuse_what_they_would_misread(folders, tmp_path):
     asked = write(tmp_path, folders)
     with pytest.raises(UsageError, match=f"would take {MISREAD[folders]} for classes"):
         asked.found()
+    with pytest.raises(UsageError, match="for classes"):
+        asked.changed({"data": {"layout": "auto", "exclude": []}}).found()
     assert asked.changed({"data": {"rules": 2}}).found().images
+    assert asked.changed({"data": {"held_out": 0.2}}).found().images
+
+
+@pytest.mark.parametrize(
+    ("folders", "words"),
+    [
+        ("a b a/masks b/masks", "train on 20 masks"),
+        ("images/a images/b masks/a masks/b", "take images, masks"),
+    ],
+)
+def test_the_claims_refuse_masks(folders, words, tmp_path):
+    with pytest.raises(UsageError, match=words):
+        write(tmp_path, folders).found()
+
+
+@pytest.mark.parametrize(("folders", "warns"), [("a/train a/test b/train b/test", True), ("a b", False)])
+def test_the_claims_say_when_they_leave_the_splits_of_a_folder(folders, warns, tmp_path, capsys):
+    write(tmp_path, folders).found()
+    assert ("draw their own splits" in capsys.readouterr().err) == warns
+
+
+def test_the_claims_ignore_a_table_among_the_classes(tmp_path):
+    asked = write(tmp_path, "a b")
+    rows = (f"{name}/{own}-{n}.png,{'xy'[n % 2]}\n" for own, name in enumerate("ab") for n in range(10))
+    (tmp_path / "metadata.csv").write_text("file_name,label\n" + "".join(rows))
+    assert " 2 classes" in asked.found().images
+
+
+def test_the_table_reads_unlabelled_images_beside_a_copy_of_cifar(tmp_path, store):
+    write(tmp_path / "photos", " ".join([*(f"train/c{n}" for n in range(10)), "unlabelled"]))
+    found = TableImages.find(named("cifar10", tmp_path / "photos").changed(SMALL), store)
+    assert (len(found.read["classes"]), found.read["unlabelled"]) == (10, 10)
+
+
+def test_the_labelled_images_must_fill_a_batch(tmp_path, store):
+    asked = write(tmp_path / "photos", "a b unlabelled").changed({"batch_size": 16})
+    with pytest.raises(UsageError, match=r"its 10 labelled training images .* batch_size=8$"):
+        TableImages.find(asked, store)
 
 
 def test_a_run_is_no_class_but_a_train_is_one(tmp_path):
@@ -56,8 +97,14 @@ def test_a_run_is_no_class_but_a_train_is_one(tmp_path):
 def test_a_table_that_was_begun_with_the_splits_of_the_claims_goes_on(tmp_path, store):
     asked = write(tmp_path / "photos", "a b")
     first = next(iter(Comparison.on(asked.found()).search().values()))
+    own = TableImages.find(asked, store).scale
+    store.begin(first.trial)
+    assert TableImages.find(asked, store).scale == asked.found() != own
     store.put(first.trial, Result({"validation": 0.5}), 1.0)
     assert TableImages.find(asked, store).scale == asked.found()
+    for job in list(Comparison.on(own).search().values())[:2]:
+        store.put(job.trial, Result({"validation": 0.5}), 1.0)
+    assert TableImages.find(asked, store).scale == own
 
 
 def test_other_labels_make_another_table(tmp_path, store):
@@ -71,7 +118,9 @@ def test_other_labels_make_another_table(tmp_path, store):
         found.check()
 
 
-@pytest.mark.parametrize("command", [("table",), ("tian2021-tbl3", "--scale", "photographs")])
+@pytest.mark.parametrize(
+    "command", [("table",), *(("tian2021-tbl3", "--scale", scale) for scale in ("photographs", "features"))]
+)
 def test_no_trial_starts_after_the_folder_has_changed(command, reproduce, ran, tmp_path, monkeypatch):
     def adding_an_image(trial):
         Image.new("RGB", (8, 8)).save(tmp_path / "photos/a/new.png")
@@ -88,8 +137,17 @@ def test_no_trial_starts_after_the_folder_has_changed(command, reproduce, ran, t
         assert "only for other images" in again.err
 
 
-def test_the_claims_keep_no_runs_among_the_images(reproduce, ran, tmp_path):
-    write(tmp_path, "a b")
-    ended = reproduce("tian2021-tbl3", "--scale", "photographs", "--data-dir", ".")
-    assert (ended.status, ran) == (2, [])
-    assert "lies in --data-dir" in ended.err
+def test_the_store_may_lie_among_the_images(reproduce, ran, tmp_path, monkeypatch):
+    def leaving_a_run(trial):
+        if trial.folder is not None:
+            for name in ("config.yaml", "train.log"):
+                (trial.folder / name).touch()
+            Image.new("RGB", (8, 8)).save(trial.folder / "views.png")
+        return Result({"diverged": 1.0})
+
+    before = write(tmp_path, "a b").found()
+    monkeypatch.setattr("stopgrad.lab.ledger.executors.run_trial", leaving_a_run)
+    ended = reproduce("tian2021-tbl3", "--scale", "photographs", "--data-dir", ".", "--seeds", "1")
+    assert ended.status == 0, ended.err
+    assert list(tmp_path.rglob("views.png"))
+    assert named("photographs", tmp_path).found().images == before.images

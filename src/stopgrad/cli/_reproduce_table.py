@@ -22,7 +22,7 @@ def announce(images: TableImages, store: TrialStore) -> None:
         note(line)
     stored = store.images_of(try_rate)
     if stored and images.scale.images not in stored:
-        note("The store has a table only for other images or labels, so all trials are new.")
+        note("The store has a table only for other images, labels or splits, so all trials are new.")
 
 
 def run_rounds(

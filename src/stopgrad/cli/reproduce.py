@@ -153,8 +153,6 @@ def reproduce(
         if there is not None and any(experiment.trains for experiment in chosen):
             found = there.found(download)
             chosen = [_continued(e, found, results, seeds) for e in chosen]
-            if found.folder is not None and any(experiment.keeps_runs for experiment in chosen):
-                results.check_outside(found.folder)
             check = found.check
         trials = runner.plan(chosen, seeds, quick)
         at_once = jobs or (1 if headlines else runner.usual_at_once(trials.values()))
@@ -224,8 +222,6 @@ def _table(
     store = TrialStore(folder or DEFAULT)
     with display(not quiet):
         images = TableImages.find(asked, store, download)
-        if images.scale.folder is not None:
-            store.check_outside(images.scale.folder)
         announce(images, store)
         comparison = Comparison.on(images.scale, seeds)
         at_once = where.jobs or runner.usual_at_once(comparison.search().values())

@@ -133,7 +133,7 @@ def run(
         at_once: number of trials at the same time, >= 1.
         executor: where the trials run, a key of `EXECUTORS`.
         repeat_older: also run the stored trials that other source code or another environment made.
-        check: called before each trial with a kept run. Its error ends the work, as an interrupt does.
+        check: called before trials start. Its error ends the work, as an interrupt does.
 
     Raises:
         UsageError: for a number of trials below 1, an unknown executor, or one that is not installed.
@@ -152,13 +152,13 @@ def run(
     ):
         progress.show(f"0 of {len(seconds)} trials")
         while waiting or running:
+            if waiting and check is not None:
+                check()
             # only as many as there are workers: an interrupt leaves no queued trials to wait for
             while waiting and len(running) < at_once:
                 identity = waiting.pop(0)
                 trial = jobs[identity].trial
                 if jobs[identity].kept:
-                    if check is not None:
-                        check()
                     trial = replace(trial, folder=store.begin(trial))
                 running[workers.submit(trial)] = identity, trial
             for ended in wait(running, return_when=FIRST_COMPLETED).done:

@@ -11,8 +11,7 @@ about ten minutes, and at ``features`` ten seconds. All but ``features`` use a G
 
 import hashlib
 import os
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -26,7 +25,6 @@ from stopgrad.config.parse import merge
 from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
 from stopgrad.data.sources import survey
 from stopgrad.data.sources.finding.folder_index import index_folder
-from stopgrad.data.sources.labels.usual_names import UNLABELLED, core, some, splits_among
 from stopgrad.data.sources.settings import FOR_FOLDERS, DataSettings
 from stopgrad.data.sources.standard.archives import Official, locate
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100
@@ -34,6 +32,7 @@ from stopgrad.data.sources.standard.imagenet import ILSVRC, images_in
 from stopgrad.data.sources.standard.stl10 import STL10
 from stopgrad.data.sources.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
+from stopgrad.lab.ledger.folder_guard import check_reading
 from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, RAFT, RAFT_ASSUMED, ZHANG, Protocol
 
 FOLDER = "folder"
@@ -153,7 +152,7 @@ class Scale:
             raise UsageError(f"--set linear.{describe(error, Protocol)}") from None
         return replace(self, protocols=protocols, changes=changes, linear_changes=linear)
 
-    def found(self, download: bool = False) -> "Scale":
+    def found(self, download: bool = False, guarded: bool = True) -> "Scale":
         """Return the scale with the data that lie in ``dir``; download the official archive if asked to.
 
         They are the official archive, or a folder with a subfolder of images for each class. ``images`` then
@@ -162,7 +161,7 @@ class Scale:
 
         Raises:
             UsageError: if the data are missing, with the same message as from ``stopgrad pretrain``, if they
-                have no classes, or if other folders would be taken for classes.
+                have no classes, or, if ``guarded``, as `check_reading`.
         """
         folder = _classes(self.dir) == self.classes
         settings = DataSettings(name=self.data, dir=self.dir, download=download and not folder)
@@ -175,18 +174,26 @@ class Scale:
                     raise
         if self.data != ILSVRC or _lacks_validation(self.dir):
             settings = settings.but(name=FOLDER, rules=SPLIT_RULES)
-        classes = survey(settings).classes
+        surveyed = survey(settings)
+        classes = surveyed.classes
         assert self.dir is not None
         if classes is None:
             raise without_classes(self.dir)
-        other_rules = {"rules", "held_out", *FOR_FOLDERS} & self.changes.get("data", {}).keys()
-        if settings.name == FOLDER and not other_rules:
-            _check_classes(self.dir, classes)
+        if guarded and settings.name == FOLDER and not self._has_own_rules():
+            check_reading(self.dir, surveyed, SPLIT_RULES)
         if self.data == ILSVRC and (settings.name, len(classes)) != (ILSVRC, self.classes):
             lack = f"{len(classes)} classes" if settings.name == ILSVRC else "no val/"
             warn(f"--data-dir {self.dir}: has {lack}, so accuracies do not compare with those on ImageNet")
         count, digest = listing(images_in(self.dir) if settings.name == ILSVRC else self.dir.expanduser())
         return replace(self, data=settings.name, images=f"{count} images, {len(classes)} classes, {digest}")
+
+    def _has_own_rules(self) -> bool:
+        """Return whether the user has named the rules for the folder, or a setting that brings later ones."""
+        own = self.changes.get("data", {})
+        for name in {"held_out", *FOR_FOLDERS} & own.keys():
+            if own[name] not in (DataSettings.model_fields[name].default, []):
+                return True
+        return "rules" in own
 
     @property
     def folder(self) -> Path | None:
@@ -209,23 +216,6 @@ class Scale:
 def without_classes(folder: Path) -> UsageError:
     """Return the error for a folder whose images have no labels."""
     return UsageError(f"--data-dir {folder}: needs a subfolder of images for each class")
-
-
-def _check_classes(folder: Path, classes: Sequence[str]) -> None:
-    """Refuse a folder in which `SPLIT_RULES` take splits, unlabelled images or runs for classes."""
-    strangers = {*splits_among(classes), *(name for name in classes if core(name) in UNLABELLED)}
-    folder = folder.expanduser()
-    tops = {path.partition("/")[0] for path in index_folder(folder).store.paths}
-    if tops & set(classes):  # the classes are the top folders, and this listing leaves runs out
-        strangers |= set(classes) - tops
-    if strangers:  # "train" can be a class of vehicles
-        with suppress(UsageError):
-            strangers -= set(survey(DataSettings(name=FOLDER, dir=folder)).classes or ())
-    if strangers:
-        raise UsageError(
-            f"--data-dir {folder}: the claims would take {some(sorted(strangers))} for classes; give them "
-            f"only folders of classes, alone or in train/ and test/ (--set data.rules={SPLIT_RULES} goes on)"
-        )
 
 
 def listing(folder: Path, every: bool = True) -> tuple[int, str]:

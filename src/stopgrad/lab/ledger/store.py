@@ -125,11 +125,17 @@ class TrialStore:
         """
 
         def progress(experiment: Experiment) -> tuple[int, int]:
-            trials = [trial for arm in experiment.trials(seeds).values() for trial in arm.values()]
-            return self.count(experiment, seeds), sum(trial.identity in stopped for trial in trials)
+            return self.progress(
+                [trial for arm in experiment.trials(seeds).values() for trial in arm.values()]
+            )
 
-        stopped = {_identity(path) for path in self.folder.glob(f"{UNFINISHED}/*/{SPEC}")}
         return own if own == former else max(own, former, key=progress)
+
+    def progress(self, trials: Collection[Trial]) -> tuple[int, int]:
+        """Return how many of the trials are finished, and how many have a stopped run."""
+        stopped = {_identity(path) for path in self.folder.glob(f"{UNFINISHED}/*/{SPEC}")}
+        finished = sum(self.get(trial) is not None for trial in trials)
+        return finished, sum(trial.identity in stopped for trial in trials)
 
     def is_current(self, trial: Trial, record: Record) -> bool:
         """Return whether a record of a trial was made by this source code, in this environment."""
@@ -252,11 +258,6 @@ class TrialStore:
         specs = (same[-1].spec for same in self._records.values())
         own = (spec for spec in specs if spec.get("function") == name_of(function))
         return {spec["images"] for spec in own if "images" in spec}
-
-    def check_outside(self, images: Path) -> None:
-        """Raise `UsageError` if the store lies in this folder: the pictures of runs would join its images."""
-        if self.folder.resolve().is_relative_to(images.resolve()):
-            raise UsageError(f"--store {self.folder}: lies in --data-dir {images}; choose another folder")
 
     def _most_used(self, features: bool) -> str | None:
         from stopgrad.lab.ledger.features.encoder import PREFIX  # imports torch

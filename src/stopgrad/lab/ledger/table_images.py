@@ -34,18 +34,21 @@ class TableImages:
         Raises:
             UsageError: if the images are missing, have no classes, or do not fill a batch.
         """
-        scale = _as_for_claims(asked, download)
-        if scale is not None and scale.images is None:
-            return cls(scale, {})
-        if scale is None or not _is_begun(scale, store):
-            scale = replace(asked, data=FOLDER, changes=merge({"data": {"rules": RULES}}, asked.changes))
-            scale = replace(scale, images=_described(_data_of(scale)))
+        of_claims = _as_for_claims(asked, download)
+        if of_claims is not None and of_claims.images is None:
+            return cls(of_claims, {})
+        scale = replace(asked, data=FOLDER, changes=merge({"data": {"rules": RULES}}, asked.changes))
+        scale = replace(scale, images=_described(_data_of(scale)))
+        if of_claims is not None and _progress(of_claims, store) > _progress(scale, store):
+            scale = of_claims
         settings = Comparison.on(scale).settings
         found = survey(settings.data)
-        if found.images < settings.batch_size:
-            fits = 1 << (found.images.bit_length() - 1)
+        # the supervised reference trains on these alone
+        labelled = min(found.images, sum(counts["train"] for counts in found.read["classes"].values()))
+        if labelled < settings.batch_size:
+            fits = 1 << (labelled.bit_length() - 1)
             raise UsageError(
-                f"--data-dir {asked.dir}: its {found.images} training images do not fill a batch; "
+                f"--data-dir {asked.dir}: its {labelled} labelled training images do not fill a batch; "
                 f"add --set batch_size={fits}"
             )
         return cls(scale, found.read)
@@ -61,7 +64,7 @@ class TableImages:
 def _as_for_claims(asked: Scale, download: bool) -> Scale | None:
     """Return the official archive, or the folder as the claims read it; None if they cannot."""
     try:
-        scale = asked.found(download)
+        scale = asked.found(download, guarded=False)
     except UsageError:
         if asked.official is not None:
             raise
@@ -69,8 +72,8 @@ def _as_for_claims(asked: Scale, download: bool) -> Scale | None:
     return None if scale.images is not None and "rules" in asked.changes.get("data", {}) else scale
 
 
-def _is_begun(scale: Scale, store: TrialStore) -> bool:
-    return any(store.get(job.trial) for job in Comparison.on(scale).search().values())
+def _progress(scale: Scale, store: TrialStore) -> tuple[int, int]:
+    return store.progress([job.trial for job in Comparison.on(scale).search().values()])
 
 
 def _data_of(scale: Scale) -> DataSettings:

@@ -33,7 +33,7 @@ from stopgrad.errors import UsageError
 
 Images = dict[Folder, dict[str, int]]
 """For each folder, the row of each of its images by name."""
-_MASKS = "masks; they are read if data.layout is set"
+LEFT_AS_MASKS = "masks; they are read if data.layout is set"
 
 
 def find_folder(settings: DataSettings) -> Found:
@@ -102,7 +102,8 @@ def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped]
                 for name in names:
                     del own[name]
         skipped += [
-            Skipped(some([where or f"like {own[0]}"]), _MASKS, len(own)) for where, own in masks.items()
+            Skipped(some([where or f"like {own[0]}"]), LEFT_AS_MASKS, len(own))
+            for where, own in masks.items()
         ]
     return images, skipped, notes
 
