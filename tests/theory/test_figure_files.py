@@ -4,6 +4,7 @@ import base64
 import re
 import struct
 import sys
+import threading
 
 import numpy as np
 import pytest
@@ -87,9 +88,11 @@ def test_a_browser_that_fails_is_named(drawn, tmp_path, monkeypatch):
     monkeypatch.setenv("BROWSER_PATH", str(broken))
     monkeypatch.setattr("choreographer.browsers.chromium.get_chrome_download_path", lambda **_: None)
     monkeypatch.setattr("choreographer.browsers.chromium.get_old_chrome_download_path", lambda: None)
+    before = set(threading.enumerate())
     with pytest.raises(UsageError, match=r"^out: \.svg needs Chrome or Chromium, which failed: The browser"):
         write_figure(drawn["tian2021-fig4"], tmp_path / "picture.svg")
     assert list(tmp_path.iterdir()) == [broken]
+    assert all(thread.daemon for thread in set(threading.enumerate()) - before)  # or the program never ends
 
 
 def browser() -> bool:

@@ -10,10 +10,12 @@ those of the function ``figure`` there. The ledger's page shows it too, with the
 import inspect
 import re
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 from html import escape
 from pathlib import Path
+from threading import Thread
 from typing import Any
 
 from stopgrad._utils.files import whole_file
@@ -158,8 +160,9 @@ def _image(figure: sketch.Figure, kind: str) -> bytes:
     kaleido = require("kaleido", "report")
     errors: Any = require("kaleido.errors", "report")
     size = {"width": WIDTH, "height": figure.layout.height, "scale": DENSITY if kind == "png" else 1}
+    draw = partial(kaleido.calc_fig_sync, figure, opts={"format": kind, **size}, kopts={"mathjax": False})
     try:
-        return kaleido.calc_fig_sync(figure, opts={"format": kind, **size}, kopts={"mathjax": False})
+        return _in_a_daemon(draw)
     except errors.ChromeNotFoundError:
         raise UsageError(
             f"out: .{kind} needs Chrome or Chromium, and none was found: install one, or name it in "
@@ -168,3 +171,20 @@ def _image(figure: sketch.Figure, kind: str) -> bytes:
     except (errors.BrowserFailedError, errors.BrowserClosedError) as error:
         reason = " ".join(str(next(iter(error.args), "no reason given")).split())
         raise UsageError(f"out: .{kind} needs Chrome or Chromium, which failed: {reason}") from error
+
+
+def _in_a_daemon(draw: Callable[[], bytes]) -> bytes:
+    """Call ``draw`` in a daemon thread, so that the threads that it starts are daemons too.
+
+    After a browser has failed, kaleido leaves a thread waiting, which would keep the program from ending.
+    """
+    picture: Future[bytes] = Future()
+
+    def run() -> None:
+        try:
+            picture.set_result(draw())
+        except BaseException as error:
+            picture.set_exception(error)
+
+    Thread(target=run, daemon=True).start()
+    return picture.result()
