@@ -67,6 +67,12 @@ def pytest_collection_finish() -> None:
     gc.enable()
 
 
+def pytest_sessionfinish() -> None:
+    """pytest collects garbage five times at its end. Only what is garbage now needs a visit."""
+    gc.collect()
+    gc.freeze()
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _no_metadata_requests() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
