@@ -164,6 +164,17 @@ def test_a_failed_seed_is_never_left_out_of_a_mean(store):
     ]
 
 
+@pytest.mark.parametrize(("elsewhere", "warned"), [("byol, seed 2", False), ("raft, seed 1", True)])
+def test_the_minutes_are_those_of_the_first_seed(elsewhere, warned, store):
+    table = table_of(seeds=2)
+    finish_search(table, store, lambda _: table.rates[1])
+    for job in table.long_runs(store).values():
+        minutes, hardware = (20.0, "fast") if job.name == elsewhere else (40.0, "slow")
+        store.put(job.trial, Result({"minutes": minutes}), 1.0, hardware=hardware)
+    assert shown.cells(line_of(table, store, "byol"))[-1] == "40"
+    assert bool(shown.processors(table.lines(store))) == warned
+
+
 def test_uneven_classes_and_copies_do_not_flatter(store):
     table = table_of(seeds=1)
     finish_search(table, store, lambda _: table.rates[1])

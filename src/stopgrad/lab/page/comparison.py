@@ -33,8 +33,8 @@ MEASURES = {
 """Name in JSON -> the number of a trial."""
 LEGEND = (
     "Accuracies are on test images, as the mean and standard deviation over the seeds. The rate is the "
-    "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of training, "
-    "by the clock. A run uses a second core if one is free."
+    "learning rate, the rank is the effective rank of the embeddings, and the minutes are those of the first "
+    "seed's training, by the clock. A run uses a second core if one is free."
 )
 
 
@@ -48,7 +48,7 @@ def cells(line: Line) -> tuple[str, ...]:
         _percent(_values(line, "knn_balanced") or _values(line, "knn")),
         _percent(_values(line, "linear_probe_balanced") or _values(line, "linear_probe")),
         _mean(_values(line, "effective_rank")),
-        "-" if line.name == UNTRAINED else _mean(_values(line, "minutes")),
+        "-" if line.name == UNTRAINED else _mean(_values(line, "minutes")[:1]),
     )
 
 
@@ -88,9 +88,9 @@ def edges(lines: Sequence[Line]) -> list[str]:
 
 
 def processors(lines: Sequence[Line]) -> list[str]:
-    """Return a sentence if the trainings ran on several kinds of machine, which differ in speed."""
-    trained = [line for line in lines if line.name != UNTRAINED]
-    kinds = sorted({str(record.hardware) for line in trained for record in line.records.values()})
+    """Return a sentence if the first seeds ran on several kinds of machine, which differ in speed."""
+    timed = [next(iter(line.records.values())) for line in lines if line.records and line.name != UNTRAINED]
+    kinds = sorted({str(record.hardware) for record in timed})
     if len(kinds) < 2:
         return []
     return [
