@@ -34,6 +34,7 @@ from .workers import pytest_runtest_protocol, pytest_unconfigure  # noqa: F401  
 # as in `make test`, and before torch is imported: with a process a core, more threads wait for each other
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 gc.disable()  # until the tests are collected, see `pytest_collection_finish`
+atexit.register(gc.unfreeze)  # or triton reports its frozen objects as leaks
 settings.register_profile("same", derandomize=True, deadline=None, max_examples=50)
 settings.register_profile("search", deadline=None, print_blob=True)
 settings.load_profile("same")
@@ -62,7 +63,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish() -> None:
     """Millions of objects of modules and tests stay to the end: the garbage collector need not visit them."""
     gc.freeze()
-    atexit.register(gc.unfreeze)  # or triton reports its frozen objects as leaks
     gc.set_threshold(20_000)
     gc.enable()
 

@@ -124,6 +124,8 @@ def lightly_module(backbone):
     return Byol()
 
 
+# to show this warning, the first process of pytest-xdist would have to import Lightning
+@pytest.mark.filterwarnings("ignore:Found .* in eval mode at the start of training")
 def test_a_checkpoint_that_lightning_wrote_of_a_lightly_module(tmp_path):
     import pytorch_lightning as pl
 
