@@ -146,7 +146,7 @@ def test_few_uneven_labels(tmp_path, stopgrad, adapt, monkeypatch):
     fill(root := tmp_path / "images", ".", count=120)
     rows = [f"{i:03}.jpg,{'<b>rare' if i % 4 == 0 else 'usual'},{'test' * (i < 12)}\n" for i in range(36)]
     (table := tmp_path / "t.csv").write_text("file,label,split\ngone.jpg,usual\n" + "".join(rows), "utf-8")
-    summary = pretrain(root, out := tmp_path / "run", labels=table, evaluation={"knn_k": 1})
+    summary = pretrain(root, out := tmp_path / "run", labels=table, precision="fp32", evaluation={"knn_k": 1})
     assert summary["read"]["splits"] == {"train": 102, "val": 6, "test": 12, "unused": 0}
     assert all(0 <= row["online_probe"] <= 1 for row in Run(out).epochs)
     assert all(one.isfinite().all() for one in torch.load(Run(out).folder.checkpoint)["probe"].values())
