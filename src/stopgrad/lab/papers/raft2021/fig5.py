@@ -117,6 +117,5 @@ FIG5 = Trained(
     compared="On CIFAR-10 the encoder is a ResNet, and RAFT with a linear predictor makes h more uniform for "
     "every beta, as in the paper. On both, BYOL' makes the views agree only for beta 1. With a larger beta "
     "they are still getting closer when our short runs end (docs/papers/raft2021.md). For beta 1, "
-    "RAFT keeps the views further apart in all three seeds on CIFAR-10, but by very different amounts. So "
-    "the interval contains 0, and more seeds are needed.",
+    "RAFT keeps the views further apart in all six seeds on CIFAR-10, though by very different amounts.",
 )

@@ -66,8 +66,8 @@ TBL3 = Trained(
     picture=TABLE,
     corrected=NARROWED,
     added_seeds=AT_BETA_1,
-    compared="On both, all checks with a predictor pass. On CIFAR-10, the alignment without a predictor "
-    "varies too much between three seeds to decide at beta 1 (docs/papers/raft2021.md).",
+    compared="On both, all checks pass. On CIFAR-10, the alignment without a predictor varies so much at "
+    "beta 1 that it took six seeds (docs/papers/raft2021.md).",
     rule=All(
         *RESTRAINED,
         Greater("RAFT, MLP, beta 1", "RAFT, MLP, beta 0.1", PROBE),

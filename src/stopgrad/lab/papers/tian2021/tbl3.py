@@ -78,8 +78,8 @@ TBL3_MLP = Trained(
         "no EMA, bias, symmetric": {PROBE: 0.4192},
     },
     compared="Without EMA, tied layers cost 5 to 6 points on average on CIFAR-10, while on digits they "
-    "learn about as well as free ones. No run on CIFAR-10 collapses. Both intervals contain the 7 points "
-    "that count as a crash there (docs/papers/tian2021.md).",
+    "learn about as well as free ones. No run on CIFAR-10 collapses. Without a bias, they cost less than "
+    "the 7 points that count as a crash there (docs/papers/tian2021.md).",
     corrected=NARROWED,
     rule=_two_layers(CRASH),
     rule_at={scale: _two_layers(crash) for scale, crash in CRASH_AT.items()},
