@@ -65,6 +65,22 @@ def test_the_claims_say_when_they_leave_the_splits_of_a_folder(folders, warns, t
     assert ("draw their own splits" in capsys.readouterr().err) == warns
 
 
+@pytest.mark.parametrize(
+    ("folders", "said"), [("cafe\u0301 tea", ""), ("image text", "take image, text for")]
+)
+def test_the_claims_accept_unusual_names_of_classes(folders, said, tmp_path, capsys):
+    assert " 2 classes" in write(tmp_path, folders).found().images
+    warned = capsys.readouterr().err
+    assert said in warned if said else not warned
+
+
+def test_one_name_like_that_of_a_mask_refuses_no_folder(tmp_path, capsys):
+    asked = write(tmp_path, "a b c")
+    Image.new("RGB", (8, 8)).save(tmp_path / "a/0-0_gt.png")
+    assert asked.found().images.startswith("31 images")
+    assert "0-0_gt.png" in capsys.readouterr().err
+
+
 def test_the_claims_ignore_a_table_among_the_classes(tmp_path):
     asked = write(tmp_path, "a b")
     rows = (f"{name}/{own}-{n}.png,{'xy'[n % 2]}\n" for own, name in enumerate("ab") for n in range(10))
@@ -105,6 +121,22 @@ def test_a_table_that_was_begun_with_the_splits_of_the_claims_goes_on(tmp_path, 
     for job in list(Comparison.on(own).search().values())[:2]:
         store.put(job.trial, Result({"validation": 0.5}), 1.0)
     assert TableImages.find(asked, store).scale == own
+
+
+def test_long_runs_count_for_the_fuller_table(tmp_path, store):
+    asked = write(tmp_path / "photos", "a b")
+    own, begun = Comparison.on(TableImages.find(asked, store).scale), Comparison.on(asked.found())
+    for job in (own.search() | begun.search()).values():
+        store.put(job.trial, Result({"validation": 0.5}), 1.0)
+    store.put(next(iter(begun.long_runs(store).values())).trial, Result({"knn": 0.5}), 1.0)
+    assert TableImages.find(asked, store).scale == asked.found()
+
+
+def test_a_table_that_was_begun_with_wrong_classes_starts_anew(tmp_path, store):
+    asked = write(tmp_path / "photos", "training/a training/b testing/a testing/b")
+    first = next(iter(Comparison.on(asked.found(guarded=False)).search().values()))
+    store.put(first.trial, Result({"validation": 0.5}), 1.0)
+    assert list(TableImages.find(asked, store).read["classes"]) == ["a", "b"]
 
 
 def test_other_labels_make_another_table(tmp_path, store):

@@ -3,10 +3,13 @@
 from pathlib import Path
 
 from stopgrad._utils.progress import warn
-from stopgrad.data.sources import DataSettings, Survey, load_all
+from stopgrad.data.sources import AllImages, DataSettings, Survey, load_all
 from stopgrad.data.sources.finding.folder import LEFT_AS_MASKS
-from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.sources.labels.usual_names import UNLABELLED, composed, core, counted, some, splits_among
 from stopgrad.errors import UsageError
+
+FEW_MASKS = 0.05
+"""Below this share of the images, files that are named like masks may well be pictures: bottle_label.png."""
 
 
 def check_reading(folder: Path, claims: Survey, rules: int) -> None:
@@ -20,16 +23,29 @@ def check_reading(folder: Path, claims: Survey, rules: int) -> None:
         today = load_all(settings)
     except UsageError:  # there is nothing to compare with
         return
+    doubts = []
     advice = (
         f"give them only folders of classes, alone or in train/ and test/ (--set data.rules={rules} goes on)"
     )
-    if strangers := set(claims.classes or ()) - set(today.classes or ()):
+    if strangers := {composed(name) for name in claims.classes or ()} - set(today.classes or ()):
         names = some(sorted(strangers))
-        raise UsageError(f"--data-dir {folder}: the claims would take {names} for classes; {advice}")
-    if masks := sum(skipped.count or 1 for skipped in today.skipped if skipped.reason == LEFT_AS_MASKS):
-        raise UsageError(f"--data-dir {folder}: the claims would train on {counted(masks, 'mask')}; {advice}")
+        if today.classes or splits_among(strangers) or any(core(name) in UNLABELLED for name in strangers):
+            raise UsageError(f"--data-dir {folder}: the claims would take {names} for classes; {advice}")
+        doubts.append(f"take {names} for classes")
+    count, masks = _masks(today)
+    if count > FEW_MASKS * len(today.images):
+        raise UsageError(f"--data-dir {folder}: the claims would train on {masks}; {advice}")
+    if count:
+        doubts.append(f"train on what looks like {masks}")
     if today.partition.groups or set(today.partition.given) - set(claims.read["given"]):
-        warn(
-            f"--data-dir {folder}: the claims draw their own splits, which can raise all accuracies; "
-            f"--set data.rules={settings.rules} keeps the folder's splits and groups"
-        )
+        keeps = f"--set data.rules={settings.rules} keeps the folder's splits and groups"
+        doubts.append(f"draw their own splits, which can raise all accuracies; {keeps}")
+    for doubt in doubts:
+        warn(f"--data-dir {folder}: the claims {doubt}")
+
+
+def _masks(found: AllImages) -> tuple[int, str]:
+    """Return the number of files that were left out as masks, and words for them."""
+    masks = [skipped for skipped in found.skipped if skipped.reason == LEFT_AS_MASKS]
+    count = sum(skipped.count or 1 for skipped in masks)
+    return count, f"{counted(count, 'mask')} ({some([skipped.path for skipped in masks])})"

@@ -1,6 +1,7 @@
 """The images of the table of methods. A folder is read as `stopgrad pretrain` reads it."""
 
 import hashlib
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -40,7 +41,8 @@ class TableImages:
         scale = replace(asked, data=FOLDER, changes=merge({"data": {"rules": RULES}}, asked.changes))
         scale = replace(scale, images=_described(_data_of(scale)))
         if of_claims is not None and _progress(of_claims, store) > _progress(scale, store):
-            scale = of_claims
+            with suppress(UsageError):  # where they misread the folder, the table starts anew
+                scale = asked.found()
         settings = Comparison.on(scale).settings
         found = survey(settings.data)
         # the supervised reference trains on these alone
@@ -73,7 +75,9 @@ def _as_for_claims(asked: Scale, download: bool) -> Scale | None:
 
 
 def _progress(scale: Scale, store: TrialStore) -> tuple[int, int]:
-    return store.progress([job.trial for job in Comparison.on(scale).search().values()])
+    table = Comparison.on(scale)
+    jobs = table.search() | table.long_runs(store)
+    return store.progress([job.trial for job in jobs.values()])
 
 
 def _data_of(scale: Scale) -> DataSettings:
