@@ -21,8 +21,8 @@ FIG3 = Trained(
     ),
     corrected=NARROWED,
     added_seeds=AddedSeeds(7, ("SimSiam", "inverse predictor"), CHOSEN_ON),
-    compared="On both, SimSiam learns with the inverse predictor, and is less accurate on average. On "
-    "CIFAR-10, three seeds do not tell this loss from noise (docs/papers/zhang2022.md).",
+    compared="On both, SimSiam learns with the inverse predictor, and is a little less accurate "
+    "(docs/papers/zhang2022.md).",
     rule=All(
         Survives("inverse predictor"),
         Greater("SimSiam", "inverse predictor", PROBE),
