@@ -175,6 +175,8 @@ def accelerator():
         mock.patch.object(SingleDeviceStrategy, "root_device", DEVICE),
         mock.patch.object(CPUAccelerator, "setup_device"),
         mock.patch("stopgrad.evaluation.passes.MOST_THREADS", 1),  # the two modes hold in this thread only
+        # the settings name the CPU, whose mixed precision does not reach the accelerator
+        mock.patch("torch.cpu._is_avx512_bf16_supported", return_value=False),
         Computing(),
         FromPython(),
     ):
