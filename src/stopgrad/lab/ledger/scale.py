@@ -25,7 +25,7 @@ from stopgrad.config.parse import merge
 from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
 from stopgrad.data.sources import survey
 from stopgrad.data.sources.finding.folder_index import index_folder
-from stopgrad.data.sources.settings import FOR_FOLDERS, DataSettings
+from stopgrad.data.sources.settings import DataSettings
 from stopgrad.data.sources.standard.archives import Official, locate
 from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100
 from stopgrad.data.sources.standard.imagenet import ILSVRC, images_in
@@ -179,7 +179,7 @@ class Scale:
         assert self.dir is not None
         if classes is None:
             raise without_classes(self.dir)
-        if guarded and settings.name == FOLDER and not self._has_own_rules():
+        if guarded and settings.name == FOLDER and not self._has_own_rules(settings):
             check_reading(self.dir, surveyed, SPLIT_RULES)
         if self.data == ILSVRC and (settings.name, len(classes)) != (ILSVRC, self.classes):
             lack = f"{len(classes)} classes" if settings.name == ILSVRC else "no val/"
@@ -187,13 +187,13 @@ class Scale:
         count, digest = listing(images_in(self.dir) if settings.name == ILSVRC else self.dir.expanduser())
         return replace(self, data=settings.name, images=f"{count} images, {len(classes)} classes, {digest}")
 
-    def _has_own_rules(self) -> bool:
+    def _has_own_rules(self, usual: DataSettings) -> bool:
         """Return whether the user has named the rules for the folder, or a setting that brings later ones."""
         own = self.changes.get("data", {})
-        for name in {"held_out", *FOR_FOLDERS} & own.keys():
-            if own[name] not in (DataSettings.model_fields[name].default, []):
-                return True
-        return "rules" in own
+        try:
+            return "rules" in own or usual.but(**own).rules_in_use != usual.rules
+        except ValidationError:  # it is reported with the other settings of the trials
+            return True
 
     @property
     def folder(self) -> Path | None:
