@@ -322,14 +322,22 @@ def warmup_epochs(usual: float, epochs: int) -> float:
     return min(usual, epochs / 4)
 
 
-def precision(name: str, machine: Machine) -> Precision:
+TINY_VIEWS = 16
+"""Views up to this size reach the last stride of a ResNet as one pixel. On a CPU, PyTorch then computes wrong
+gradients in bfloat16."""
+
+
+def precision(name: str, machine: Machine, view_size: int | None = None) -> Precision:
     """Return the precision. "auto" is bfloat16 if the hardware multiplies matrices in it, else float32.
+
+    On a CPU, it is also float32 for `TINY_VIEWS`.
 
     Raises:
         UsageError: for fp16 without CUDA, because only there the loss can be scaled.
     """
     if name == "auto":
-        return "bf16" if machine.bf16 else "fp32"
+        is_faulty = machine.device == "cpu" and view_size is not None and view_size <= TINY_VIEWS
+        return "bf16" if machine.bf16 and not is_faulty else "fp32"
     if name == "fp16" and machine.device != "cuda":
         raise UsageError(f"precision: fp16 needs CUDA, but the device is {machine.device}; use bf16 or fp32")
     return cast(Precision, name)

@@ -146,7 +146,8 @@ class RunSettings(StoredSettings):
     device: Device = "auto"
     """Device to compute on. auto uses a GPU if there is one."""
     precision: Precision = "auto"
-    """Number format of the training steps. auto uses bf16 if the hardware computes fast with it."""
+    """Number format of the training steps. auto uses bf16 if the hardware computes fast with it. On a CPU,
+    views of at most 16 pixels get fp32, because PyTorch can give wrong gradients for them in bf16."""
     threads: Annotated[int, Field(ge=1)] | Literal["auto"] = "auto"
     """Number of CPU threads for each operation. auto uses 1 for convnet-s, whose operations are too small to
     split, and for the other small encoders on at most two cores. Otherwise it uses PyTorch's default."""

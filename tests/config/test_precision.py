@@ -1,0 +1,21 @@
+"""Which number format "auto" is."""
+
+import pytest
+
+from stopgrad.config import auto
+from stopgrad.config.facts import Machine
+from stopgrad.config.resolve import resolve
+from stopgrad.training.pretrain import complete
+
+
+@pytest.mark.parametrize(
+    ("asked", "size", "expected"), [("auto", 16, "fp32"), ("auto", 17, "bf16"), ("bf16", 16, "bf16")]
+)
+def test_tiny_views_get_float32_on_a_cpu(asked, size, expected, monkeypatch):
+    monkeypatch.setattr("stopgrad.config.machine.inspect_machine", lambda _: Machine("cpu", bf16=True))
+    settings = resolve({"recipe": "digits-smoke", "device": "cpu", "precision": asked, "view_size": size})
+    assert complete(settings).precision == expected
+
+
+def test_tiny_views_keep_bfloat16_on_a_gpu():
+    assert auto.precision("auto", Machine("cuda", bf16=True), 16) == "bf16"
