@@ -6,7 +6,7 @@
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from stopgrad._compat import imports as _old_names
+from stopgrad.migrations import pickles as _pickles
 from stopgrad.version import VERSION
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from stopgrad.postmortem.diagnose import diagnose
 
 __version__ = VERSION
-_old_names.install()
+_pickles.install()
 
 __all__ = [
     "Adapter",
@@ -112,8 +112,6 @@ _HOME = {
 
 
 def __getattr__(name: str) -> Any:
-    if _old_names.moved_to(name):
-        return import_module(f"stopgrad.{name}")
     if name not in _HOME:
         raise AttributeError(f"module 'stopgrad' has no attribute '{name}'")
     return getattr(import_module(_HOME[name]), name)

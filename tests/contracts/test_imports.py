@@ -19,7 +19,7 @@ PACKAGE = Path(stopgrad.__file__).parent
 # From the bottom up. A unit may import itself and what stands below its row; units of one row may not import
 # each other. A new top-level module or folder needs a place here.
 LAYERS = (
-    ("_compat", "version", "errors"),
+    ("migrations", "version", "errors"),
     ("_utils",),
     ("diagnostics",),
     ("stored",),
@@ -130,7 +130,6 @@ def test_imports_point_downward():
         f"{file} imports {other}"
         for file, unit, other in found
         if other != unit
-        and "restored" not in Path(file).parts  # of _compat, which loads these files by name for old calls
         and (
             LEVEL.get(other, 0) >= LEVEL[unit]
             or other not in ONLY.get(unit, {other})

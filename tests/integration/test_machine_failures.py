@@ -22,6 +22,7 @@ from torch.nn.modules.module import register_module_forward_pre_hook
 
 import stopgrad as sg
 from stopgrad import cli
+from stopgrad.stored.run import Run
 
 from ..jobs.savings import leave_out_the_measures_of_epochs, leave_out_the_report, shrink_the_encoder
 
@@ -139,7 +140,7 @@ def outputs():
 def result(command, embedding):
     """What a command has made: what must be the same each time, and numbers that may be rounded otherwise."""
     if command == "adapt":
-        encoder, summary = sg.load_encoder("new/exported"), sg.run.Run(Path("new")).summary
+        encoder, summary = sg.load_encoder("new/exported"), Run(Path("new")).summary
         vectors = encoder(
             torch.stack([encoder.transform(file) for file in sorted(Path().glob("images/*/*"))])
         )

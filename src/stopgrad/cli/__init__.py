@@ -6,7 +6,6 @@ from typing import Annotated, Any
 
 import typer
 
-from stopgrad._compat.command_line import old_flags
 from stopgrad._utils.shell import escape_unprintable, expanded
 from stopgrad.cli import (
     adapt,
@@ -64,13 +63,12 @@ def main() -> None:
     """Run the command line. Exit status: 0 for success, 1 for a failed run or check, 2 for bad input."""
     escape_unprintable()
     try:
-        with old_flags() as arguments:
-            # on Windows, typer would also expand the pattern of shards in --data-dir
-            words = sys.argv[1:] if arguments is None else arguments
-            check_urls(words)
-            status = app(
-                expanded(words, wildcards=words[:1] in (["compare"], ["explore"])), standalone_mode=False
-            )
+        words = sys.argv[1:]
+        check_urls(words)
+        # on Windows, typer would also expand the pattern of shards in --data-dir
+        status = app(
+            expanded(words, wildcards=words[:1] in (["compare"], ["explore"])), standalone_mode=False
+        )
     except _BAD_COMMAND_LINE as error:
         _fail(error.format_message())
     except UsageError as error:

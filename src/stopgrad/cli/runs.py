@@ -5,7 +5,6 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from stopgrad._compat.warning import deprecated
 from stopgrad.cli.output import Json, Quiet, at_work, percent, show
 from stopgrad.config import flags
 from stopgrad.errors import UsageError, nearest
@@ -259,11 +258,8 @@ def embed(
     ] = False,
     tile: Tile = None,
     quiet: Quiet = False,
-    old_fast: Annotated[bool, typer.Option("--fast", hidden=True)] = False,
 ) -> None:
     """Write the vectors of images to a file. Run it again to continue or to update the file."""
-    if old_fast:
-        deprecated("--fast", "--fast-decode", inside="stopgrad")
     with at_work(quiet) as jobs:
         result = jobs.embed(
             run,
@@ -275,7 +271,7 @@ def embed(
             layer=layer,
             device=device,
             precision=precision,
-            fast=fast or old_fast,
+            fast=fast,
             distributed=distributed,
             thumbnails=thumbnails,
         )

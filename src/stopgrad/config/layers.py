@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from stopgrad._compat.settings import renamed
 from stopgrad._utils.frozen import named
 from stopgrad.config import auto
 from stopgrad.config.facts import Facts
@@ -43,7 +42,6 @@ class Request:
     @classmethod
     def of(cls, changes: Nested, facts: Facts) -> "Request":
         """Choose the method and the recipe; `UsageError` for unknown ones."""
-        changes = renamed(changes)
         given = {key: value for key, value in changes.items() if key not in ("ignore", "stages")}
         if (encoder := section(changes, "encoder")).get("name") == "auto":
             given["encoder"] = {key: value for key, value in encoder.items() if key != "name"}

@@ -31,7 +31,6 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.staticfiles import StaticFiles
 
-from stopgrad._compat.routes import old_routes
 from stopgrad.diagnostics.theory_record import on_photographs
 from stopgrad.errors import UsageError
 from stopgrad.explorer._access import Access
@@ -67,7 +66,6 @@ def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = 
     app.state.ending = lambda: False  # whether the server has been told to stop
     app.state.access = access = Access()
     app.state.token = access.token
-    app.add_middleware(old_routes)
     app.add_middleware(Guard, writable=("/api/label/",) if labelling else (), access=access)
     app.add_exception_handler(UsageError, _refused)
     app.mount("/static", StaticFiles(directory=STATIC), name="static")

@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any
 
-from stopgrad._compat.settings import renamed
 from stopgrad.stored.formats import KEY, SETTINGS, unstamped
 
 FIRST_RESIZE = {"interpolation": "legacy", "crop": 0.875}
@@ -67,7 +66,9 @@ def migrate_settings(settings: Mapping[str, Any], source: object) -> dict[str, A
     """
     migrated = unstamped(settings)
     for version in range(version_of(settings, source) + 1, SETTINGS.version + 1):
-        migrated = renamed(_completed(migrated, ADDED.get(version, {})), warn=False)
+        migrated = _completed(migrated, ADDED.get(version, {}))
+        if migrated.get("recipe") == "folder":
+            migrated["recipe"] = "photographs"
         if migrated.get("method") == "adapt":
             migrated = _completed(migrated, ADDED_TO_ADAPT.get(version, {}))
         if isinstance(migrated.get("data"), Mapping) and migrated["data"].get("tile"):
