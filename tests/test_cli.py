@@ -17,7 +17,7 @@ import yaml
 
 import stopgrad as sg
 from stopgrad import cli, jobs
-from stopgrad.cli import runs
+from stopgrad.cli.pretrain import pretrain as pretrain_command
 from stopgrad.config.flags import PATHS
 from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.data.views import evaluation_view
@@ -224,13 +224,12 @@ def test_a_flag_has_one_meaning_in_all_commands():
     assert {flag: said for flag, said in meanings.items() if len(said) > 1} == {}
 
 
-@pytest.mark.parametrize(("flags", "fast"), [((), False), (("--fast-decode",), True), (("--fast",), True)])
-def test_embed_takes_both_spellings_of_fast_decoding(stopgrad, monkeypatch, flags, fast):
+@pytest.mark.parametrize(("flags", "fast"), [((), False), (("--fast-decode",), True)])
+def test_embed_passes_fast_decoding_on(stopgrad, monkeypatch, flags, fast):
     given = {}
     monkeypatch.setattr("stopgrad.jobs.embed", lambda *_, **named: given.update(named))
     ended = stopgrad("embed", "run", "--out", "vectors.npz", *flags)
     assert (ended.status, given["fast"]) == (0, fast)
-    assert ("use --fast-decode" in ended.err) == ("--fast" in flags)
 
 
 def test_version(stopgrad):
@@ -280,7 +279,7 @@ def test_pretrain_prints_the_summary_and_its_progress_on_stderr(
 
 
 def test_python_takes_the_names_of_the_flags():
-    flags = inspect.signature(runs.pretrain).parameters
+    flags = inspect.signature(pretrain_command).parameters
     python = inspect.signature(jobs.pretrain).parameters
     of_the_shell = {"sets", "fail_on_collapse", "as_json"}
     assert python.keys() - {"settings"} == flags.keys() - of_the_shell

@@ -15,7 +15,7 @@ from starlette.testclient import TestClient
 
 from stopgrad.config.auto import photographs
 from stopgrad.explorer import serve
-from stopgrad.explorer._background import Background
+from stopgrad.label_page.background import Background
 from stopgrad.training import trainer
 
 from .adaptation.savings import batch_quickly, narrow_encoders

@@ -25,7 +25,7 @@ from torch import Tensor, nn
 
 import stopgrad as sg
 from benchmarks import harness
-from stopgrad.data.sources.decoding.decode import SUFFIXES
+from stopgrad.data.decoding.decode import SUFFIXES
 from stopgrad.runs.time_limit import seconds_of
 from stopgrad.stored.run import Run
 

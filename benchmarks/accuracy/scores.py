@@ -12,7 +12,7 @@ from torch.nn import functional
 
 from benchmarks.harness import hardware
 from stopgrad.data.batches import evaluation_batches
-from stopgrad.data.sources.parts import Part, fixed_permutation
+from stopgrad.data.parts import Part, fixed_permutation
 from stopgrad.evaluation.knn import knn_accuracy
 from stopgrad.evaluation.linear import few_labels, linear_probe
 from stopgrad.exports import PretrainedEncoder

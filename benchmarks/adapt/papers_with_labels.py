@@ -24,7 +24,7 @@ from benchmarks import harness
 from benchmarks.adapt.page import class_of
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import RunSettings, validate
-from stopgrad.data.sources.parts import fixed_permutation
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.jobs.finetuning.finetune import _prepare, _Request
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch

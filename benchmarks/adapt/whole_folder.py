@@ -35,7 +35,7 @@ from benchmarks.adapt import trained
 from benchmarks.adapt.page import Page, Row, accuracies, class_of, labelling
 from benchmarks.adapt.rivals import DINO, RESNET
 from stopgrad._utils.files import write_text
-from stopgrad.data.sources.decoding.decode import SUFFIXES
+from stopgrad.data.decoding.decode import SUFFIXES
 
 Encode = Callable[[list[Image.Image]], torch.Tensor]
 DRAWS = 5

@@ -23,7 +23,7 @@ from torch import Tensor
 from torchvision.io import ImageReadMode, decode_jpeg
 
 from benchmarks.harness import machine, options, save, spread
-from stopgrad.data.sources.decoding.decode import check_image, read_image
+from stopgrad.data.decoding.decode import check_image, read_image
 from stopgrad.data.views import Crops, preset
 
 HEIGHT, WIDTH = 375, 500

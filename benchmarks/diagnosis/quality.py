@@ -41,8 +41,8 @@ from stopgrad import diagnostics
 from stopgrad._utils.files import write_text
 from stopgrad.config.resolve import resolve
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.finding.folder_index import index_folder
 from stopgrad.data.sources import Dataset, load_dataset
-from stopgrad.data.sources.finding.folder_index import index_folder
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.spectra import groups
 from stopgrad.diagnostics.submodules import mode

@@ -17,11 +17,11 @@ import stopgrad as sg
 from benchmarks.harness import ROOT
 
 ACCOUNTS = {
-    "decoding": ("data.sources.parts.FilePart.decode",),
+    "decoding": ("data.parts.FilePart.decode",),
     "networks": ("networks.adapted.Source.forward", "networks.adapted.Source.of_window"),
     "shared": (
-        "data.sources.caches.file_checks._look",
-        "data.sources.stores._of_row",
+        "data.files.caches.file_checks._look",
+        "data.files.stores._of_row",
         "embedding.keys._key",
         "embedding.run_cache._content_since",
         "embedding.compute.Rounds.next",

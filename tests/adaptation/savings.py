@@ -3,8 +3,8 @@
 import os
 
 from stopgrad.adaptation import labels, refit, results
+from stopgrad.data.decoding.decode import read_image
 from stopgrad.data.sample import Sample
-from stopgrad.data.sources.decoding.decode import read_image
 from stopgrad.jobs import new_runs
 from stopgrad.networks.encoders import SMALL
 
@@ -56,7 +56,7 @@ def decode_once(patch):
             _DECODED[key] = read_image(source, reading, *more)
         return _DECODED[key].copy(order="K")
 
-    patch.setattr("stopgrad.data.sources.parts.read_image", remembering)
+    patch.setattr("stopgrad.data.parts.read_image", remembering)
 
 
 def narrow_encoders(patch):

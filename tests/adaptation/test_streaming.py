@@ -20,8 +20,8 @@ from stopgrad.adaptation import features, pipeline, plan, stream
 from stopgrad.adaptation.fit import fit
 from stopgrad.adaptation.pair_sums import PairSums
 from stopgrad.config.adapt import AdaptSettings
+from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.sources import FilePart
-from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.errors import ReadFailure, UsageError
 from stopgrad.stored.run import Run
 

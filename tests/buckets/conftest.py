@@ -23,8 +23,8 @@ from PIL import Image
 from werkzeug.test import EnvironBuilder, run_wsgi_app
 
 import stopgrad as sg
+from stopgrad.data.files.buckets import retries
 from stopgrad.data.sources import listed_once
-from stopgrad.data.sources.buckets import retries
 
 from ..data.few_digits import few_held_out
 
@@ -173,7 +173,7 @@ def bucket(app, monkeypatch, tmp_path):
     }
     monkeypatch.setitem(fsspec.config.conf, "s3", options)
     monkeypatch.setattr(retries, "PAUSES", (0, 0))
-    monkeypatch.setattr("stopgrad.data.sources.caches.downloads.SPARE", 0)
+    monkeypatch.setattr("stopgrad.data.files.caches.downloads.SPARE", 0)
     monkeypatch.chdir(tmp_path)
     yield made
     with listed_once():  # its end releases clients and blocks

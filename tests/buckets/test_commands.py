@@ -66,8 +66,8 @@ def test_a_server_that_stops_loses_nothing(
     during, bucket, run, photos, few_photos, check, stopgrad, monkeypatch
 ):
     monkeypatch.setenv("STOPGRAD_CACHE_GB", "0")
-    monkeypatch.setattr("stopgrad.data.sources.caches.downloads.MOST_IN_MEMORY", 12)
-    monkeypatch.setattr("stopgrad.data.sources.buckets.reading.AHEAD", 2)
+    monkeypatch.setattr("stopgrad.data.files.caches.downloads.MOST_IN_MEMORY", 12)
+    monkeypatch.setattr("stopgrad.data.files.buckets.reading.AHEAD", 2)
     monkeypatch.setattr("stopgrad.embedding.compute.batch_size", lambda _: 4)
     photos = few_photos if during == "uploading" else photos
     url, out = bucket.fill(photos), bucket.put("v.npz", b"an earlier file")
@@ -135,7 +135,7 @@ def test_classes_are_those_of_the_folder_and_an_edited_table_is_kept(bucket, run
 
 
 def test_scenes(bucket, run, check, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.data.sources.buckets.reading.BLOCK", 4096)
+    monkeypatch.setattr("stopgrad.data.files.buckets.reading.BLOCK", 4096)
     for i, name in enumerate("ab"):
         (tmp_path / "scenes" / name).mkdir(parents=True)
         pixels = np.random.default_rng(i).integers(0, 255, (64, 96, 3), np.uint8)
@@ -169,12 +169,12 @@ def test_adapt_continues_after_a_stop_and_gives_the_run_of_the_folder(bucket, ph
     url = bucket.fill(photos)
     bucket.before = lambda _: bucket.stop() if Path("there/config.yaml").exists() else None
     with monkeypatch.context() as patch:
-        patch.setattr("stopgrad.data.sources.assemble.MEMORY", 0)
+        patch.setattr("stopgrad.data.assemble.MEMORY", 0)
         adapt(photos, "here")
-        patch.setattr("stopgrad.data.sources.caches.downloads.MOST_IN_MEMORY", 30)
+        patch.setattr("stopgrad.data.files.caches.downloads.MOST_IN_MEMORY", 30)
         with pytest.raises(ReadFailure, match="try again"):
             adapt(url, "there")
-        patch.setattr("stopgrad.data.sources.caches.downloads.MOST_IN_MEMORY", 100)
+        patch.setattr("stopgrad.data.files.caches.downloads.MOST_IN_MEMORY", 100)
         bucket.start()
         sg.adapt(out="there", resume=True, quiet=True)
     assert Path("there/splits.json").read_text() == Path("here/splits.json").read_text()
@@ -190,7 +190,7 @@ def test_every_command_reads_a_bucket_and_stores_no_credentials(bucket, photos, 
     monkeypatch.setattr("stopgrad.adaptation.sources.DEFAULTS", {})
     monkeypatch.setattr("stopgrad.adaptation.plan.MOST_VIEWS", 1)
     monkeypatch.setattr("stopgrad.adaptation.plan.SHARES", (0.25,))
-    monkeypatch.setattr("stopgrad.data.sources.assemble.MEMORY", 0)
+    monkeypatch.setattr("stopgrad.data.assemble.MEMORY", 0)
     bucket.fill(photos)
     bucket.put("labels.csv", ("id,label\n" + "".join(f"{i:04}.png,{i % 3}\n" for i in range(42))).encode())
     guide = (Path(__file__).parents[2] / "docs/guides/buckets.md").read_text()

@@ -19,11 +19,11 @@ from pydicom import examples
 
 from stopgrad.data import loaders
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.decoding.failures import watched
+from stopgrad.data.files.buckets import clients, listing, reading
+from stopgrad.data.files.caches.downloads import bucket_folder, downloads
+from stopgrad.data.files.storage import Url, open_file
 from stopgrad.data.sources import DataSettings, listed_once, load_all
-from stopgrad.data.sources.buckets import clients, listing, reading
-from stopgrad.data.sources.caches.downloads import bucket_folder, downloads
-from stopgrad.data.sources.decoding.failures import watched
-from stopgrad.data.sources.storage import Url, open_file
 from stopgrad.errors import ReadFailure, UsageError
 
 

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from stopgrad.data.sources.buckets import retries
+from stopgrad.data.files.buckets import retries
 from stopgrad.errors import FileForbidden, ReadFailure
 
 Code = Enum("Code", {"BLOB_ARCHIVED": "BlobArchived"}, type=str)

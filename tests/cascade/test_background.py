@@ -23,9 +23,6 @@ from stopgrad.classifiers.cascade import fit_cascade
 from stopgrad.classifiers.labels import Entry, Labels, lots_of
 from stopgrad.classifiers.space import Space
 from stopgrad.errors import UsageError
-from stopgrad.explorer._background import Background
-from stopgrad.explorer._process import Job
-from stopgrad.explorer.labelling import LabelPage
 from stopgrad.jobs.finetuning.finetune import finetune
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._improvement import Improvement
@@ -33,6 +30,9 @@ from stopgrad.jobs.labelling._new_run import NewRun, new_run_for
 from stopgrad.jobs.labelling._preview import CascadeRounds
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.model_files import Saved
+from stopgrad.label_page.api import LabelPage
+from stopgrad.label_page.background import Background
+from stopgrad.label_page.process import Job
 from stopgrad.stored.run import Run
 from stopgrad.training.finetuning.comparison import Comparison
 
@@ -48,7 +48,7 @@ def large_folder(monkeypatch, tmp_path):
 
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch):
-    monkeypatch.setattr("stopgrad.explorer._background.PAUSE", 0.02)
+    monkeypatch.setattr("stopgrad.label_page.background.PAUSE", 0.02)
 
 
 def kind(name):
@@ -173,7 +173,7 @@ def test_the_button_is_obeyed_while_a_table_is_being_written(idle, monkeypatch):
         idle.classify()
         return {"labels": labels}
 
-    monkeypatch.setattr("stopgrad.explorer._background.classify", slow_classify)
+    monkeypatch.setattr("stopgrad.label_page.background.classify", slow_classify)
     idle.classify()
     catch_up(idle.background)
     assert idle.progress()["classified"] == {"labels": 3}

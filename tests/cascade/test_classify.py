@@ -8,7 +8,7 @@ import torch
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.data.sources.decoding.decode import UnreadableImage
+from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError

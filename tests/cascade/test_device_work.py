@@ -10,11 +10,11 @@ import torch
 from stopgrad.adaptation.cheap_head import fit_cheap_head
 from stopgrad.config.adapt import SourceSettings
 from stopgrad.embedding.cheap import EarlyLayers
-from stopgrad.explorer._device_lock import DEVICE
-from stopgrad.explorer.labelling import LabelPage
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._first_look import FirstLook
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.api import LabelPage
+from stopgrad.label_page.device_lock import DEVICE
 from stopgrad.networks.adapted import Source
 
 

@@ -29,7 +29,7 @@ def test_each_start_the_page_and_its_table_warn_and_the_advice_keeps_the_labels(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("stopgrad.adaptation.sources.about", offline)
     monkeypatch.setattr("stopgrad.jobs.labelling._first_look.locate", offline)
-    monkeypatch.setattr("stopgrad.explorer._background.Background.start", lambda self: None)
+    monkeypatch.setattr("stopgrad.label_page.background.Background.start", lambda self: None)
     waves = shutil.copytree(waves, tmp_path / "waves", ignore=shutil.ignore_patterns("1*", "0[3-9]*"))
     new = NewRun.of(waves, None, "cpu")
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):  # noqa: PT012

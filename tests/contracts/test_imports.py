@@ -23,18 +23,18 @@ LAYERS = (
     ("_utils",),
     ("diagnostics",),
     ("stored",),
-    ("networks", "data"),
+    ("networks", "data", "labels"),
     ("methods", "exports", "lightning"),
     ("config",),
     ("starting_weights",),
     ("evaluation",),
     ("runs",),
     ("embedding", "report", "theory", "classifiers"),
-    ("labels",),
+    ("labels/record",),
     ("training", "adaptation", "postmortem"),
     ("jobs",),
-    ("selftest",),
-    ("lab",),
+    ("selftest", "server"),
+    ("lab", "label_page"),
     ("explorer",),
     ("cli",),
     ("__init__", "__main__"),
@@ -46,9 +46,16 @@ NEVER = {
     ("training", "report"),
     *((unit, "training") for unit in ("adaptation", "embedding", "postmortem")),
 }
+# A data set has labels, and the readers of labels open its files. No two of their modules import each other.
+PARTNERS = {"data", "labels"}
 
 LEVEL = {unit: level for level, row in enumerate(LAYERS) for unit in row}
 UNITS = {path.stem for path in PACKAGE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()}
+UNITS.add("labels/record")
+
+
+def unit_of(name):
+    return next((unit for unit in ("/".join(name[:2]), *name[:1]) if unit in UNITS), "__init__")
 
 
 def statements(node: ast.AST) -> Iterator[ast.AST]:
@@ -78,7 +85,7 @@ def imported_units(source: str, module: tuple[str, ...]) -> set[str]:
             base += tuple(node.module.split(".")) if node.module else ()
             names |= {(*base, alias.name) for alias in node.names}
     own = [name[1:] for name in names if name[0] == "stopgrad"]
-    return {name[0] if name and name[0] in UNITS | {"theory"} else "__init__" for name in own}
+    return set(map(unit_of, own))
 
 
 def edges() -> list[tuple[str, str, str]]:
@@ -86,7 +93,7 @@ def edges() -> list[tuple[str, str, str]]:
     found = []
     for path in sorted(PACKAGE.rglob("*.py")):
         inside = path.relative_to(PACKAGE)
-        unit = inside.parts[0].removesuffix(".py")
+        unit = unit_of(inside.with_suffix("").parts)
         module = ("stopgrad", *inside.parent.parts)
         found += [(str(inside), unit, other) for other in imported_units(path.read_text(), module)]
     return found
@@ -130,6 +137,7 @@ def test_imports_point_downward():
         f"{file} imports {other}"
         for file, unit, other in found
         if other != unit
+        and {unit, other} != PARTNERS
         and (
             LEVEL.get(other, 0) >= LEVEL[unit]
             or other not in ONLY.get(unit, {other})

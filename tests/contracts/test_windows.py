@@ -17,15 +17,15 @@ from starlette.testclient import TestClient
 
 from stopgrad import cli, jobs
 from stopgrad._utils import files, shell
+from stopgrad.data.files.storage import check_writable
+from stopgrad.data.finding import folder_files, huggingface, webdataset
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.finding import folder_files, huggingface, webdataset
-from stopgrad.data.sources.storage import check_writable
 from stopgrad.diagnostics.remedies import as_flags
 from stopgrad.errors import UsageError
-from stopgrad.explorer._notebooks import find_notebook
 from stopgrad.explorer.app import create_app
 from stopgrad.report import answer
 from stopgrad.runs.folder import run_logger
+from stopgrad.server.notebooks import find_notebook
 from stopgrad.stored.run import Run, RunFolder
 
 QUOTED = [  # a word; for cmd; for pwsh

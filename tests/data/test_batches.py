@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from PIL import Image
 
 from stopgrad.data.batches import Batch, Batches, evaluation_batches
+from stopgrad.data.files.stores import Files
 from stopgrad.data.sources import ArrayPart, DataSettings, FilePart, load_dataset, load_folder_part
-from stopgrad.data.sources.stores import Files
 from stopgrad.data.views import evaluation_view, preset
 from stopgrad.errors import UsageError
 

@@ -8,7 +8,7 @@ import torch
 from sklearn.datasets import load_digits as sklearn_digits
 
 from stopgrad.data.sources import Dataset, DataSettings, load_dataset
-from stopgrad.data.sources.standard import digits
+from stopgrad.data.standard import digits
 
 SUMS = {
     "train": "d269012aa1c03f9276d9129fed0fa0552731661abdc6f2b430b7e2016d394556",

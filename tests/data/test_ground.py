@@ -14,8 +14,8 @@ from PIL import Image
 from rasterio import Affine, warp
 
 from stopgrad.data.sources import DataSettings, load_all, survey
-from stopgrad.data.sources.tiles._ground import ground_of
-from stopgrad.data.sources.tiles._surroundings import surroundings
+from stopgrad.data.tiles._ground import ground_of
+from stopgrad.data.tiles._surroundings import surroundings
 from stopgrad.errors import UsageError
 from stopgrad.stored.settings import migrate_settings
 

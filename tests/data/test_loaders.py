@@ -20,11 +20,12 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad._utils.devices import send
-from stopgrad.data import loaders
+from stopgrad.data import loaders, parts
 from stopgrad.data.batches import regrouped
+from stopgrad.data.files.stores import Held
 from stopgrad.data.loaders import Loader, read_once, workers_for
-from stopgrad.data.sources import FilePart, parts, processes
-from stopgrad.data.sources.stores import Held
+from stopgrad.data.sources import FilePart
+from stopgrad.data.workers import processes
 from stopgrad.errors import UsageError
 
 PART = FilePart(Held("nowhere", map(str, range(300)), [b""] * 300), None, 3)
@@ -81,7 +82,7 @@ def test_a_forked_worker_does_not_free_the_garbage_of_its_parent():
 
 
 def test_ranks_share_the_processors_of_their_machine(monkeypatch):
-    monkeypatch.setattr("stopgrad.data.sources.parallel.processors", lambda: 32)
+    monkeypatch.setattr("stopgrad.data.workers.parallel.processors", lambda: 32)
     monkeypatch.setenv("LOCAL_WORLD_SIZE", "4")
     assert (workers_for(PART), workers_for(PART, 0)) == (8, 0)
 
@@ -98,8 +99,8 @@ def test_bad_input_in_a_worker_stays_one_line():
 SIGNALLED = """
 import multiprocessing, os, signal, sys, threading, time
 from stopgrad.data.loaders import Loader
-from stopgrad.data.sources.parts import FilePart
-from stopgrad.data.sources.stores import Held
+from stopgrad.data.parts import FilePart
+from stopgrad.data.files.stores import Held
 
 def disturb():
     while True:
@@ -143,8 +144,8 @@ def test_workers_outlive_signals_from_their_start_but_not_their_parent(method, t
 
 def test_a_program_ends_quietly_with_a_loader_left_open():
     program = (
-        "from stopgrad.data.loaders import Loader; from stopgrad.data.sources.parts import FilePart;"
-        "from stopgrad.data.sources.stores import Held;"
+        "from stopgrad.data.loaders import Loader; from stopgrad.data.parts import FilePart;"
+        "from stopgrad.data.files.stores import Held;"
         "left = Loader(abs, FilePart(Held('', ['a'], [b'']), None, 3), 1)(range(-9, 0)); print(next(left))"
     )
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=200)

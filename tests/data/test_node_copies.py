@@ -7,9 +7,10 @@ from threading import Barrier
 
 import pytest
 
-from stopgrad.data.sources import node_copies, sharing
-from stopgrad.data.sources.caches.file_checks import read_cache, write_cache
-from stopgrad.data.sources.stores import Files
+from stopgrad.data.files import node_copies
+from stopgrad.data.files.caches.file_checks import read_cache, write_cache
+from stopgrad.data.files.stores import Files
+from stopgrad.data.workers import sharing
 
 NAMES = [f"{number:03}.bmp" for number in range(200)]
 

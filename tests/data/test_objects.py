@@ -16,8 +16,9 @@ from torchvision import transforms
 from torchvision.datasets import ImageFolder
 
 import stopgrad as sg
-from stopgrad.data.sources import DataSettings, FilePart, load_all, processes
+from stopgrad.data.sources import DataSettings, FilePart, load_all
 from stopgrad.data.sources.objects import as_data
+from stopgrad.data.workers import processes
 from stopgrad.embedding.keys import content_key, keys_of
 from stopgrad.errors import UsageError
 

@@ -16,15 +16,15 @@ from hypothesis import strategies as st
 from PIL import Image, ImageOps
 
 from stopgrad._utils.resize import Resize, resize_square
+from stopgrad.data.decoding.choose_reading import settle
+from stopgrad.data.decoding.decode import UnreadableImage, check_image, inspect_image, read_image
+from stopgrad.data.decoding.formats import raster
+from stopgrad.data.decoding.formats import tiff as tiff_format
+from stopgrad.data.decoding.reading import TYPES, Reading
+from stopgrad.data.files.caches.file_checks import Checks
+from stopgrad.data.files.stores import Held
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.caches.file_checks import Checks
-from stopgrad.data.sources.decoding.choose_reading import settle
-from stopgrad.data.sources.decoding.decode import UnreadableImage, check_image, inspect_image, read_image
-from stopgrad.data.sources.decoding.formats import raster
-from stopgrad.data.sources.decoding.formats import tiff as tiff_format
-from stopgrad.data.sources.decoding.reading import TYPES, Reading
-from stopgrad.data.sources.stores import Held
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*stored as RGB")
 same = np.testing.assert_array_equal

@@ -10,9 +10,9 @@ import pytest
 import tifffile
 from PIL import Image
 
+from stopgrad.data.decoding import failures
+from stopgrad.data.decoding.decode import UnreadableImage, read_image
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.decoding import failures
-from stopgrad.data.sources.decoding.decode import UnreadableImage, read_image
 from stopgrad.errors import ReadFailure
 
 VALUES = np.random.default_rng(0).integers(0, 256, (200, 200, 3), dtype=np.uint8)
@@ -132,7 +132,7 @@ def test_a_failure_that_a_decoder_swallows_is_reported(folder, monkeypatch):
         with suppress(OSError):  # as for a tag that cannot be read
             file.read(10**6)
 
-    monkeypatch.setattr("stopgrad.data.sources.decoding.decode._raster", lenient)
+    monkeypatch.setattr("stopgrad.data.decoding.decode._raster", lenient)
     fail_reading(monkeypatch, OSError(errno.EIO, "Input/output error"), after=1)
     with pytest.raises(ReadFailure, match="Input/output error"):
         read_image(str(folder / "0.png"), 3)

@@ -9,8 +9,8 @@ import pytest
 
 import stopgrad as sg
 from stopgrad import errors
-from stopgrad.data.sources import storage
-from stopgrad.data.sources.receipts import Receipt
+from stopgrad.data.files import storage
+from stopgrad.data.files.receipts import Receipt
 from stopgrad.errors import UsageError, check_name
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.tables import check_result, write_result

@@ -10,10 +10,11 @@ import pytest
 import torch
 from PIL import Image
 
+from stopgrad.data import assemble, parts
 from stopgrad.data.batches import Batches
-from stopgrad.data.sources import DataSettings, assemble, load_dataset, parts, to_decode
-from stopgrad.data.sources.caches import resized_images
-from stopgrad.data.sources.caches.file_checks import cache_folder
+from stopgrad.data.files.caches import resized_images
+from stopgrad.data.files.caches.file_checks import cache_folder
+from stopgrad.data.sources import DataSettings, load_dataset, to_decode
 from stopgrad.data.views import preset
 from stopgrad.errors import UsageError
 

@@ -21,10 +21,10 @@ from PIL import Image
 
 from stopgrad.data.augment import RandomResizedCrop
 from stopgrad.data.batches import Batch, Batches, evaluation_batches
+from stopgrad.data.files.blobs import Blobs, Texts
+from stopgrad.data.files.stores import Files
+from stopgrad.data.finding import huggingface
 from stopgrad.data.sources import DataSettings, FilePart, is_data_set, load_dataset
-from stopgrad.data.sources.blobs import Blobs, Texts
-from stopgrad.data.sources.finding import huggingface
-from stopgrad.data.sources.stores import Files
 from stopgrad.data.views import Views
 from stopgrad.errors import MissingExtra
 

@@ -12,18 +12,19 @@ from PIL import Image
 from torch.nn.functional import avg_pool2d, interpolate
 
 from stopgrad._utils.resize import resize_square
+from stopgrad.data import parts
 from stopgrad.data.batches import Batches, evaluation_batches
-from stopgrad.data.sources import load_folder_part, parts
-from stopgrad.data.sources.decoding import decode
-from stopgrad.data.sources.decoding.decode import (
+from stopgrad.data.decoding import decode
+from stopgrad.data.decoding.decode import (
     UnreadableImage,
     check_image,
     printable,
     read_image,
     shrink_to,
 )
-from stopgrad.data.sources.parts import FilePart
-from stopgrad.data.sources.stores import Files
+from stopgrad.data.files.stores import Files
+from stopgrad.data.parts import FilePart
+from stopgrad.data.sources import load_folder_part
 from stopgrad.data.views import preset
 
 NAMES = [

@@ -11,22 +11,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 from PIL import Image
 
+from stopgrad.data import assemble
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.files.blobs import Texts
+from stopgrad.data.files.caches import file_checks
+from stopgrad.data.finding import folder_files, folder_index
+from stopgrad.data.parts import fixed_permutation, held_out_count
+from stopgrad.data.skipped import summarise
 from stopgrad.data.sources import (
     ArrayPart,
     DataSettings,
     FilePart,
     Survey,
-    assemble,
     load_dataset,
     load_folder_part,
     survey,
 )
-from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.caches import file_checks
-from stopgrad.data.sources.finding import folder_files, folder_index
-from stopgrad.data.sources.parts import fixed_permutation, held_out_count
-from stopgrad.data.sources.skipped import summarise
 from stopgrad.errors import UsageError, install
 
 
@@ -273,7 +273,7 @@ def test_files_are_checked_again_when_pillow_heif_is_installed(draw, tmp_path: P
     for i in range(9):
         Image.fromarray(draw(12, 10, i)).save(tmp_path / f"{i}.jpg", "HEIF")  # a HEIC photograph, renamed
     with monkeypatch.context() as without:
-        without.setattr("stopgrad.data.sources.decoding.formats.pillow.find_spec", lambda name: None)
+        without.setattr("stopgrad.data.decoding.formats.pillow.find_spec", lambda name: None)
         without.setattr(Image, "ID", [kind for kind in Image.ID if kind != "HEIF"])
         assert len(folder_index.index_folder(tmp_path).checks.readable) == 0
     assert len(folder_index.index_folder(tmp_path).checks.readable) == 9

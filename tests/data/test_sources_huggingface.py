@@ -10,9 +10,9 @@ import torch
 from PIL import Image
 
 from stopgrad.data.batches import Batches
+from stopgrad.data.files.caches import file_checks
+from stopgrad.data.finding import huggingface
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.caches import file_checks
-from stopgrad.data.sources.finding import huggingface
 from stopgrad.data.views import preset
 from stopgrad.errors import UsageError
 

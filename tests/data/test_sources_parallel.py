@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from stopgrad.data.sources import parallel
-from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.workers import parallel
+from stopgrad.data.workers.parallel import in_parallel
 
 
 def test_short_items_are_shared_out_among_processes_and_come_back_in_order(monkeypatch):

@@ -6,7 +6,7 @@ import pickle
 import numpy as np
 import pytest
 
-from stopgrad.data.sources.standard.safe_pickle import load_pickle
+from stopgrad.data.standard.safe_pickle import load_pickle
 from stopgrad.errors import UsageError
 
 

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 import pytest
 from PIL import Image
 
-from stopgrad.data.sources import sharing
-from stopgrad.data.sources.caches.file_checks import Checks
-from stopgrad.data.sources.stores import Files
+from stopgrad.data.files.caches.file_checks import Checks
+from stopgrad.data.files.stores import Files
+from stopgrad.data.workers import sharing
 
 
 def test_the_helpers_are_heard_after_any_error_of_the_first_process(monkeypatch, tmp_path):

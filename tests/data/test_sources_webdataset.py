@@ -12,9 +12,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from stopgrad.data.files.caches import file_checks
+from stopgrad.data.finding.webdataset import Shards, _list_shard, find_shards
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.caches import file_checks
-from stopgrad.data.sources.finding.webdataset import Shards, _list_shard, find_shards
 from stopgrad.errors import UsageError
 
 from .shards import write_shard

@@ -11,14 +11,14 @@ import tifffile
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.data.decoding.decode import read_image
+from stopgrad.data.decoding.formats import raster, tiff
+from stopgrad.data.settings import Opened
+from stopgrad.data.skipped import summarise
 from stopgrad.data.sources import DataSettings, load_all, load_dataset
-from stopgrad.data.sources.decoding.decode import read_image
-from stopgrad.data.sources.decoding.formats import raster, tiff
-from stopgrad.data.sources.settings import Opened
-from stopgrad.data.sources.skipped import summarise
-from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
-from stopgrad.data.sources.tiles import cutting, recent, scan, scene, windows
-from stopgrad.data.sources.tiles.grid import file_of, parsed
+from stopgrad.data.splits.splits_file import Kept, keep_splits
+from stopgrad.data.tiles import cutting, recent, scan, scene, windows
+from stopgrad.data.tiles.grid import file_of, parsed
 from stopgrad.errors import ReadFailure, UsageError
 
 H, W = 70, 100

@@ -12,8 +12,8 @@ from numpy.lib.recfunctions import repack_fields
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.data.sources.caches.space import cache_folder
-from stopgrad.data.sources.receipts import NOT_OURS
+from stopgrad.data.files.caches.space import cache_folder
+from stopgrad.data.files.receipts import NOT_OURS
 from stopgrad.embedding import compute, vector_store
 from stopgrad.embedding.vector_store import DAY, RECORD, VectorStore
 from stopgrad.jobs.tables import write_result

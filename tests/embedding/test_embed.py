@@ -18,9 +18,9 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.data import loaders
+from stopgrad.data.finding.huggingface import Splits
+from stopgrad.data.finding.webdataset import Shards
 from stopgrad.data.sources import DataSettings, FilePart, load_dataset
-from stopgrad.data.sources.finding.huggingface import Splits
-from stopgrad.data.sources.finding.webdataset import Shards
 from stopgrad.embedding import cache, compute
 from stopgrad.embedding.run_cache import keep_vectors
 from stopgrad.errors import UsageError

@@ -67,7 +67,7 @@ COUNTING = """
 import functools, os
 from stopgrad import cli
 from stopgrad.data.sources import FilePart, assemble, sharing
-from stopgrad.data.sources.caches import file_checks
+from stopgrad.data.files.caches import file_checks
 from stopgrad.embedding import images, keys
 from stopgrad.errors import ReadFailure
 

@@ -12,7 +12,7 @@ from stopgrad.evaluation.passes import Passes
     [("cpu", False, 1), ("cpu", True, 6), ("cuda", False, 12), ("cuda", True, 6)],
 )
 def test_decoders_follow_the_cores(device, torchrun, threads, monkeypatch):
-    monkeypatch.setattr("stopgrad.data.sources.parallel.processors", lambda: 12)
+    monkeypatch.setattr("stopgrad.data.workers.parallel.processors", lambda: 12)
     monkeypatch.setattr(torch, "get_num_threads", lambda: 1)
     if torchrun:
         monkeypatch.setenv("TORCHELASTIC_RUN_ID", "test")

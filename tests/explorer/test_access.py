@@ -18,10 +18,11 @@ from starlette.routing import Mount
 from starlette.testclient import TestClient
 
 import stopgrad as sg
-from stopgrad.explorer import _connections, serve
-from stopgrad.explorer._access import REFUSAL
-from stopgrad.explorer._connections import Account, Connection
+from stopgrad.explorer import serve
 from stopgrad.explorer.app import create_app
+from stopgrad.server import connections as _connections
+from stopgrad.server.access import REFUSAL
+from stopgrad.server.connections import Account, Connection
 
 from .conftest import HOME, label_photos
 

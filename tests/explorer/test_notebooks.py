@@ -11,9 +11,10 @@ from types import SimpleNamespace
 import httpx2
 import pytest
 
-from stopgrad.explorer import _notebooks, serve
-from stopgrad.explorer._notebooks import NO_PROXY, PREFIX_HEADER, Jupyter, find_notebook
+from stopgrad.explorer import serve
 from stopgrad.explorer.app import create_app
+from stopgrad.server import notebooks as _notebooks
+from stopgrad.server.notebooks import NO_PROXY, PREFIX_HEADER, Jupyter, find_notebook
 
 from .conftest import label_photos
 

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from PIL import Image
 
 import stopgrad as sg
+from stopgrad.data.decoding.ranges import own_range
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.decoding.ranges import own_range
 from stopgrad.exports import Transform, sample_files
 from stopgrad.exports.examples import example_for
 from stopgrad.exports.file_readers import OWN_RANGE

@@ -17,9 +17,9 @@ from safetensors.torch import save_file
 
 import stopgrad as sg
 from stopgrad.config.resolve import resolve
+from stopgrad.data.decoding.formats.arrays import from_array
+from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.sources import DataSettings, load_dataset, load_folder_part
-from stopgrad.data.sources.decoding.formats.arrays import from_array
-from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.published import Published
 from stopgrad.exports.raw_input import RawInput

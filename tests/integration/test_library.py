@@ -26,11 +26,11 @@ import stopgrad as sg
 from stopgrad.classifiers.labels import Entry
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
-from stopgrad.explorer._background import Background
 from stopgrad.exports import Transform
 from stopgrad.jobs import all_images
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.background import Background
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import _lesson, _Search
 from stopgrad.stored.run import Run, RunFolder

@@ -12,7 +12,7 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.labels.sheet import csv_text
+from stopgrad.labels.tables.sheet import csv_text
 
 from ..adaptation.savings import batch_quickly, decode_once
 from ..prepared import load_run, write_run

@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.data.sources.receipts import Receipt
+from stopgrad.data.files.receipts import Receipt
 from stopgrad.jobs.tables import as_text, write_table
 
 from .conftest import KINDS, adapt, kind, paint, rows_of

@@ -16,7 +16,7 @@ from stopgrad.data.sources import ArrayPart
 from stopgrad.data.views import Views
 from stopgrad.jobs.finetuning.window import best_window, held_out_error
 from stopgrad.jobs.finetuning.withheld import withheld, without
-from stopgrad.labels.known import Known
+from stopgrad.labels.record.known import Known
 from stopgrad.methods.self_training import SelfTraining
 from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.training.finetuning.comparison import Comparison

@@ -14,11 +14,11 @@ from starlette.testclient import TestClient
 
 import stopgrad as sg
 from stopgrad import cli
-from stopgrad.data.sources.tiles.grid import parsed
+from stopgrad.data.tiles.grid import parsed
 from stopgrad.explorer.app import create_app
-from stopgrad.explorer.labelling import LabelPage
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.api import LabelPage
 from stopgrad.stored.run import Run
 
 from .conftest import KINDS, adapt, kind, rows_of

@@ -15,7 +15,7 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.tiles.scene import Scene
+from stopgrad.data.tiles.scene import Scene
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling

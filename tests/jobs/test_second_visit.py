@@ -8,9 +8,9 @@ import pytest
 from filelock import FileLock
 
 import stopgrad as sg
-from stopgrad.explorer._background import Background
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.background import Background
 
 from .conftest import kind, paint, rows_of
 from .test_page import FILE, answer, open_page, page_of, save
@@ -62,7 +62,7 @@ def test_a_file_of_the_users_stays_where_it_is(prepared_run):
 
 
 def test_a_page_waits_while_another_is_writing(prepared_run, monkeypatch):
-    monkeypatch.setattr("stopgrad.explorer._background.PAUSE", 0.01)
+    monkeypatch.setattr("stopgrad.label_page.background.PAUSE", 0.01)
     with FileLock(".classes.csv.lock"):
         assert press_write(prepared_run) is None
 

@@ -10,7 +10,7 @@ import tifffile
 from PIL import Image
 
 import stopgrad as sg
-from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import _names_in
 from stopgrad.jobs.images import Source

@@ -20,8 +20,8 @@ import shapely
 import stopgrad as sg
 from stopgrad.data.sources import DataSettings, load_all
 from stopgrad.data.sources.objects import as_data, labels_in_order
-from stopgrad.data.sources.tiles.grid import tile_name
-from stopgrad.labels.record import Record
+from stopgrad.data.tiles.grid import tile_name
+from stopgrad.labels.record.record import Record
 
 from .cases import COUNT, FOLDERS, NAMES, PIXELS
 from .conftest import png

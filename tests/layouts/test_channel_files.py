@@ -7,7 +7,7 @@ from PIL import Image
 import stopgrad as sg
 from stopgrad.data.pictures import pixels_of
 from stopgrad.data.sources import load_all, load_dataset
-from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
+from stopgrad.data.splits.splits_file import Kept, keep_splits
 from stopgrad.errors import UsageError
 
 from .trees import at, read, write
@@ -60,7 +60,7 @@ def test_coarser_bands_are_enlarged_and_incomplete_images_are_named(tmp_path):
 
 
 def test_a_change_of_a_later_channel_is_noticed(tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.data.sources.assemble.LARGE", 0)  # so that images are cached
+    monkeypatch.setattr("stopgrad.data.assemble.LARGE", 0)  # so that images are cached
     plate(tmp_path, "w1,w2")
     data = load_dataset(settings := at(tmp_path, channel_files="w1,w2", image_size=8))
     keep_splits(splits := tmp_path / "splits.json", data.partition)

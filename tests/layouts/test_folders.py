@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from braceexpand import braceexpand
 
+from stopgrad.data.finding.data_names import data_name
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.errors import UsageError
 
 from .trees import at, fill, read, write

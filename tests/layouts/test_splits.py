@@ -6,13 +6,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from stopgrad.data.assemble import Found
+from stopgrad.data.files.caches.file_checks import Checks
+from stopgrad.data.files.stores import Files
+from stopgrad.data.settings import Opened
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.assemble import Found
-from stopgrad.data.sources.caches.file_checks import Checks
-from stopgrad.data.sources.settings import Opened
-from stopgrad.data.sources.splits.holdout import divide
-from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
-from stopgrad.data.sources.stores import Files
+from stopgrad.data.splits.holdout import divide
+from stopgrad.data.splits.splits_file import Kept, keep_splits
 from stopgrad.errors import UsageError
 
 from .trees import at, clips, fill, read, write

@@ -6,10 +6,10 @@ import shutil
 import pytest
 from PIL import Image
 
+from stopgrad.data.files.blobs import Texts
 from stopgrad.data.sources import load_dataset, survey
-from stopgrad.data.sources.blobs import Texts
-from stopgrad.data.sources.labels.label_table import read_tables
 from stopgrad.errors import UsageError
+from stopgrad.labels.tables.label_table import read_tables
 
 from .trees import at, fill, read, write
 

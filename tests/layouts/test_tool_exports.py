@@ -8,9 +8,9 @@ from torch.utils.data import Subset
 from torchvision.datasets import ImageFolder
 
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.labels.sheet import Sheet
 from stopgrad.data.sources.objects import as_data
 from stopgrad.errors import UsageError
+from stopgrad.labels.tables.sheet import Sheet
 
 from .trees import at, read, write
 

@@ -9,7 +9,7 @@ import numpy as np
 from PIL import Image
 
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.splits.partition import SPLIT_NAMES
+from stopgrad.data.splits.partition import SPLIT_NAMES
 
 
 def picture(seed):

@@ -16,7 +16,7 @@ def loaded(version, **data):
 
 @pytest.mark.parametrize(("version", "held_out"), [(1, 20), (2, 10), (3, 10)])
 def test_a_whole_tenth_was_held_out(version, held_out, tmp_path, monkeypatch):
-    monkeypatch.setattr("stopgrad.data.sources.parts.HELD", 10)
+    monkeypatch.setattr("stopgrad.data.parts.HELD", 10)
     batch = {"data": np.zeros((40, 3072), np.uint8), "labels": [0, 1] * 20, "label_names": ["a", "b"]}
     for name in ("batches.meta", "test_batch", *(f"data_batch_{i}" for i in range(1, 6))):
         (tmp_path / name).write_bytes(pickle.dumps(batch))
@@ -26,7 +26,7 @@ def test_a_whole_tenth_was_held_out(version, held_out, tmp_path, monkeypatch):
 
 def test_fewer_images_fitted_into_memory_and_got_their_own_mean(written_by, monkeypatch):
     written_by("6d9ab097")
-    monkeypatch.setattr("stopgrad.data.sources.assemble.FIRST_MEMORY", 100)
+    monkeypatch.setattr("stopgrad.data.assemble.FIRST_MEMORY", 100)
     first, second = (loaded(version, name="images", image_size=8).mean for version in (1, 2))
     assert first == IMAGENET_MEAN != second
 
@@ -35,7 +35,7 @@ def test_images_are_tried_again_only_after_a_change(written_by, monkeypatch):
     written_by("6d9ab097")
     assert [file.path for file in loaded(1, name="images").left_out] == ["a/02.png"]
     with monkeypatch.context() as patch:
-        patch.setattr("stopgrad.data.sources.splits.legacy_rules.read_image", None)
+        patch.setattr("stopgrad.data.splits.legacy_rules.read_image", None)
         assert [file.path for file in loaded(1, name="images").left_out] == ["a/02.png"]
     shutil.copyfile("images/a/12.png", "images/a/02.png")
     assert not loaded(1, name="images").left_out

@@ -10,9 +10,9 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad._utils.resize import PLAIN
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sample import Sample
 from stopgrad.data.sources import DataSettings, load_dataset
-from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import preset
 from stopgrad.networks.patches import PatchEncoder
 from stopgrad.report.answer import answer, next_steps

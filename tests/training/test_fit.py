@@ -7,7 +7,8 @@ from PIL import Image
 
 import stopgrad as sg
 from stopgrad._utils.resize import Resize, resize_square
-from stopgrad.data.sources import DataSettings, assemble, load_dataset
+from stopgrad.data import assemble
+from stopgrad.data.sources import DataSettings, load_dataset
 from stopgrad.stored.run import Run
 
 

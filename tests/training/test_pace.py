@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from stopgrad.config.resolve import resolve
-from stopgrad.data.sources import assemble, parts
+from stopgrad.data import assemble, parts
 from stopgrad.training import pace, pretrain
 from stopgrad.training.plan import Pace, Plan
 from stopgrad.training.trainer import Trainer

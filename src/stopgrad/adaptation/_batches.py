@@ -9,7 +9,7 @@ from stopgrad._utils.progress import phase
 from stopgrad.adaptation.fit import Embedded
 from stopgrad.classifiers.batches import BatchFigures, Examples, batch_figures
 from stopgrad.classifiers.labels import GIVEN, Labels
-from stopgrad.data.sources.splits.partition import Partition
+from stopgrad.data.splits.partition import Partition
 from stopgrad.runs.loading import load_run
 from stopgrad.runs.seen_labels import inherited, inherited_images
 from stopgrad.stored.run import Run, RunFolder

@@ -28,9 +28,9 @@ from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.auto import AMPLE, work_in
 from stopgrad.config.machine import describe_device, speed
 from stopgrad.data.sources import Dataset, load_dataset
-from stopgrad.data.sources.labels._batches import no_batches
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.passes import Passes, viewed, whole
+from stopgrad.labels.batches import no_batches
 from stopgrad.networks.adapted import NO_MARGINS, OUTPUT, Joined, Source
 from stopgrad.networks.hub import locate
 from stopgrad.runs.fabric import Fabric

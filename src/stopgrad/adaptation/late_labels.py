@@ -14,14 +14,14 @@ from torch import Tensor
 
 from stopgrad._utils.files import json_lines, write_text
 from stopgrad.classifiers.labels import RANDOM
+from stopgrad.data.assemble import grouped
 from stopgrad.data.sources import AllImages, DataSettings
-from stopgrad.data.sources.assemble import grouped
-from stopgrad.data.sources.splits.holdout import TEST, TRAIN, VAL
-from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.splits.holdout import TEST, TRAIN, VAL
+from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
-from stopgrad.labels.folder import without_columns
-from stopgrad.labels.known import Known
-from stopgrad.labels.record import Record
+from stopgrad.labels.record.folder import without_columns
+from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.record import Record
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.seen_labels import recognised, with_their_groups
 from stopgrad.stored.run import Run

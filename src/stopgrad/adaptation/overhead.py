@@ -10,10 +10,10 @@ import torch
 from stopgrad.adaptation.head import RANK
 from stopgrad.adaptation.plan import SAMPLE, Overhead
 from stopgrad.config.machine import speed
+from stopgrad.data.decoding.decode import UnreadableImage
 from stopgrad.data.loaders import workers_for
 from stopgrad.data.sources import Dataset, Part
-from stopgrad.data.sources.decoding.decode import UnreadableImage
-from stopgrad.data.sources.sharing import helped_by
+from stopgrad.data.workers.sharing import helped_by
 from stopgrad.embedding.keys import content_key
 from stopgrad.evaluation.passes import drawn
 from stopgrad.networks.adapted import Source

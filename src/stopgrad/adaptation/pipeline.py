@@ -16,7 +16,7 @@ from stopgrad.adaptation.plan import REST, Plan, risks
 from stopgrad.adaptation.results import finish
 from stopgrad.adaptation.stream import views_left_out
 from stopgrad.config.adapt import AdaptSettings
-from stopgrad.data.sources.describe import describe
+from stopgrad.data.describe import describe
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import as_it_began, check_ended, log_read, store_splits, what_was_read
 from stopgrad.runs.memory import freed_memory_kept

@@ -21,11 +21,10 @@ from stopgrad._utils.progress import phase
 from stopgrad.adaptation.labels import NONE, LabelMap, Stretch, fit_labels, save_label_map
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.classifiers.labels import RANDOM
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import Dataset, DataSettings, Part, Skipped, load_dataset
-from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.labels.usual_names import counted
 from stopgrad.data.sources.objects import names_objects
-from stopgrad.data.sources.objects.labels import LabelsLike
+from stopgrad.data.usual_names import counted
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import CheapVectors, FullVectors
@@ -35,8 +34,9 @@ from stopgrad.evaluation.measures import materialise, measure
 from stopgrad.evaluation.probes import ACCURACIES, NOT_FEW, Probed, figures_of
 from stopgrad.evaluation.published import Prepared
 from stopgrad.evaluation.vector_files import rows_at_once
-from stopgrad.labels.places import Places
-from stopgrad.labels.record import Record
+from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.record.places import Places
+from stopgrad.labels.record.record import Record
 from stopgrad.networks.adapted import Adapted
 from stopgrad.runs.folder import run_logger
 from stopgrad.runs.images import log_read, store_splits

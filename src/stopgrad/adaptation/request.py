@@ -9,11 +9,11 @@ from typing import Any
 from stopgrad.config.adapt import AdaptSettings, validate_adapt
 from stopgrad.config.layers import section
 from stopgrad.config.parse import merge, read_yaml
+from stopgrad.data.finding.data_names import folder_of, is_own
 from stopgrad.data.invariances import read_ignored
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.finding.data_names import folder_of, is_own
 from stopgrad.data.sources.objects import names_objects
-from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError
 from stopgrad.networks.hub import HUB
 from stopgrad.networks.patches import PATCHES

@@ -8,7 +8,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import avg_pool2d, interpolate, pad
 
-from stopgrad.data.sources.decoding.formats.raster import LUMA
+from stopgrad.data.decoding.formats.raster import LUMA
 from stopgrad.evaluation.copies import SIDE, motion_between, warped
 
 SIDES = (SIDE, 2 * SIDE, 4 * SIDE, 8 * SIDE)

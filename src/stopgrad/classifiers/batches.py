@@ -21,8 +21,8 @@ from stopgrad.classifiers.regression import fit_values
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import FEWEST, Estimate, in_percent, share_right
-from stopgrad.data.sources.assemble import grouped
-from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.assemble import grouped
+from stopgrad.data.usual_names import counted, some
 from stopgrad.evaluation._nearest import nearest
 
 Floats = NDArray[np.float64]

@@ -32,8 +32,8 @@ from stopgrad.classifiers.model import Model, lead
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.classifiers.shift import Shift, lowered, measure_shift
 from stopgrad.classifiers.space import Space
-from stopgrad.data.sources.labels.interpreter import meanings
 from stopgrad.errors import UsageError
+from stopgrad.labels.interpreter import meanings
 
 Floats = NDArray[np.float64]
 

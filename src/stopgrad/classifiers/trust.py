@@ -20,7 +20,7 @@ from stopgrad.classifiers.labels import GIVEN, Ints, Labels, Mask
 from stopgrad.classifiers.model import Model
 from stopgrad.classifiers.sample import RandomSample
 from stopgrad.classifiers.shares import estimate_shares
-from stopgrad.data.sources.labels.usual_names import counted
+from stopgrad.data.usual_names import counted
 from stopgrad.evaluation.intervals import Interval, interval_of_mean
 
 FEWEST = 20

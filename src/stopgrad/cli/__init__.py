@@ -9,16 +9,24 @@ import typer
 from stopgrad._utils.shell import escape_unprintable, expanded
 from stopgrad.cli import (
     adapt,
-    answers,
-    catalog,
+    cite,
+    classify,
     compare,
     diagnose,
+    duplicates,
+    embed,
     explore,
+    export,
     finetune,
+    label,
+    methods,
+    pretrain,
+    probe,
     refit,
     reproduce,
-    runs,
+    search,
     selftest,
+    settings,
     theory,
 )
 from stopgrad.cli.overview import INTRODUCTION, CommandsByTask
@@ -33,17 +41,11 @@ app = typer.Typer(
     cls=CommandsByTask,
     help=INTRODUCTION,
 )
-app.add_typer(adapt.app)
-app.add_typer(refit.app)
-app.add_typer(finetune.app)
-app.add_typer(answers.app)
-app.add_typer(runs.app)
-app.add_typer(compare.app)
-app.add_typer(diagnose.app)
-app.add_typer(selftest.app)
-app.add_typer(catalog.app)
-app.add_typer(reproduce.app)
-app.add_typer(explore.app)
+for command in (
+    adapt, refit, finetune, label, classify, search, duplicates, pretrain, probe, embed,
+    export, compare, diagnose, selftest, methods, cite, settings, reproduce, explore,
+):  # fmt: skip
+    app.add_typer(command.app)
 app.add_typer(theory.app, name="theory")
 
 

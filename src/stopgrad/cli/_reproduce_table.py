@@ -6,7 +6,7 @@ from typing import Any
 
 from stopgrad._utils.progress import note, warn
 from stopgrad.cli.output import console, show, table
-from stopgrad.data.sources.describe import describe
+from stopgrad.data.describe import describe
 from stopgrad.errors import MissingExtra
 from stopgrad.lab.figures import write_figure
 from stopgrad.lab.ledger.comparison import Comparison, Line, try_rate

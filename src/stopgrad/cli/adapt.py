@@ -5,8 +5,9 @@ from typing import Annotated, Literal
 
 import typer
 
+from stopgrad.cli.options import Batch, Data, DataDir, Ignore, Labels, Tile, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
-from stopgrad.cli.runs import Batch, Data, DataDir, Ignore, Labels, Tile, summary_lines, with_assignments
+from stopgrad.cli.summary import summary_lines
 from stopgrad.config import flags
 
 app = typer.Typer()

@@ -5,8 +5,8 @@ from typing import Annotated, Any
 
 import typer
 
+from stopgrad.cli.options import Data, DataDir, Device
 from stopgrad.cli.output import Json, Quiet, at_work, console, in_words, show, table
-from stopgrad.cli.runs import Data, DataDir, Device
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 
 app = typer.Typer()

@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 import typer
 
+from stopgrad.cli.options import Data, DataDir, Device
 from stopgrad.cli.output import Json, Quiet, console, in_words, show, table
-from stopgrad.cli.runs import Data, DataDir, Device
 
 app = typer.Typer()
 

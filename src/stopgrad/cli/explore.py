@@ -5,12 +5,12 @@ from typing import Annotated
 
 import typer
 
+from stopgrad.cli.options import PORT
 from stopgrad.errors import UsageError
 
 app = typer.Typer()
 
 STORE = Path("results/ledger")
-PORT = 8474
 
 
 @app.command()

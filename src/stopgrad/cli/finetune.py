@@ -5,8 +5,9 @@ from typing import Annotated
 
 import typer
 
+from stopgrad.cli.options import Device, Ignore, Labels, Stages, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
-from stopgrad.cli.runs import Device, Ignore, Labels, Stages, summary_lines, with_assignments
+from stopgrad.cli.summary import summary_lines
 
 app = typer.Typer()
 

@@ -82,3 +82,11 @@ def table(head: tuple[str, ...], rows: list[tuple[str, ...]]) -> "Table":
     for row in rows:
         whole.add_row(*row)
     return whole
+
+
+def remarks(result: dict[str, Any]) -> list[str]:
+    """Return the lines about a result's skipped files and notes."""
+    from stopgrad.data.skipped import Skipped, summarise
+
+    skipped = summarise(Skipped(**file) for file in result["skipped"])
+    return [f"skipped: {skipped}"] * bool(skipped) + [f"note: {note}" for note in result["notes"]]

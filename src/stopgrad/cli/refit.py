@@ -5,8 +5,9 @@ from typing import Annotated
 
 import typer
 
+from stopgrad.cli.options import DataSets, Device, with_assignments
 from stopgrad.cli.output import Json, Quiet, at_work, show
-from stopgrad.cli.runs import DataSets, Device, summary_lines, with_assignments
+from stopgrad.cli.summary import summary_lines
 from stopgrad.config import flags
 
 app = typer.Typer()

@@ -11,9 +11,10 @@ from typing import Any, Generic, TypeVar
 import torch
 from torch.utils.data import DataLoader, Dataset
 
-from stopgrad.data.sources import Part, processes
-from stopgrad.data.sources.ahead import is_remote
-from stopgrad.data.sources.parallel import SHORT, own_processors
+from stopgrad.data.files.ahead import is_remote
+from stopgrad.data.sources import Part
+from stopgrad.data.workers import processes
+from stopgrad.data.workers.parallel import SHORT, own_processors
 from stopgrad.errors import UsageError
 
 Task = TypeVar("Task")

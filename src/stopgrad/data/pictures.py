@@ -8,17 +8,17 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources.decoding.decode import (
+from stopgrad.data.decoding.decode import (
     ADDED_SUFFIXES,
     UnreadableImage,
     inspect_image,
     read_image,
     to_pixels,
 )
-from stopgrad.data.sources.decoding.formats.arrays import from_array
-from stopgrad.data.sources.decoding.formats.raster import Values, check_size
-from stopgrad.data.sources.decoding.range_losses import ADVICE, FLATTENED, RangeLoss
-from stopgrad.data.sources.decoding.reading import TYPES, Reading
+from stopgrad.data.decoding.formats.arrays import from_array
+from stopgrad.data.decoding.formats.raster import Values, check_size
+from stopgrad.data.decoding.range_losses import ADVICE, FLATTENED, RangeLoss
+from stopgrad.data.decoding.reading import TYPES, Reading
 from stopgrad.errors import ReadFailure, UsageError
 
 if TYPE_CHECKING:

@@ -15,9 +15,9 @@ from torch.nn.functional import interpolate, pad
 
 from stopgrad._utils.files import whole_file
 from stopgrad._utils.resize import Resize
+from stopgrad.data.decoding.decode import shrink_to
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import Dataset
-from stopgrad.data.sources.decoding.decode import shrink_to
-from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import require
 

@@ -8,10 +8,10 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.data.decoding.decode import UnreadableImage, shrink_to
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.decoding.decode import UnreadableImage, shrink_to
-from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.workers.parallel import in_parallel
 from stopgrad.errors import require
 
 SMALL = 96

@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 
 from stopgrad._utils.results import Result
-from stopgrad.data.sources.storage import Place, stamp_of
+from stopgrad.data.files.storage import Place, stamp_of
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.vector_files import Floats, read_blocks, read_ids
 

@@ -16,9 +16,9 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad._utils.progress import note, phase
+from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.decoding.decode import UnreadableImage
 from stopgrad.embedding.compute import Round, Rounds
 from stopgrad.embedding.keys import NO_CONTENT, NO_KEY, content_key, fingerprint, keys_of
 from stopgrad.embedding.squares import Squares

@@ -16,8 +16,8 @@ from torch import Tensor, nn
 
 from stopgrad._utils import progress
 from stopgrad._utils.resize import Resize
+from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.data.views import scaled
 from stopgrad.embedding.squares import Squares
 from stopgrad.errors import UsageError

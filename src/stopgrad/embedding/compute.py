@@ -13,7 +13,7 @@ from torch import Tensor
 
 from stopgrad._utils import progress
 from stopgrad._utils.devices import send
-from stopgrad.data.sources.caches.file_checks import Ints
+from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.views import scaled
 from stopgrad.embedding.squares import Seen, Squares
 from stopgrad.embedding.vector_store import RECORD, Records

@@ -16,10 +16,10 @@ import numpy as np
 from filelock import FileLock
 
 from stopgrad._utils.progress import phase
-from stopgrad.data.sources.buckets.clients import Object
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.receipts import NOT_OURS, VECTORS, Receipt
-from stopgrad.data.sources.storage import Place, Url
+from stopgrad.data.files.buckets.clients import Object
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.files.receipts import NOT_OURS, VECTORS, Receipt
+from stopgrad.data.files.storage import Place, Url
 from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.importer import OldCache, import_output, is_among
 from stopgrad.embedding.vector_store import AGAIN, Records, array_bytes

@@ -11,6 +11,9 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from stopgrad.data.decoding.range_losses import RangeLoss
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import (
     AllImages,
     ArrayPart,
@@ -22,11 +25,8 @@ from stopgrad.data.sources import (
     load_all,
     load_dataset,
 )
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.decoding.range_losses import RangeLoss
-from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.objects import PYTHON, names_objects
-from stopgrad.data.sources.splits.partition import PARTS, SPLIT_NAMES, Partition
+from stopgrad.data.splits.partition import PARTS, SPLIT_NAMES, Partition
 from stopgrad.data.thumbnails import small_jpegs
 from stopgrad.errors import UsageError, unknown
 from stopgrad.evaluation.vector_files import Rows

@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from stopgrad.data.sources.storage import Place, Url, file_digest, local_copy, stamp_of
+from stopgrad.data.files.storage import Place, Url, file_digest, local_copy, stamp_of
 from stopgrad.embedding.keys import NO_CONTENT
 from stopgrad.embedding.vector_store import Piece, Records, VectorStore, read_piece
 from stopgrad.errors import ReadFailure

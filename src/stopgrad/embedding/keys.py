@@ -1,7 +1,7 @@
 """The keys of a vector: numbers that change whenever its image, or the way to embed it, changes.
 
 The *key* comes from the stamp of an image, so it is known without reading a file. If no vector has that key,
-the file is read, and its *content key* may still find one. `stopgrad.data.sources.identity` gives both.
+the file is read, and its *content key* may still find one. `stopgrad.data.files.identity` gives both.
 
 Copies on several nodes have different times. A file that another node looks at next time is therefore read
 again, but not embedded again.
@@ -14,10 +14,10 @@ from functools import partial
 import numpy as np
 import torch
 
+from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.files.identity import image_content, image_stamp
 from stopgrad.data.sources import DataSettings, Part
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.decoding.decode import UnreadableImage
-from stopgrad.data.sources.identity import image_content, image_stamp
 from stopgrad.networks._given import MODULE
 from stopgrad.runs.loading import Layer, LoadedRun
 

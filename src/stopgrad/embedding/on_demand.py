@@ -11,8 +11,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.data.files.caches.file_checks import Ints
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.caches.file_checks import Ints
 from stopgrad.embedding.cache import USUAL, Options, VectorCache
 from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
 from stopgrad.embedding.importer import import_run

@@ -10,10 +10,10 @@ import numpy as np
 from torch import Tensor
 
 from stopgrad._utils.progress import phase
+from stopgrad.data.describe import crop_notes
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.files.storage import Place, check_writable
 from stopgrad.data.sources import Skipped
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.describe import crop_notes
-from stopgrad.data.sources.storage import Place, check_writable
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options, VectorCache
 from stopgrad.embedding.export import Export

@@ -11,9 +11,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.files.storage import in_bucket, last_touched, stamp_of
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.decoding.decode import UnreadableImage
-from stopgrad.data.sources.storage import in_bucket, last_touched, stamp_of
 from stopgrad.embedding.keys import NO_CONTENT, content_key, fingerprint, keys_of
 from stopgrad.embedding.squares import loss_of
 from stopgrad.embedding.vector_store import RECORD, Records, save_piece, with_vectors

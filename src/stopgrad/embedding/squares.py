@@ -14,11 +14,11 @@ from torch import Tensor
 
 from stopgrad._utils.resize import Resize, resize_square
 from stopgrad.data.borders import loses_content
+from stopgrad.data.decoding.decode import Pixels, UnreadableImage, shrink_to
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.files.identity import stamps
 from stopgrad.data.loaders import read_once
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.decoding.decode import Pixels, UnreadableImage, shrink_to
-from stopgrad.data.sources.identity import stamps
 from stopgrad.embedding.keys import NO_CONTENT, content_key
 from stopgrad.errors import ReadFailure
 

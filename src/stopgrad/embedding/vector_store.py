@@ -22,8 +22,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import whole_file
-from stopgrad.data.sources.caches.file_checks import Ints
-from stopgrad.data.sources.caches.space import cache_folder
+from stopgrad.data.files.caches.file_checks import Ints
+from stopgrad.data.files.caches.space import cache_folder
 from stopgrad.embedding.keys import NO_CONTENT, NO_KEY
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.vector_files import Floats, rows_at_once

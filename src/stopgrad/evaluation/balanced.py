@@ -4,7 +4,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.data.sources import Dataset
-from stopgrad.data.sources.splits.partition import PARTS
+from stopgrad.data.splits.partition import PARTS
 
 UNEVEN = 1.5
 """Classes are uneven if the largest has more than this many times the images of the smallest."""

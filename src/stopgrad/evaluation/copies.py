@@ -9,7 +9,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import affine_grid, avg_pool2d, grid_sample, interpolate, max_pool2d, normalize
 
-from stopgrad.data.sources.parts import Part
+from stopgrad.data.parts import Part
 from stopgrad.evaluation.passes import read
 
 SIDE, MARGIN = 32, 2

@@ -20,8 +20,8 @@ from stopgrad._utils import progress
 from stopgrad._utils.devices import SmallerBatches
 from stopgrad._utils.resize import PLAIN, Resize
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import ArrayPart, Part
-from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.diagnostics.submodules import mode
 from stopgrad.evaluation.forward import Forward

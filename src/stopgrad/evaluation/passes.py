@@ -16,11 +16,11 @@ from torch import Tensor
 
 from stopgrad._utils import progress
 from stopgrad._utils.resize import Resize, resize_square
+from stopgrad.data.decoding.decode import shrink_to
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.decoding.decode import shrink_to
-from stopgrad.data.sources.parallel import own_processors
-from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views, evaluation_view
+from stopgrad.data.workers.parallel import own_processors
 from stopgrad.evaluation.forward import Forward
 
 MOST_THREADS = 16

@@ -14,8 +14,8 @@ from torch import Tensor
 
 from stopgrad._utils.progress import phase
 from stopgrad.config.schema import EvaluationSettings
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import Dataset
-from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.evaluation.balanced import balanced_accuracy, is_uneven
 from stopgrad.evaluation.copies import count_copies
 from stopgrad.evaluation.knn import knn_hits

@@ -16,7 +16,7 @@ from numpy.lib import format as npy
 from numpy.typing import NDArray
 
 from stopgrad._utils.files import whole_file
-from stopgrad.data.sources.tiles.store import map_columns_last
+from stopgrad.data.tiles.store import map_columns_last
 from stopgrad.errors import require
 from stopgrad.stored.formats import TAG, VECTORS, stamp_npz
 

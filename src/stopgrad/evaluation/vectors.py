@@ -6,7 +6,7 @@ Shapes: N vectors, D features, K classes.
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources.storage import Place
+from stopgrad.data.files.storage import Place
 from stopgrad.errors import UsageError, require
 
 SUFFIXES = (".npz", ".parquet")

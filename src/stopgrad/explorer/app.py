@@ -1,7 +1,7 @@
 """The explorer's server: one HTML page, its static files, and the API that it uses.
 
 Each view of the page has its own address, which works as a permalink. /openapi.json describes the API.
-All requests only read, except those of ``labelling.py``, which `stopgrad label` adds.
+All requests only read, except those of ``label_page/``, which `stopgrad label` adds.
 """
 
 import asyncio
@@ -33,14 +33,14 @@ from starlette.staticfiles import StaticFiles
 
 from stopgrad.diagnostics.theory_record import on_photographs
 from stopgrad.errors import UsageError
-from stopgrad.explorer._access import Access
-from stopgrad.explorer._notebooks import PREFIX_HEADER
 from stopgrad.explorer.claims import Claims
 from stopgrad.explorer.first import FIRST
-from stopgrad.explorer.guard import Guard, own_path
 from stopgrad.explorer.imports import ALL, RUNS, import_all
 from stopgrad.explorer.runs import Given, compared, named
 from stopgrad.explorer.views import VIEWS, View
+from stopgrad.server.access import Access
+from stopgrad.server.guard import Guard, own_path
+from stopgrad.server.notebooks import PREFIX_HEADER
 
 MOST = 20  # runs in one picture at most
 LONGEST = 30.0  # seconds that one request may take
@@ -68,6 +68,7 @@ def create_app(runs: Sequence[Path], store: Path, labelling: APIRouter | None = 
     app.state.token = access.token
     app.add_middleware(Guard, writable=("/api/label/",) if labelling else (), access=access)
     app.add_exception_handler(UsageError, _refused)
+    app.mount("/static/label", StaticFiles(packages=[("stopgrad.label_page", "static")]))
     app.mount("/static", StaticFiles(directory=STATIC), name="static")
     known = named(runs)
     app.include_router(_pages(known, labelling is not None))

@@ -20,17 +20,17 @@ from stopgrad._utils.files import to_json, write_text
 from stopgrad._utils.progress import display, note, phase
 from stopgrad._utils.shell import WINDOWS
 from stopgrad.errors import UsageError, names_checked, require
-from stopgrad.explorer._notebooks import NO_PROXY, Jupyter, current_cell, find_notebook, is_in_notebook
-from stopgrad.explorer._notebooks import display as display_html
+from stopgrad.server.notebooks import NO_PROXY, Jupyter, current_cell, find_notebook, is_in_notebook
+from stopgrad.server.notebooks import display as display_html
 
 if TYPE_CHECKING:
     from torch import nn
 
     from stopgrad.adaptation.request import Names
-    from stopgrad.data.sources.objects.labels import LabelsLike
-    from stopgrad.explorer._access import Access
-    from stopgrad.explorer.labelling import LabelPage
     from stopgrad.jobs import Data
+    from stopgrad.label_page.api import LabelPage
+    from stopgrad.labels.objects.arrays import LabelsLike
+    from stopgrad.server.access import Access
 
 HOST = "127.0.0.1"
 _PAGE = "/label"
@@ -149,9 +149,9 @@ def label(
         listener = resources.enter_context(_listening(port))
         with display(not quiet):
             with phase("Starting", kept=False):
-                from stopgrad.explorer._device_lock import DEVICE
-                from stopgrad.explorer._opening import open_page
                 from stopgrad.explorer.app import create_app
+                from stopgrad.label_page.device_lock import DEVICE
+                from stopgrad.label_page.opening import open_page
             adapting = {"out": out, "time": time, "weights": weights}
             with DEVICE.for_request():  # another page of this program may be at work
                 page = open_page(

@@ -11,9 +11,9 @@ from torch import Tensor, nn
 
 from stopgrad._utils.devices import reraise_machine_failure
 from stopgrad._utils.resize import PLAIN, Resize, resize_square
+from stopgrad.data.decoding.formats.raster import Values
+from stopgrad.data.decoding.reading import Reading
 from stopgrad.data.pictures import pixels_of
-from stopgrad.data.sources.decoding.formats.raster import Values
-from stopgrad.data.sources.decoding.reading import Reading
 from stopgrad.errors import UsageError, first_line
 from stopgrad.networks._unset import unset_encoder
 from stopgrad.networks.encoders import (

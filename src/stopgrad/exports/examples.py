@@ -9,10 +9,10 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from stopgrad.data.decoding.decode import UnreadableImage, inspect_image, read_image
+from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.files.storage import Place, Url, in_bucket, local_copy
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.decoding.decode import UnreadableImage, inspect_image, read_image
-from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.storage import Place, Url, in_bucket, local_copy
 from stopgrad.errors import FileForbidden, FileGone
 from stopgrad.exports.encoder import Transform
 from stopgrad.exports.file_readers import Reader, own_reader, readers

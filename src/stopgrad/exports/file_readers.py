@@ -5,7 +5,7 @@ Each reader knows only the usual files of its kind. `examples.py` tries them on 
 
 from typing import NamedTuple
 
-from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.decoding.reading import Reading
 from stopgrad.exports.raw_input import RawInput
 
 _KNOWN_SETTINGS = {"channels", "bands", "range", "nodata", "stack", "decoder"}

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import torch
 from torch import Tensor
 
-from stopgrad.data.sources.decoding.formats.raster import HUGE, LUMA
-from stopgrad.data.sources.decoding.reading import Reading, Spans
+from stopgrad.data.decoding.formats.raster import HUGE, LUMA
+from stopgrad.data.decoding.reading import Reading, Spans
 
 
 @dataclass(frozen=True)

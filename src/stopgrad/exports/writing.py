@@ -14,8 +14,8 @@ from torch import Tensor, nn
 
 from stopgrad._utils.files import new_name, replace_file, scratch_folder
 from stopgrad._utils.progress import warn
-from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.storage import Place
+from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.files.storage import Place
 from stopgrad.errors import UsageError, unknown
 from stopgrad.exports import checks
 from stopgrad.exports.description import FILES, FORMATS, Format, describe, not_for_timm

@@ -23,8 +23,8 @@ from stopgrad._utils.progress import display
 from stopgrad.adaptation.request import Names
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.flags import Device
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import Skipped
-from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.data.sources.objects import ImagesLike, as_data
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding

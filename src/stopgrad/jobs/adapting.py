@@ -13,7 +13,7 @@ from stopgrad.config import flags
 from stopgrad.data.sources import (
     listed_once,
 )
-from stopgrad.data.sources.tiles.scan import deadline_of
+from stopgrad.data.tiles.scan import deadline_of
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, Temporary, changes_of, job, with_labels

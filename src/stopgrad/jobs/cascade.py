@@ -24,7 +24,7 @@ from stopgrad.errors import UsageError
 from stopgrad.evaluation._nearest import nearest
 from stopgrad.jobs.fitting import Answers, Routed, applied, figures_of, from_fit, stretched_of
 from stopgrad.jobs.images import Collection, Source
-from stopgrad.labels.known import Known
+from stopgrad.labels.record.known import Known
 
 PAIRS, FRESH = 400, 100
 """Least numbers of images that get both vectors: in all, and among those that the run has not seen."""

@@ -6,11 +6,11 @@ from contextlib import nullcontext
 from typing import IO, Any
 from xml.etree import ElementTree
 
+from stopgrad.data.decoding.formats.raster import library
+from stopgrad.data.decoding.formats.tiff import image_series
+from stopgrad.data.files.storage import in_bucket, open_file
 from stopgrad.data.sources import DataSettings, Part
-from stopgrad.data.sources.decoding.formats.raster import library
-from stopgrad.data.sources.decoding.formats.tiff import image_series
-from stopgrad.data.sources.labels.usual_names import some
-from stopgrad.data.sources.storage import in_bucket, open_file
+from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError
 
 LOOKED_AT = 32

@@ -15,16 +15,16 @@ from stopgrad.classifiers.classifier import fit_classes
 from stopgrad.classifiers.earlier import MOST, are_among, examples_in
 from stopgrad.classifiers.ridge import in_turns
 from stopgrad.classifiers.space import Space
-from stopgrad.data.sources.settings import NONE
-from stopgrad.data.sources.storage import Place
-from stopgrad.data.sources.tracking.history import folder_beside
+from stopgrad.data.files.storage import Place
+from stopgrad.data.settings import NONE
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.model_files import FILE, Saved, encoder_digest, save_model
 from stopgrad.jobs.purpose import Purpose, table_digest
-from stopgrad.labels.places import Places
-from stopgrad.labels.record import Record
+from stopgrad.labels.record.places import Places
+from stopgrad.labels.record.record import Record
+from stopgrad.labels.tracking.history import folder_beside
 
 
 def begin(

@@ -8,9 +8,9 @@ from torch import nn
 
 from stopgrad._utils.progress import display
 from stopgrad.config.auto import Precision
+from stopgrad.data.files.storage import Place, place_of
 from stopgrad.data.sources import listed_once
 from stopgrad.data.sources.objects import is_object
-from stopgrad.data.sources.storage import Place, place_of
 from stopgrad.embedding import pipeline as embedding
 from stopgrad.embedding._result import Embedding
 from stopgrad.embedding.cache import Options

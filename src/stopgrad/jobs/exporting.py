@@ -7,10 +7,10 @@ from torch import nn
 from stopgrad._utils.files import link_if_equal
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import Result
+from stopgrad.data.decoding.failures import FileForbidden
+from stopgrad.data.files.storage import Place, is_folder
+from stopgrad.data.finding.data_names import data_name, folder_of
 from stopgrad.data.sources import DataSettings, load_all
-from stopgrad.data.sources.decoding.failures import FileForbidden
-from stopgrad.data.sources.finding.data_names import data_name, folder_of
-from stopgrad.data.sources.storage import Place, is_folder
 from stopgrad.errors import ReadFailure, UsageError, local_output
 from stopgrad.exports import Format, export_encoder, sample_files
 from stopgrad.jobs.inputs import Inputs, job

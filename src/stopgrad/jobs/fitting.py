@@ -19,7 +19,7 @@ from stopgrad.classifiers.model import Model, chance_of, lead
 from stopgrad.classifiers.regression import fit_assessed
 from stopgrad.jobs.counts import count_classes
 from stopgrad.jobs.images import Collection
-from stopgrad.labels.known import Known
+from stopgrad.labels.record.known import Known
 from stopgrad.stored.run import Run
 
 UNFAMILIAR, DOUBTFUL = "unfamiliar", "doubtful label"

@@ -13,18 +13,18 @@ from torch import Tensor
 from stopgrad._utils.progress import phase
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.space import Space
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.finding.folder_index import listed_once
 from stopgrad.data.sources import DataSettings, Part
-from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.finding.folder_index import listed_once
 from stopgrad.embedding import pipeline
 from stopgrad.embedding.cache import VectorCache
 from stopgrad.embedding.images import Images
 from stopgrad.embedding.on_demand import FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, data_settings
-from stopgrad.labels.folder import Folder
-from stopgrad.labels.places import are_own, suffix_of
-from stopgrad.labels.record import Record
+from stopgrad.labels.record.folder import Folder
+from stopgrad.labels.record.places import are_own, suffix_of
+from stopgrad.labels.record.record import Record
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.stored.run import Run
 

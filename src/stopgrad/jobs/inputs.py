@@ -14,11 +14,11 @@ from stopgrad._utils.progress import display
 from stopgrad.config import flags
 from stopgrad.config.auto import Precision
 from stopgrad.config.parse import merge
+from stopgrad.data.finding.data_names import data_name
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.data.sources.objects import ImagesLike, as_data, is_settings, labels_in_order
-from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.errors import names_checked
+from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.networks._given import template_of
 from stopgrad.runs.fabric import Fabric
 from stopgrad.runs.images import run_data, with_changes

@@ -15,11 +15,11 @@ from stopgrad.config.layers import section
 from stopgrad.config.parse import merge
 from stopgrad.config.resolve import resolve
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.settings import Opened
 from stopgrad.data.sources import (
     listed_once,
 )
-from stopgrad.data.sources.settings import Opened
-from stopgrad.data.sources.tiles.scan import deadline_of
+from stopgrad.data.tiles.scan import deadline_of
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, changes_of, job, with_labels

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from stopgrad.classifiers.earlier import group_hashes
-from stopgrad.data.sources.tiles.store import Tiles
+from stopgrad.data.tiles.store import Tiles
 from stopgrad.errors import UsageError
 from stopgrad.jobs.channels import are_misplaced, bands_for, in_use, listed, stored_channels
 from stopgrad.jobs.images import Source
-from stopgrad.labels.known import Known
-from stopgrad.labels.places import Places
+from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.places import Places
 
 
 @dataclass(frozen=True)

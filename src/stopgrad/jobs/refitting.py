@@ -8,10 +8,10 @@ from stopgrad.adaptation import refit as refitting
 from stopgrad.data.sources import (
     listed_once,
 )
-from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.errors import local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.inputs import Data, Inputs, job
+from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.report.notebook import Summary
 from stopgrad.stored.run import RunFolder
 

@@ -16,11 +16,11 @@ from stopgrad._utils.results import TableResult
 from stopgrad.classifiers._shortlist import search_candidates
 from stopgrad.classifiers.labels import Ints
 from stopgrad.classifiers.neighbours import Index
+from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.pictures import pixels_of
-from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.tiles.grid import parsed
 from stopgrad.data.thumbnails import SMALL, small_jpegs, thumbnail
+from stopgrad.data.tiles.grid import parsed
 from stopgrad.embedding.cheap import CheapHead, with_cheap_encoder
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.errors import UsageError, local_input

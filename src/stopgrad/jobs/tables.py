@@ -4,10 +4,10 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from stopgrad.data.sources.labels.sheet import as_text, csv_text
-from stopgrad.data.sources.receipts import NOT_OURS, Receipt
-from stopgrad.data.sources.storage import Place, check_writable
+from stopgrad.data.files.receipts import NOT_OURS, Receipt
+from stopgrad.data.files.storage import Place, check_writable
 from stopgrad.errors import ReadFailure, UsageError, local_output, require
+from stopgrad.labels.tables.sheet import as_text, csv_text
 
 
 def check_table(out: str | Path, suffixes: Sequence[str] = (".csv", ".parquet")) -> Path:

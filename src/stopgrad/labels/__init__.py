@@ -1,1 +1,5 @@
-"""The record of labels: one reader and one writer for the page, ``--suggest``, `classify` and `refit`."""
+"""Labels, groups and given splits, from wherever they come.
+
+``tables/``, ``tools/``, ``folders/``, ``shapes/`` and ``objects/`` read rows, and ``interpreter.py`` decides
+what they mean. ``tracking/`` finds the image of each row. ``record/`` gives every command the result.
+"""

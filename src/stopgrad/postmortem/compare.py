@@ -18,6 +18,9 @@ from stopgrad._utils.resize import Fit
 from stopgrad._utils.results import Result
 from stopgrad.config.adapt import stored_settings
 from stopgrad.config.parse import read_yaml
+from stopgrad.data.dataset import ENOUGH
+from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.finding.data_names import data_name, folder_of, is_own
 from stopgrad.data.sources import (
     ArrayPart,
     DataSettings,
@@ -25,12 +28,9 @@ from stopgrad.data.sources import (
     load_all,
     load_dataset,
 )
-from stopgrad.data.sources.dataset import ENOUGH
-from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.finding.data_names import data_name, folder_of, is_own
 from stopgrad.data.sources.objects import ImagesLike, as_data, names_objects
-from stopgrad.data.sources.splits.partition import Partition
-from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.splits.partition import Partition
+from stopgrad.data.splits.splits_file import Kept
 from stopgrad.data.views import preset
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.unlabelled import RELIABILITY, quality_by_image

@@ -12,6 +12,7 @@ from torch import Tensor
 
 from stopgrad.config.machine import resolve_device
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.finding.data_names import data_name
 from stopgrad.data.sources import (
     IMAGENET_MEAN,
     IMAGENET_STD,
@@ -23,7 +24,6 @@ from stopgrad.data.sources import (
     load_dataset,
     load_folder_part,
 )
-from stopgrad.data.sources.finding.data_names import data_name
 from stopgrad.diagnostics.diagnosis import Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.diagnostics.statistics import VectorStatistics

@@ -8,7 +8,7 @@ from typing import Any
 
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.sources.finding.data_names import moved
+from stopgrad.data.finding.data_names import moved
 from stopgrad.errors import UsageError
 from stopgrad.stored.run import RunFolder
 

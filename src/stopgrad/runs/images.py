@@ -11,17 +11,17 @@ from pydantic import ValidationError
 from stopgrad._utils.progress import display, warn
 from stopgrad._utils.resize import Fit
 from stopgrad.config import messages
+from stopgrad.data.describe import describe, with_crop_notes
+from stopgrad.data.files.caches.space import tables_folder
+from stopgrad.data.files.storage import is_folder
+from stopgrad.data.finding.data_names import folder_of, is_own, moved
+from stopgrad.data.settings import RULES
 from stopgrad.data.sources import Dataset, DataSettings, load_all
-from stopgrad.data.sources.caches.space import tables_folder
-from stopgrad.data.sources.describe import describe, with_crop_notes
-from stopgrad.data.sources.finding.data_names import folder_of, is_own, moved
 from stopgrad.data.sources.objects import has_given_labels
-from stopgrad.data.sources.objects.labels import as_first_stored
-from stopgrad.data.sources.settings import RULES
-from stopgrad.data.sources.splits.splits_file import Kept, keep_splits
-from stopgrad.data.sources.storage import is_folder
+from stopgrad.data.splits.splits_file import Kept, keep_splits
 from stopgrad.diagnostics.doctor import FEWEST_IMAGES
 from stopgrad.errors import UsageError
+from stopgrad.labels.objects.arrays import as_first_stored
 from stopgrad.stored.run import RunFolder
 
 log = logging.getLogger(__name__)

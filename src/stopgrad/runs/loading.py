@@ -12,7 +12,7 @@ from stopgrad.config.auto import Precision
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.runs import checkpoint_of
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.sources.decoding.reading import Reading
+from stopgrad.data.decoding.reading import Reading
 from stopgrad.evaluation.measures import Embedder
 from stopgrad.methods.method import Learner
 from stopgrad.networks._given import refuse_unused

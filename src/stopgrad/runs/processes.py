@@ -17,9 +17,9 @@ import torch.distributed as dist
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.machine import resolve_device
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.files.node_copies import compare_copies
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.node_copies import compare_copies
-from stopgrad.data.sources.sharing import Team, helped_by
+from stopgrad.data.workers.sharing import Team, helped_by
 from stopgrad.errors import PeerLost, UsageError
 from stopgrad.runs.fabric import DDPStrategy, Fabric, environments
 

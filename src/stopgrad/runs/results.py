@@ -12,9 +12,9 @@ from stopgrad._utils.files import link_if_equal, to_json, whole_file, write_text
 from stopgrad.config.adapt import AdaptSettings
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.batches import evaluation_batches
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sample import in_colour
 from stopgrad.data.sources import ArrayPart, Dataset, Part
-from stopgrad.data.sources.finding.data_names import folder_of
 from stopgrad.diagnostics.diagnosis import Diagnosis
 from stopgrad.evaluation.published import Prepared
 from stopgrad.exports import export_encoder, sample_files

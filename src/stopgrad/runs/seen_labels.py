@@ -16,20 +16,20 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from stopgrad._utils.files import write_text
+from stopgrad.data.files.identity import OF_PIXELS, checksum_of_values
+from stopgrad.data.files.storage import place_of
+from stopgrad.data.files.stores import Files
+from stopgrad.data.finding.data_names import folder_of, is_own
+from stopgrad.data.objects.store import Objects
 from stopgrad.data.sources import ArrayPart, Dataset, DataSettings, Part
-from stopgrad.data.sources.finding.data_names import folder_of, is_own
-from stopgrad.data.sources.identity import OF_PIXELS, checksum_of_values
-from stopgrad.data.sources.labels._other_folders import may_be_copies
-from stopgrad.data.sources.labels.usual_names import composed, counted
 from stopgrad.data.sources.objects import PYTHON
-from stopgrad.data.sources.objects.store import Objects
-from stopgrad.data.sources.splits.holdout import TRAIN
-from stopgrad.data.sources.splits.partition import Partition
-from stopgrad.data.sources.splits.splits_file import Kept
-from stopgrad.data.sources.storage import place_of
-from stopgrad.data.sources.stores import Files
-from stopgrad.data.sources.tiles.grid import file_of, parsed
+from stopgrad.data.splits.holdout import TRAIN
+from stopgrad.data.splits.partition import Partition
+from stopgrad.data.splits.splits_file import Kept
+from stopgrad.data.tiles.grid import file_of, parsed
+from stopgrad.data.usual_names import composed, counted
 from stopgrad.errors import UsageError
+from stopgrad.labels.tables.other_folders import may_be_copies
 from stopgrad.runs.loading import LoadedRun
 from stopgrad.runs.whereabouts import (
     Whereabouts,

@@ -19,12 +19,12 @@ from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import warn
 from stopgrad.config.parse import read_yaml
 from stopgrad.config.schema import StoredSettings
+from stopgrad.data.finding.data_names import folder_of, path_of, with_path
+from stopgrad.data.settings import NONE
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.finding.data_names import folder_of, path_of, with_path
-from stopgrad.data.sources.labels.folder_tables import named_table
-from stopgrad.data.sources.settings import NONE
-from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError, is_url
+from stopgrad.labels.folders.folder_tables import named_table
 from stopgrad.runs import _earlier_paths as earlier
 from stopgrad.stored.formats import KEY, PLACES
 from stopgrad.stored.links import Check, Link, Trace, is_there, native, pure, real

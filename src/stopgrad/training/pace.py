@@ -13,7 +13,7 @@ from stopgrad.config.machine import speed
 from stopgrad.config.schema import RunSettings
 from stopgrad.data.loaders import workers_for
 from stopgrad.data.sources import Part, load_dataset, to_decode
-from stopgrad.data.sources.parallel import SHORT, processors
+from stopgrad.data.workers.parallel import SHORT, processors
 from stopgrad.evaluation.measures import materialise, same_in_both_modes
 from stopgrad.evaluation.passes import drawn
 from stopgrad.runs.fabric import Fabric

@@ -12,8 +12,8 @@ from typing import Any
 from stopgrad._utils.progress import clock
 from stopgrad.config.schema import RunSettings, apply_changes
 from stopgrad.data.augment.geometry import MIDDLE, RandomMiddleCrop
+from stopgrad.data.describe import describe, with_crop_notes
 from stopgrad.data.sources import Skipped
-from stopgrad.data.sources.describe import describe, with_crop_notes
 from stopgrad.errors import UsageError
 from stopgrad.networks.patches import PATCHES
 from stopgrad.runs.time_limit import TARGET

@@ -14,8 +14,8 @@ from stopgrad._utils.progress import display, phase
 from stopgrad.config.machine import describe_device, resolve_device, resolve_precision, resolve_threads
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, apply_changes, validate
+from stopgrad.data.finding.data_names import moved
 from stopgrad.data.sources import survey
-from stopgrad.data.sources.finding.data_names import moved
 from stopgrad.diagnostics.diagnosis import Diagnosis, Reading
 from stopgrad.diagnostics.doctor import examine
 from stopgrad.errors import UsageError

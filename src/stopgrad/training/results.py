@@ -17,8 +17,8 @@ from torch import Tensor, nn
 from stopgrad import diagnostics
 from stopgrad._utils.progress import phase
 from stopgrad.config.schema import EvaluationSettings, RunSettings
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.data.sources import ArrayPart, Dataset, load_dataset
-from stopgrad.data.sources.parts import fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.diagnostics.diagnosis import COMPARABLE
 from stopgrad.diagnostics.submodules import mode

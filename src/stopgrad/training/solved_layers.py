@@ -9,7 +9,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import linear
 
-from stopgrad.data.sources.parts import Part, fixed_permutation
+from stopgrad.data.parts import Part, fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import Embedder, materialise

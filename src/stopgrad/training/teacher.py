@@ -9,8 +9,8 @@ from torch import Tensor, nn
 from stopgrad._utils.progress import phase
 from stopgrad.config.inspection import inspect_weights
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.parts import Part, fixed_permutation
 from stopgrad.data.sources import for_channels
-from stopgrad.data.sources.parts import Part, fixed_permutation
 from stopgrad.data.views import Views
 from stopgrad.evaluation.measures import Embedder, materialise
 from stopgrad.methods.method import Learner, SiameseLearner

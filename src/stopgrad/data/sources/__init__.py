@@ -14,30 +14,30 @@ import torch
 from numpy.typing import NDArray
 
 from stopgrad._utils.resize import legacy_square, resize_square
-from stopgrad.data.sources.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
-from stopgrad.data.sources.dataset import Dataset, Loaded
-from stopgrad.data.sources.decoding.formats.dicom import GROUP_TAGS
-from stopgrad.data.sources.decoding.formats.raster import luma
-from stopgrad.data.sources.decoding.reading import Reading
-from stopgrad.data.sources.finding.folder import find_folder
-from stopgrad.data.sources.finding.folder_index import has_images, listed_once, within_command
-from stopgrad.data.sources.finding.huggingface import find_huggingface
-from stopgrad.data.sources.finding.webdataset import find_webdataset
+from stopgrad.data.assemble import FEWEST, Classes, Found, build_parts, never_kept, undecoded
+from stopgrad.data.dataset import Dataset, Loaded
+from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.decoding.formats.raster import luma
+from stopgrad.data.decoding.reading import Reading
+from stopgrad.data.finding.folder import find_folder
+from stopgrad.data.finding.folder_index import has_images, listed_once, within_command
+from stopgrad.data.finding.huggingface import find_huggingface
+from stopgrad.data.finding.webdataset import find_webdataset
+from stopgrad.data.parts import ArrayPart, FilePart, Part
+from stopgrad.data.settings import NONE, DataSettings
+from stopgrad.data.skipped import Skipped
 from stopgrad.data.sources.objects import PYTHON, find_objects
-from stopgrad.data.sources.parts import ArrayPart, FilePart, Part
-from stopgrad.data.sources.settings import NONE, DataSettings
-from stopgrad.data.sources.skipped import Skipped
-from stopgrad.data.sources.splits import legacy_rules
-from stopgrad.data.sources.splits.holdout import divide, partition_of
-from stopgrad.data.sources.splits.partition import PARTS, Partition
-from stopgrad.data.sources.splits.patients import with_patients
-from stopgrad.data.sources.splits.scenes import BY_BLOCKS, with_scenes
-from stopgrad.data.sources.splits.splits_file import Kept
-from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100, load_cifar
-from stopgrad.data.sources.standard.digits import load_digits
-from stopgrad.data.sources.standard.imagenet import ILSVRC, find_imagenet
-from stopgrad.data.sources.standard.stl10 import load_stl10
-from stopgrad.data.sources.standard.tiny_imagenet import load_tiny_imagenet
+from stopgrad.data.splits import legacy_rules
+from stopgrad.data.splits.holdout import divide, partition_of
+from stopgrad.data.splits.partition import PARTS, Partition
+from stopgrad.data.splits.patients import with_patients
+from stopgrad.data.splits.scenes import BY_BLOCKS, with_scenes
+from stopgrad.data.splits.splits_file import Kept
+from stopgrad.data.standard.cifar import CIFAR10, CIFAR100, load_cifar
+from stopgrad.data.standard.digits import load_digits
+from stopgrad.data.standard.imagenet import ILSVRC, find_imagenet
+from stopgrad.data.standard.stl10 import load_stl10
+from stopgrad.data.standard.tiny_imagenet import load_tiny_imagenet
 from stopgrad.errors import UsageError, is_url, local_input, unknown
 
 __all__ = [
@@ -105,7 +105,7 @@ class AllImages:
     """All N images of a folder, sorted by path, with the labels and splits that a training gives them.
 
     The labels of ``images`` are indices into ``classes``, or -1. ``split`` (N,) holds indices into
-    `stopgrad.data.sources.splits.partition.SPLIT_NAMES`.
+    `stopgrad.data.splits.partition.SPLIT_NAMES`.
     """
 
     images: FilePart

@@ -8,13 +8,13 @@ import numpy as np
 from stopgrad._utils.progress import phase
 from stopgrad.classifiers.batches import Examples, batch_figures
 from stopgrad.classifiers.labels import Labels, lots_of
-from stopgrad.data.sources.labels._batches import no_batches
 from stopgrad.embedding.on_demand import FolderVectors
 from stopgrad.jobs.counts import count_parts
 from stopgrad.jobs.fitting import DECIDED_BY, Answers
 from stopgrad.jobs.images import Collection, Source
-from stopgrad.labels.folder import batches_of
-from stopgrad.labels.known import Known
+from stopgrad.labels.batches import no_batches
+from stopgrad.labels.record.folder import batches_of
+from stopgrad.labels.record.known import Known
 from stopgrad.stored.run import Run
 
 IN_FULL = 300

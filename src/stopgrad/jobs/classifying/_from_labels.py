@@ -4,8 +4,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from stopgrad._utils.shell import quote
-from stopgrad.data.sources.objects.labels import is_in_memory
-from stopgrad.data.sources.settings import NONE
+from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.cascade import UNSURE, Cascading, may_cascade
@@ -21,7 +20,8 @@ from stopgrad.jobs.images import Collection, Source
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.model_files import FILE, Saved, save_model
 from stopgrad.jobs.purpose import Purpose
-from stopgrad.labels.known import Known
+from stopgrad.labels.objects.arrays import is_in_memory
+from stopgrad.labels.record.known import Known
 
 
 def from_labels(inputs: Inputs, outputs: Outputs, classifier: str | Path | None) -> Outcome:

@@ -13,18 +13,18 @@ from xml.etree import ElementTree
 import numpy as np
 
 from stopgrad.classifiers.labels import Ints
+from stopgrad.data.files.storage import Place, resolved, whole_output
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.labels._class_rasters import CLASS_TAG
-from stopgrad.data.sources.labels._vector_files import AS_WRITTEN, PREDICTED
-from stopgrad.data.sources.labels.usual_names import some
-from stopgrad.data.sources.storage import Place, resolved, whole_output
-from stopgrad.data.sources.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, with_gdal
-from stopgrad.data.sources.tiles.scan import paths_of
-from stopgrad.data.sources.tiles.store import Tiles
+from stopgrad.data.tiles._ground import LONGITUDE_LATITUDE, SOFTWARE, Ground, with_gdal
+from stopgrad.data.tiles.scan import paths_of
+from stopgrad.data.tiles.store import Tiles
+from stopgrad.data.usual_names import some
 from stopgrad.errors import UsageError, require
 from stopgrad.jobs.classifying.class_maps import colours_of
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.tables import remove_result, replace_result
+from stopgrad.labels.shapes.class_rasters import CLASS_TAG
+from stopgrad.labels.shapes.vector_files import AS_WRITTEN, PREDICTED
 
 GEOJSON = ".geojson"
 _BLOCK = 512

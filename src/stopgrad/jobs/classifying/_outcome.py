@@ -6,11 +6,11 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from stopgrad.data.sources.tiles.store import map_columns_last
+from stopgrad.data.tiles.store import map_columns_last
 from stopgrad.jobs.fitting import CHEAP, DECIDED_BY, DOUBTFUL, FIGURES, FULL, LABEL, UNFAMILIAR, Answers
 from stopgrad.jobs.images import Collection
 from stopgrad.jobs.purpose import Purpose
-from stopgrad.labels.known import Known
+from stopgrad.labels.record.known import Known
 from stopgrad.stored.run import Run
 
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from stopgrad._utils.progress import phase
-from stopgrad.data.sources.storage import Place, check_writable, place_of, resolved
+from stopgrad.data.files.storage import Place, check_writable, place_of, resolved
 from stopgrad.errors import UsageError, local_output, require
 from stopgrad.jobs.classifying._geo_files import check_layers, write_layers
 from stopgrad.jobs.classifying._onnx import export_onnx

@@ -11,19 +11,19 @@ from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 
+from stopgrad.data.decoding.decode import UnreadableImage
+from stopgrad.data.files.identity import pixel_digest
+from stopgrad.data.files.receipts import Receipt
+from stopgrad.data.files.storage import file_digest
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.parts import Part
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.decoding.decode import UnreadableImage
-from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.identity import pixel_digest
-from stopgrad.data.sources.labels.sheet import as_text
-from stopgrad.data.sources.parts import Part
-from stopgrad.data.sources.receipts import Receipt
-from stopgrad.data.sources.storage import file_digest
 from stopgrad.errors import ReadFailure
 from stopgrad.jobs.classifying.map_folder import MapFolder
 from stopgrad.jobs.images import Source
-from stopgrad.labels.places import suffix_of
-from stopgrad.labels.record import Record
+from stopgrad.labels.record.places import suffix_of
+from stopgrad.labels.record.record import Record
+from stopgrad.labels.tables.sheet import as_text
 
 CLASSES = Path("classes.csv")
 

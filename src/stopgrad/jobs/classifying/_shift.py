@@ -21,7 +21,7 @@ from stopgrad.classifiers.labels import Ints, lots_of
 from stopgrad.classifiers.model import BATCH, Model
 from stopgrad.classifiers.shift import FEWEST, LIMIT, Shift, lowered, measure_shift, unfamiliar_share
 from stopgrad.classifiers.space import Space
-from stopgrad.data.sources.finding.data_names import folder_of
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.embedding.on_demand import FolderVectors, FullVectors
 from stopgrad.jobs.classifying._own_tables import CLASSES, OwnTables
 from stopgrad.jobs.classifying._side_by_side import examples_of, examples_of_run, side_by_side

@@ -20,10 +20,10 @@ import torch
 from stopgrad._utils.files import whole_file
 from stopgrad.classifiers.labels import Ints
 from stopgrad.data.sources import Part
-from stopgrad.data.sources.parallel import in_parallel
-from stopgrad.data.sources.tiles.grid import own_start
-from stopgrad.data.sources.tiles.store import Tiles
 from stopgrad.data.thumbnails import as_picture
+from stopgrad.data.tiles.grid import own_start
+from stopgrad.data.tiles.store import Tiles
+from stopgrad.data.workers.parallel import in_parallel
 from stopgrad.errors import require
 from stopgrad.jobs.images import Collection
 

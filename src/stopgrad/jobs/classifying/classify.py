@@ -5,8 +5,7 @@ from pathlib import Path
 from torch import nn
 
 from stopgrad._utils.progress import display
-from stopgrad.data.sources.objects.labels import LabelsLike
-from stopgrad.data.sources.settings import NONE
+from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError, local_input
 from stopgrad.jobs.classifying._batches import compare_batches
 from stopgrad.jobs.classifying._from_labels import from_labels, keep
@@ -15,6 +14,7 @@ from stopgrad.jobs.classifying._outputs import Outputs
 from stopgrad.jobs.classifying.classified import Classified
 from stopgrad.jobs.fitting import figure_notes
 from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
+from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.stored.run import RunFolder
 
 

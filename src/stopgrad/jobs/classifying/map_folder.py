@@ -11,10 +11,10 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from stopgrad.data.sources.buckets.listing import Listing
-from stopgrad.data.sources.labels.usual_names import some
-from stopgrad.data.sources.receipts import Receipt
-from stopgrad.data.sources.storage import Place, check_replaceable, check_writable
+from stopgrad.data.files.buckets.listing import Listing
+from stopgrad.data.files.receipts import Receipt
+from stopgrad.data.files.storage import Place, check_replaceable, check_writable
+from stopgrad.data.usual_names import some
 from stopgrad.errors import ReadFailure
 
 TABLES, LAYERS = (".csv", ".parquet"), (".tif", ".tiff", ".geojson")

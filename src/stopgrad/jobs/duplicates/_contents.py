@@ -14,15 +14,15 @@ from torch import Tensor
 
 from stopgrad.classifiers._changes import SIDES
 from stopgrad.classifiers.labels import Ints
-from stopgrad.data.sources import Part
-from stopgrad.data.sources.decoding.decode import (
+from stopgrad.data.decoding.decode import (
     UnreadableImage,
     denied_as_unreadable,
     open_raster,
     shrink_to,
 )
-from stopgrad.data.sources.identity import full_digest, values_digest
-from stopgrad.data.sources.parallel import in_parallel
+from stopgrad.data.files.identity import full_digest, values_digest
+from stopgrad.data.sources import Part
+from stopgrad.data.workers.parallel import in_parallel
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.copies import SIDE, small_greys
 

@@ -10,7 +10,7 @@ from torch import nn
 from stopgrad._utils.progress import display
 from stopgrad._utils.results import TableResult
 from stopgrad.classifiers.duplicates import find_groups
-from stopgrad.data.sources.splits.partition import SPLIT_NAMES, UNUSED
+from stopgrad.data.splits.partition import SPLIT_NAMES, UNUSED
 from stopgrad.jobs.cascade import embedded_for_candidates
 from stopgrad.jobs.duplicates._contents import picture, summaries
 from stopgrad.jobs.images import Collection, Source

@@ -10,14 +10,14 @@ import numpy as np
 
 from stopgrad.adaptation.late_labels import LateLabels
 from stopgrad.classifiers.labels import RANDOM, Ints, Mask
-from stopgrad.data.sources.labels.interpreter import same
-from stopgrad.data.sources.labels.usual_names import counted, some
+from stopgrad.data.usual_names import counted, some
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning.withheld import withheld, without
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
-from stopgrad.labels.known import Known
-from stopgrad.labels.record import Record
+from stopgrad.labels.interpreter import same
+from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.record import Record
 from stopgrad.runs.seen_labels import Lesson, lesson_of
 
 FEWEST_IMAGES = 32

@@ -12,7 +12,7 @@ from typing import Any
 
 from stopgrad._utils.files import to_json, write_text
 from stopgrad.errors import UsageError
-from stopgrad.labels.places import Places
+from stopgrad.labels.record.places import Places
 from stopgrad.runs.whereabouts import links_for_copy
 from stopgrad.stored.run import Run, RunFolder
 

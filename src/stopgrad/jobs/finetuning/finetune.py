@@ -18,7 +18,6 @@ from stopgrad.config.machine import resolve_device, resolve_precision
 from stopgrad.config.parse import merge, read_yaml
 from stopgrad.config.schema import RunSettings, validate
 from stopgrad.data.sources import DataSettings, listed_once
-from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.adapting import adapt
@@ -27,8 +26,9 @@ from stopgrad.jobs.finetuning.course import Course, check_labels
 from stopgrad.jobs.finetuning.delivery import deliver
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, job
-from stopgrad.labels.places import are_own
-from stopgrad.labels.record import Record
+from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.record.places import are_own
+from stopgrad.labels.record.record import Record
 from stopgrad.networks._given import template_of
 from stopgrad.report.notebook import PlanSummary, Summary
 from stopgrad.runs.build import DataFacts, build_learner

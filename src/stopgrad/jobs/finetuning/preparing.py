@@ -17,7 +17,7 @@ from stopgrad.data.sources import load_dataset
 from stopgrad.jobs.finetuning.course import Course, Folder
 from stopgrad.jobs.finetuning.teacher import Opinions
 from stopgrad.jobs.finetuning.window import Loaded, squares
-from stopgrad.labels.places import Places
+from stopgrad.labels.record.places import Places
 from stopgrad.runs.images import store_splits
 from stopgrad.runs.seen_labels import keep_inherited, lessons_of, to_inherit
 from stopgrad.stored.run import Run, RunFolder

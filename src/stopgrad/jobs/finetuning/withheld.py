@@ -9,7 +9,7 @@ import numpy as np
 
 from stopgrad.classifiers.labels import RANDOM, Mask
 from stopgrad.classifiers.trust import FEWEST
-from stopgrad.labels.known import Known
+from stopgrad.labels.record.known import Known
 
 SHARE, MOST = 0.1, 500
 """Share of many labels that is set aside, and their largest number."""

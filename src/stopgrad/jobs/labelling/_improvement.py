@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from stopgrad import jobs
-from stopgrad.data.sources.objects.labels import LabelsLike
+from stopgrad.labels.objects.arrays import LabelsLike
 from stopgrad.report.finetuned import headline
 
 MINUTES = 8

@@ -18,9 +18,9 @@ from stopgrad._utils.files import write_text
 from stopgrad._utils.progress import phase
 from stopgrad.adaptation.request import Names, settings_for, sources_of
 from stopgrad.config.adapt import AdaptSettings
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import DataSettings
-from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.splits.splits_file import Kept
+from stopgrad.data.splits.splits_file import Kept
 from stopgrad.errors import UsageError, local_input, local_output
 from stopgrad.jobs.inputs import changes_of, data_changes
 from stopgrad.jobs.new_runs import each_run_name

@@ -26,7 +26,7 @@ from stopgrad.embedding.vector_store import RECORD
 from stopgrad.errors import UsageError
 from stopgrad.jobs.cascade import held_out_vectors, paired_rows
 from stopgrad.jobs.images import Source
-from stopgrad.labels.known import Known
+from stopgrad.labels.record.known import Known
 
 FIRST = 150
 """Number of images that labelling waits for."""

@@ -21,7 +21,7 @@ from stopgrad.classifiers.space import Space
 from stopgrad.classifiers.trust import ByGroups
 from stopgrad.jobs.cascade import paired_rows
 from stopgrad.jobs.labelling._pool import Pool
-from stopgrad.labels.known import Known
+from stopgrad.labels.record.known import Known
 
 WITNESSES = 500
 """Number of images without a label that help to find doubtful ones after `refit`."""

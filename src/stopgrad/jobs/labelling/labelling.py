@@ -17,10 +17,9 @@ from stopgrad.classifiers import choice, trust
 from stopgrad.classifiers._joined_groups import MOST_JOINED, are_most_joined
 from stopgrad.classifiers.labels import CONFIRMED, RANDOM, RESERVED, Ints
 from stopgrad.classifiers.sample import RandomSample
+from stopgrad.data.describe import crop_notes
+from stopgrad.data.finding.data_names import folder_of
 from stopgrad.data.sources import listed_once
-from stopgrad.data.sources.describe import crop_notes
-from stopgrad.data.sources.finding.data_names import folder_of
-from stopgrad.data.sources.objects.labels import LabelsLike
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.cascade import may_cascade
@@ -32,8 +31,9 @@ from stopgrad.jobs.labelling._first_look import MOST, FirstLook
 from stopgrad.jobs.labelling._improvement import Improvement, finetuned
 from stopgrad.jobs.labelling._new_run import NewRun
 from stopgrad.jobs.labelling._pool import FIRST, Pool, Supply, Task, drawable
-from stopgrad.labels.known import Known
-from stopgrad.labels.record import Record
+from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.record.known import Known
+from stopgrad.labels.record.record import Record
 from stopgrad.stored.run import Run
 
 _NOT_REPEATED = {"name", "dir", "labels", "rules", "opened"}

@@ -12,10 +12,8 @@ from stopgrad.adaptation.request import Names
 from stopgrad.classifiers import choice
 from stopgrad.classifiers.labels import CHOSEN, RANDOM
 from stopgrad.classifiers.ridge import in_turns
-from stopgrad.data.sources.labels.sheet import Sheet
-from stopgrad.data.sources.objects.labels import LabelsLike
-from stopgrad.data.sources.settings import NONE
-from stopgrad.data.sources.storage import place_of
+from stopgrad.data.files.storage import place_of
+from stopgrad.data.settings import NONE
 from stopgrad.errors import UsageError
 from stopgrad.jobs import earlier
 from stopgrad.jobs.images import Source
@@ -24,6 +22,8 @@ from stopgrad.jobs.labelling._new_run import new_run_for
 from stopgrad.jobs.labelling._pool import FIRST, drawable
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.jobs.tables import check_table
+from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.labels.tables.sheet import Sheet
 
 CANDIDATES, SECONDS = 3, 15.0
 """Least number of images with a vector for each that is chosen, and the time in which more get one."""

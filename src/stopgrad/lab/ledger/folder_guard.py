@@ -3,9 +3,9 @@
 from pathlib import Path
 
 from stopgrad._utils.progress import warn
+from stopgrad.data.finding.folder import LEFT_AS_MASKS
 from stopgrad.data.sources import AllImages, DataSettings, Survey, load_all
-from stopgrad.data.sources.finding.folder import LEFT_AS_MASKS
-from stopgrad.data.sources.labels.usual_names import UNLABELLED, composed, core, counted, some, splits_among
+from stopgrad.data.usual_names import UNLABELLED, composed, core, counted, some, splits_among
 from stopgrad.errors import UsageError
 
 FEW_MASKS = 0.05

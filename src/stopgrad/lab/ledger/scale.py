@@ -23,14 +23,14 @@ from stopgrad.config.layers import section
 from stopgrad.config.messages import describe
 from stopgrad.config.parse import merge
 from stopgrad.config.recipes import AS_PUBLISHED, for_data, recipe_on
+from stopgrad.data.finding.folder_index import index_folder
+from stopgrad.data.settings import DataSettings
 from stopgrad.data.sources import survey
-from stopgrad.data.sources.finding.folder_index import index_folder
-from stopgrad.data.sources.settings import DataSettings
-from stopgrad.data.sources.standard.archives import Official, locate
-from stopgrad.data.sources.standard.cifar import CIFAR10, CIFAR100
-from stopgrad.data.sources.standard.imagenet import ILSVRC, images_in
-from stopgrad.data.sources.standard.stl10 import STL10
-from stopgrad.data.sources.standard.tiny_imagenet import TINY_IMAGENET
+from stopgrad.data.standard.archives import Official, locate
+from stopgrad.data.standard.cifar import CIFAR10, CIFAR100
+from stopgrad.data.standard.imagenet import ILSVRC, images_in
+from stopgrad.data.standard.stl10 import STL10
+from stopgrad.data.standard.tiny_imagenet import TINY_IMAGENET
 from stopgrad.errors import UsageError, unknown
 from stopgrad.lab.ledger.folder_guard import check_reading
 from stopgrad.lab.ledger.protocols import BYOL, HALVAGAL, OF_PAPER, RAFT, RAFT_ASSUMED, ZHANG, Protocol

@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 
 from stopgrad.data.batches import Batch, Batches
-from stopgrad.data.sources.parts import fixed_permutation
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.methods.method import Learner
 from stopgrad.methods.self_training import SelfTrainingLearner
 from stopgrad.training.finetuning.focus import MEASURED, focus, last_layer

@@ -16,7 +16,7 @@ from stopgrad.classifiers.labels import GIVEN, Labels
 from stopgrad.classifiers.space import Space
 from stopgrad.config.machine import describe_device
 from stopgrad.config.schema import RunSettings
-from stopgrad.data.sources.parts import fixed_permutation
+from stopgrad.data.parts import fixed_permutation
 from stopgrad.evaluation.measures import materialise, measure_learner
 from stopgrad.evaluation.probes import ACCURACIES
 from stopgrad.evaluation.published import Prepared

@@ -18,8 +18,8 @@ from torch import Tensor
 
 from stopgrad._utils.files import whole_file
 from stopgrad.config.schema import RunSettings
+from stopgrad.data.files.caches.file_checks import cache_file
 from stopgrad.data.sources import ArrayPart, DataSettings, load_dataset
-from stopgrad.data.sources.caches.file_checks import cache_file
 from stopgrad.data.views import Views, evaluation_view
 from stopgrad.errors import UsageError
 from stopgrad.evaluation.measures import materialise

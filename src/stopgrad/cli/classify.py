@@ -1,0 +1,69 @@
+"""`stopgrad classify`: give every image a class."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from stopgrad.cli.classified import lines_of
+from stopgrad.cli.options import Batch, DataSets, Device, Folder, Run, Tile, with_sets
+from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+
+app = typer.Typer()
+
+
+@app.command()
+def classify(
+    run: Run,
+    out: Annotated[
+        Path,
+        typer.Option(help="Where to write the result. A table (.csv, .parquet) or a map (.tif, .geojson)."),
+    ],
+    data: Folder = None,
+    labels: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE",
+            help="Table of labels. Default: your last answers in `stopgrad label`, and subfolders.",
+        ),
+    ] = None,
+    classifier: Annotated[
+        Path | None,
+        typer.Option(
+            help="Saved classifier to start from, or a run that has one. Without --labels, it is applied "
+            "as it is."
+        ),
+    ] = None,
+    onnx: Annotated[Path | None, typer.Option(help="Also write encoder and classifier as one file.")] = None,
+    device: Device = "auto",
+    sets: DataSets = None,
+    as_json: Json = False,
+    tile: Tile = None,
+    quiet: Quiet = False,
+    counts: Annotated[
+        Path | None,
+        typer.Option(help="Also write the size of each class in each subfolder, scene and group."),
+    ] = None,
+    exact: Annotated[
+        bool,
+        typer.Option("--exact", help="Use the full encoder for every image, also in a large folder."),
+    ] = False,
+    batch: Batch = None,
+    align: Annotated[
+        bool,
+        typer.Option("--align", help="Adjust the saved classifier to images of another lab or camera."),
+    ] = False,
+) -> None:
+    """Give every image a class, and estimate the accuracy.
+
+    It learns from a few labels, or applies a saved classifier.
+    """
+    with at_work(quiet):
+        from stopgrad.jobs.classifying.classify import classify as job
+
+        images = with_sets(data, sets, tile)
+        result = job(
+            run, out, images, labels=labels, classifier=classifier, onnx=onnx, counts=counts, device=device,
+            exact=exact, batch=batch, align=align,
+        )  # fmt: skip
+    show(result, as_json, lines_of(result) + remarks(result))

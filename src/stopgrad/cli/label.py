@@ -1,0 +1,87 @@
+"""`stopgrad label`: label a few images, in the browser or in a table."""
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from stopgrad.cli.options import PORT, DataSets, Device, Folder, Tile, with_sets
+from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+from stopgrad.errors import UsageError
+
+app = typer.Typer()
+
+
+@app.command()
+def label(
+    run: Annotated[
+        str, typer.Argument(metavar="RUN", help="A folder of images, or a run that was made for them.")
+    ],
+    data: Folder = None,
+    labels: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE", help="Table of labels. Your answers are added to it. Default: one in the run."
+        ),
+    ] = None,
+    suggest: Annotated[
+        int | None,
+        typer.Option(min=0, metavar="N", help="Open no page, but write N images to label to --out."),
+    ] = None,
+    random: Annotated[
+        int, typer.Option(min=0, metavar="N", help="With --suggest: add N random images, for the accuracy.")
+    ] = 0,
+    out: Annotated[
+        Path | None,
+        typer.Option(help="Where to write the result. This is the new run, or the CSV file of --suggest."),
+    ] = None,
+    port: Annotated[int, typer.Option(min=0, max=65535, help="Port of the page. 0: any free port.")] = PORT,
+    browser: Annotated[bool, typer.Option(help="Open the page in the browser.")] = True,
+    device: Device = "auto",
+    sets: DataSets = None,
+    as_json: Json = False,
+    tile: Tile = None,
+    quiet: Quiet = False,
+    time: Annotated[
+        str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It applies to making the encoder.")
+    ] = None,
+    weights: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder. "
+            "The encoder is made from them, as by adapt."
+        ),
+    ] = None,
+    classifier: Annotated[
+        str | None,
+        typer.Option(
+            help="Saved classifier to start from, or a run that has one. Your labels add to what it knows. "
+            "With --data, the default is the run's classifier; --classifier none starts afresh."
+        ),
+    ] = None,
+) -> None:
+    """Label a few well-chosen images in the browser.
+
+    Given a folder of images, it makes an encoder for them meanwhile, and saves that as a run.
+    """
+    images = with_sets(data, sets, tile)
+    shared: dict[str, Any] = {"labels": labels, "device": device, "time": time, "weights": weights}
+    shared["classifier"] = classifier
+    names_table = out is not None and out.suffix.lower() == ".csv"
+    if suggest is None and not names_table and not random:
+        with at_work(quiet):  # it also spares the page long pauses for garbage collection
+            from stopgrad.explorer.serve import label as serve
+
+        serve(run, images, out=out, port=port, browser=browser, as_json=as_json, quiet=quiet, **shared)
+        return
+    if suggest is None or out is None:
+        raise UsageError("label: give both --suggest N and --out FILE; the page saves to --labels FILE")
+    with at_work(quiet):
+        from stopgrad.jobs.labelling.suggest import suggest as job
+
+        result = job(run, suggest, out, images, random=random, **shared)
+    lines = [
+        f"{len(result['chosen'])} chosen and {len(result['random'])} random images in {result['out']}",
+        "Fill in its column 'label', and give it to stopgrad classify with --labels.",
+    ]
+    show(result, as_json, lines + remarks(result))

@@ -1,0 +1,79 @@
+"""The arguments and flags that several commands share."""
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from stopgrad.config import flags
+from stopgrad.errors import UsageError, nearest
+
+PORT = 8474
+
+Run = Annotated[
+    Path,
+    typer.Argument(metavar="RUN", help="Folder with an encoder, from label, adapt, finetune or pretrain."),
+]
+Data = Annotated[
+    str | None,
+    typer.Option(help="The images to work on. A folder, s3:// URL, name of a data set, or hf:NAME."),
+]
+DataDir = Annotated[Path | None, typer.Option(help="Where the files of the data set are on disk.")]
+Folder = Annotated[
+    str | None, typer.Option(help="The images to work on. A folder or s3:// URL. Default: the run's.")
+]
+Labels = Annotated[
+    str | None,
+    typer.Option(metavar="FILE", help="Table of labels. It may also give splits and groups."),
+]
+Tile = Annotated[
+    int | None,
+    typer.Option(
+        min=0, metavar="SIZE", help="Cut large scenes into tiles of SIZE pixels. A run keeps it; 0 cuts none."
+    ),
+]
+Batch = Annotated[
+    str | None,
+    typer.Option(
+        metavar="COLUMN|LEVEL",
+        help="Compare labs or plates. Name their column, or their level of subfolders (1: top).",
+    ),
+]
+DataSets = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--set",
+        metavar="PATH=VALUE",
+        help="Change a setting. Only those under data, such as data.layout=any/class.",
+    ),
+]
+Device = Annotated[flags.Device, typer.Option(help="Device to compute on. auto: a GPU if there is one.")]
+Ignore = Annotated[
+    str | None,
+    typer.Option(
+        help="What does not matter in the images. Any of: rotation,flip,colour,tint,brightness,blur,scale."
+    ),
+]
+Stages = Annotated[
+    int | None,
+    typer.Option(min=1, max=4, metavar="N", help="Keep only the first N of a ResNet's 4 stages."),
+]
+
+
+def with_sets(data: str | None, sets: list[str] | None, tile: int | None = None) -> Any:
+    """Return the argument ``data`` of a job that takes no other settings."""
+    if not sets and tile is None:
+        return data
+    return with_assignments(flags.settings_of({"data": data, "tile": tile}), sets, ["data"]).get("data")
+
+
+def with_assignments(changes: dict[str, Any], sets: list[str] | None, known: list[str]) -> dict[str, Any]:
+    """Return settings with the values of ``--set``; `UsageError` for a name that is not ``known``."""
+    from stopgrad.config.parse import assignment, merge
+
+    for text in sets or []:
+        changes = merge(changes, assignment(text))
+    for name in changes:
+        if name not in known:  # such as `out`, an argument of the job
+            raise UsageError(f"{name}: unknown setting{nearest(name, known)}")
+    return changes

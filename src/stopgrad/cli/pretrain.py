@@ -1,0 +1,137 @@
+"""`stopgrad pretrain`: train an encoder without labels."""
+
+from pathlib import Path
+from typing import Annotated, Literal
+
+import typer
+
+from stopgrad.cli.options import (
+    Data,
+    DataDir,
+    Ignore,
+    Labels,
+    Stages,
+    Tile,
+    with_assignments,
+)
+from stopgrad.cli.output import Json, Quiet, at_work, show
+from stopgrad.cli.summary import summary_lines
+from stopgrad.config import flags
+
+app = typer.Typer()
+
+
+@app.command()
+def pretrain(
+    data: Data = None,
+    data_dir: DataDir = None,
+    download: Annotated[
+        bool | None, typer.Option("--download", help="Download the data set if it is missing.")
+    ] = None,
+    method: Annotated[str | None, typer.Option(help="Training method, from `stopgrad methods`.")] = None,
+    model: Annotated[
+        str | None,
+        typer.Option(
+            help="Architecture of the network. "
+            "One of auto, resnet-s, resnet-p, resnet-w, resnet-m, resnet18 and timm/NAME."
+        ),
+    ] = None,
+    weights: Annotated[
+        str | None,
+        typer.Option(help="Pretrained weights: hf:OWNER/NAME, pretrained, a run, or a file or folder."),
+    ] = None,
+    out: Annotated[
+        Path | None, typer.Option(help="Where to write the result. Default: a new folder in runs/.")
+    ] = None,
+    epochs: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Number of passes through all images.")
+    ] = None,
+    batch_size: Annotated[
+        int | None, typer.Option(min=2, metavar="N", help="Number of images in a training step.")
+    ] = None,
+    lr: Annotated[
+        float | None, typer.Option(min=0, metavar="RATE", help="Learning rate. It is used exactly as given.")
+    ] = None,
+    seed: Annotated[
+        int | None, typer.Option(min=0, metavar="N", help="Random seed. Another number gives another run.")
+    ] = None,
+    device: Annotated[
+        flags.Device | None, typer.Option(help="Device to compute on. auto: a GPU if there is one.")
+    ] = None,
+    precision: Annotated[
+        flags.Precision | None, typer.Option(help="Number format. bf16 and fp16 are faster on GPUs.")
+    ] = None,
+    compile: Annotated[
+        flags.Compile | None,
+        typer.Option(help="Mode of torch.compile, which makes long runs on GPUs faster."),
+    ] = None,
+    recipe: Annotated[
+        str | None,
+        typer.Option(help="Which default settings to use: auto, paper, or a name such as digits-smoke."),
+    ] = None,
+    resume: Annotated[bool, typer.Option("--resume", help="Continue the stopped run in --out.")] = False,
+    config: Annotated[
+        Path | None, typer.Option(help="YAML file of settings. A run's config.yaml repeats that run.")
+    ] = None,
+    sets: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set",
+            metavar="PATH=VALUE",
+            help="Change a setting. `stopgrad settings` lists them. Can be repeated.",
+        ),
+    ] = None,
+    fail_on_collapse: Annotated[
+        bool, typer.Option("--fail-on-collapse", help="Exit with status 1 if a fault is found.")
+    ] = False,
+    preflight: Annotated[
+        bool, typer.Option("--preflight", help="Look for mistakes with a first batch before training.")
+    ] = False,
+    on_collapse: Annotated[
+        flags.OnCollapse | None,
+        typer.Option(help="If training fails: warn, stop, or rescue (go back, change a setting, continue)."),
+    ] = None,
+    stop_when_flat: Annotated[
+        bool | None,
+        typer.Option("--stop-when-flat", help="End the training early once the encoder stops improving."),
+    ] = None,
+    time: Annotated[
+        str | None, typer.Option(help="Time limit, such as 90s, 20m or 2h. It sets the epochs.")
+    ] = None,
+    plan: Annotated[bool, typer.Option("--plan", help="Only print what would be done.")] = False,
+    quiet: Quiet = False,
+    as_json: Json = False,
+    ignore: Ignore = None,
+    labels: Labels = None,
+    fit: Annotated[
+        Literal["crop", "pad", "squeeze"] | None,
+        typer.Option(help="How images become square. Default: crop, which keeps only the middle."),
+    ] = None,
+    tile: Tile = None,
+    stages: Stages = None,
+) -> None:
+    """Train an encoder without labels. Then measure how good it is, and write a report."""
+    changes = flags.settings_of({**locals(), "fit": None})
+    with at_work(quiet) as jobs:
+        from stopgrad.config.schema import RunSettings
+
+        changes = with_assignments(changes, sets, [*RunSettings.model_fields, "ignore", "stages"])
+        summary = jobs.pretrain(
+            out=out,
+            config=config,
+            resume=resume,
+            preflight=preflight,
+            fit=fit,
+            time=time,
+            plan=plan,
+            quiet=quiet,
+            **changes,
+        )
+    if not summary:  # not the first process of a distributed run
+        return
+    if plan:
+        show(summary, as_json, summary["says"])
+        return
+    show(summary, as_json, summary_lines(summary))
+    if summary["verdict"] == "diverged" or (fail_on_collapse and summary["verdict"] != "healthy"):
+        raise typer.Exit(1)

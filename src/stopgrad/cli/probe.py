@@ -1,0 +1,52 @@
+"""`stopgrad probe`: measure an encoder on labelled images."""
+
+import typer
+
+from stopgrad.cli.options import Data, DataDir, DataSets, Device, Labels, Run, Tile, with_sets
+from stopgrad.cli.output import Json, Quiet, at_work, percent, show
+
+app = typer.Typer()
+
+
+@app.command()
+def probe(
+    run: Run,
+    data: Data = None,
+    data_dir: DataDir = None,
+    device: Device = "auto",
+    as_json: Json = False,
+    labels: Labels = None,
+    sets: DataSets = None,
+    tile: Tile = None,
+    quiet: Quiet = False,
+) -> None:
+    """Measure how good a run's encoder is on labelled images.
+
+    Prints the accuracies of kNN and of linear probes.
+    """
+    with at_work(quiet) as jobs:
+        from stopgrad.data.describe import describe
+        from stopgrad.data.skipped import Skipped
+        from stopgrad.report.accuracies import ACCURACIES
+        from stopgrad.report.cautions import cautions
+
+        result = jobs.probe(run, with_sets(data, sets, tile), data_dir, device, labels=labels)
+    lines = [
+        f"{percent(result[key])}  {name}" for key, name in ACCURACIES.items() if result.get(key) is not None
+    ]
+    if result.get("seen"):
+        lines.append(
+            f"Test images: {result['test_images']:,} scored, and {result['seen']:,} left out, because the "
+            "encoder has seen their labels or those of their groups."
+        )
+    show(
+        result,
+        as_json,
+        [
+            *describe(result["read"], [Skipped(**file) for file in result["skipped"]]),
+            "Accuracy on the test images:",
+            *lines,
+            "kNN asks an image's nearest neighbours. A linear probe is a linear classifier on the vectors.",
+            *cautions(result),
+        ],
+    )

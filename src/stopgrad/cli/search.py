@@ -1,0 +1,35 @@
+"""`stopgrad search`: list similar images."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from stopgrad.cli.options import DataSets, Device, Folder, Run, Tile, with_sets
+from stopgrad.cli.output import Json, Quiet, at_work, remarks, show
+
+app = typer.Typer()
+
+
+@app.command()
+def search(
+    run: Run,
+    image: Annotated[Path, typer.Argument(metavar="IMAGE", help="The picture to search by.")],
+    data: Folder = None,
+    count: Annotated[int, typer.Option(min=1, metavar="N", help="Number of images to list.")] = 10,
+    device: Device = "auto",
+    sets: DataSets = None,
+    as_json: Json = False,
+    tile: Tile = None,
+    quiet: Quiet = False,
+    exact: Annotated[
+        bool, typer.Option("--exact", help="Use the full encoder for every image, also in a large folder.")
+    ] = False,
+) -> None:
+    """List the images that are most similar to a picture."""
+    with at_work(quiet):
+        from stopgrad.jobs.searching import search as job
+
+        result = job(run, image, with_sets(data, sets, tile), count=count, device=device, exact=exact)
+    lines = [f"{match['similarity']:6.3f}  {match['id']}" for match in result["matches"]]
+    show(result, as_json, lines + remarks(result))

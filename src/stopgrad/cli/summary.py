@@ -1,0 +1,33 @@
+"""What the commands that make a run print at their end."""
+
+from pathlib import Path
+from typing import Any
+
+from stopgrad.cli.output import percent
+
+
+def summary_lines(summary: dict[str, Any]) -> list[str]:
+    """Return the first screen of the report as text: how good the encoder is, and what to do next."""
+    from stopgrad.data.skipped import Skipped, summarise
+    from stopgrad.report.answer import accuracies, answer, next_steps
+    from stopgrad.report.published import comparison
+    from stopgrad.stored import run
+
+    ended = run.Run(Path(summary["run"]))
+    said = answer(ended)
+    lines = [f"{said.verdict}: {said.headline}", *([said.learned] if said.learned else []), ""]
+    if (compared := comparison(ended)) is not None:
+        rows = ["{:<22}{:>12}{:>8}{:>12}".format(*row) for row in (compared.head, *compared.rows)]
+        lines += [compared.says, *rows, ""]
+    if not ended.adapted:
+        lines += [f"{name:<22}{percent(value)}" for name, value in accuracies(ended)]
+    if summary["skipped"]:
+        skipped = summarise(Skipped(**file) for file in summary["skipped"])
+        lines.append(f"{'skipped files':<22}{skipped}   (see {ended.folder.log})")
+    lines += [f"{'note':<22}{note}" for note in (summary.get("read") or {}).get("notes", ())]
+    lines.append(
+        f"{'report':<22}{ended.folder.report if ended.folder.report.exists() else 'none, see train.log'}"
+    )
+    for step in next_steps(ended):
+        lines += ["", step.why, *([f"    {step.command}"] if step.command else [])]
+    return lines

@@ -1,0 +1,89 @@
+"""Find the files that are channels of one image."""
+
+import copy
+import re
+from collections import Counter, defaultdict
+from dataclasses import replace
+from itertools import islice
+
+from stopgrad.data.decoding.channel_names import channel_paths
+from stopgrad.data.decoding.formats.channel_files import joined_shape
+from stopgrad.data.decoding.formats.raster import Form
+from stopgrad.data.files.stores import Files
+from stopgrad.data.finding.folder_index import Index
+from stopgrad.data.settings import DataSettings
+from stopgrad.data.skipped import Skipped
+from stopgrad.data.usual_names import some
+from stopgrad.errors import UsageError
+from stopgrad.labels.folders.folder_layout import Tree
+
+_COLOURS = ("red", "green", "blue", "yellow", "nir")
+_NAMES = (
+    *_COLOURS,
+    r"(?:channel|ch|c|w|band|b)\d\d?|b8a",
+    r"dapi|hoechst|e?[cgry]fp|fitc|tritc|mcherry|txred|cy[357]|(?:af|alexa)\d{3}|\d{3}nm",
+    r"brightfield|bf|dic|phase|(?:t1ce|t1|t2|flair)(?=\.nii)",
+)
+_CHANNEL = re.compile(
+    rf"(?:^|(?<=[ _.-]))(?:{'|'.join(_NAMES)})(?=[ ._-]|sk\d)",
+    re.IGNORECASE,
+)
+_FOLDERS, _FILES = 20, 200
+"""So many folders, and files in each, are searched for channels."""
+
+
+def suggested_channels(tree: Tree) -> list[str]:
+    """Return a note if most files of a folder seem to be channels, as on a plate."""
+    for names in islice(tree.values(), _FOLDERS):
+        pictures, first = defaultdict[tuple[str, str], dict[str, str]](dict), list(islice(names, _FILES))
+        for name in first:
+            for match in list(_CHANNEL.finditer(name))[-1:]:  # an earlier one may be a well, such as B02
+                pictures[name[: match.start()], name[match.end() :]][match[0]] = name
+        sets = [own for own in pictures.values() if 1 < len(own) < 16]
+        if 2 * sum(map(len, sets)) > len(first):
+            files = max(sets, key=len)
+            channels = sorted(files, key=lambda one: (*_COLOURS, one.lower()).index(one.lower()))
+            return [
+                f"read as separate images: {some(files.values())}; if they are the channels of one, add "
+                f"--set data.channel_files={','.join(channels)}"
+            ]
+    return []
+
+
+def with_joined_channels(index: Index, settings: DataSettings) -> Index:
+    """Return an index in which the file of the first channel stands for its image, and no other is readable.
+
+    Raises:
+        UsageError: if no file has the name of a channel.
+    """
+    if not (channels := settings.channel_files):
+        return index
+    store, files = index.store, index.checks
+    rows = {store.paths[row]: row for row in files.readable.tolist()}
+    sets = {tuple(named): row for path, row in rows.items() if (named := channel_paths(path, channels))}
+    if rows and not sets:
+        raise UsageError(f"data.channel_files={','.join(channels)}: no file of {store.place} has such a name")
+    images, skipped = copy.deepcopy(files), []
+    images.height[:] = 0
+    types = {
+        paths: tuple(Form(*files.forms[rows[path]]).type for path in paths if path in rows) for paths in sets
+    }
+    counts = Counter(one for one in types.values() if len(one) == len(channels))
+    for paths, any_row in sets.items():
+        own = [rows.pop(path) for path in paths if path in rows]
+        try:
+            if len(own) < len(paths):
+                lacking = set(paths) - {store.paths[row] for row in own}
+                raise ValueError(f"lacks {some(sorted(lacking))} of its data.channel_files")
+            if (
+                len(set(types[paths])) > 1 and 2 * counts[types[paths]] <= counts.total()
+            ):  # a band has one range
+                raise ValueError("its data.channel_files differ in number type, unlike those of most images")
+            shapes = [(files.height[row], files.width[row], Form(*files.forms[row])) for row in own]
+            images.height[own[0]], images.width[own[0]], images.forms[own[0]] = joined_shape(shapes)
+        except ValueError as error:
+            skipped.append(Skipped(store.name(any_row), str(error)))
+    if rows:
+        skipped.append(Skipped(f"like {some([min(rows)])}", "not in data.channel_files", len(rows)))
+    joined = Files(store.root, store.paths, settings.reading, store.listing)
+    return replace(index, store=joined, checks=images, skipped=(*index.skipped, *skipped))

@@ -1,0 +1,115 @@
+"""Find the images of any folder. `with_labels` then attaches their labels, splits and groups."""
+
+import fnmatch
+import re
+from array import array
+from collections import defaultdict
+from itertools import chain
+
+import numpy as np
+
+from stopgrad.data.assemble import Found
+from stopgrad.data.decoding.decode import ADDED_SUFFIXES, suffix_of
+from stopgrad.data.files.storage import place_of
+from stopgrad.data.files.stores import Store
+from stopgrad.data.finding._band_files import suggested_bands
+from stopgrad.data.finding.channel_sets import suggested_channels, with_joined_channels
+from stopgrad.data.finding.folder_index import Index, index_folder
+from stopgrad.data.settings import DataSettings
+from stopgrad.data.skipped import Skipped
+from stopgrad.data.splits import legacy_rules
+from stopgrad.data.tiles.cutting import cut, suggested_tiles, with_large_scenes
+from stopgrad.data.usual_names import composed, some
+from stopgrad.errors import UsageError
+from stopgrad.labels.batches import layout_beside_batches
+from stopgrad.labels.folders.folder_labels import Arrangement, with_labels
+from stopgrad.labels.folders.folder_layout import (
+    Folder,
+    mask_files,
+    mask_folders,
+    stated_layout,
+)
+from stopgrad.labels.folders.folder_tables import without_label_rasters
+
+Images = dict[Folder, dict[str, int]]
+"""For each folder, the row of each of its images by name."""
+LEFT_AS_MASKS = "masks; they are read if data.layout is set"
+
+
+def find_folder(settings: DataSettings) -> Found:
+    """Find the images below ``settings.dir``, and what the folder says about them.
+
+    Raises:
+        UsageError: if there is no such folder, or if its table or the settings do not fit it.
+    """
+    if settings.dir is None:
+        raise UsageError("data folder: needs --data-dir, the folder with your images")
+    if settings.options.legacy_suffixes:
+        return legacy_rules.read_folder(
+            index_folder(place_of(settings.dir), settings.workers, every=True), settings.options
+        )
+    index = index_folder(place_of(settings.dir), settings.workers)
+    index = with_joined_channels(with_large_scenes(index) if settings.tile else index, settings)
+    images, skipped, notes = _images(
+        index, without_label_rasters(settings, settings.labels, index.store.root)
+    )
+    if settings.layout == "auto":
+        layout = layout_beside_batches(images, settings.batch_level)
+    else:
+        layout = stated_layout(images, settings.layout)
+    channel_notes = [] if settings.channel_files else suggested_channels(images)
+    rows = np.sort(np.fromiter((row for own in images.values() for row in own.values()), np.int64))
+    members = {folder: array("q", images.pop(folder).values()) for folder in list(images)}  # frees the names
+    store: Store
+    if settings.tile and len(rows):
+        tiles, checks, left_out = cut(index, rows, settings)
+        grey = rows[index.checks.forms[rows, 0] == 1].tolist()
+        notes += suggested_bands(tiles, grey) or channel_notes
+        members = {
+            one: array("q", chain.from_iterable(map(tiles.rows_of, own))) for one, own in members.items()
+        }
+        store, used, skipped = tiles, np.arange(len(tiles)), [*skipped, *left_out]
+    else:
+        store, checks, used = index.store, index.checks, rows
+        notes += [*channel_notes, *suggested_tiles(index, rows)]
+    found = Found.unlabelled(store, checks, used, (*index.skipped, *skipped), (*notes, *layout.notes))
+    return with_labels(found, Arrangement(index, rows.tolist(), members, layout), settings)
+
+
+def _images(index: Index, settings: DataSettings) -> tuple[Images, list[Skipped], list[str]]:
+    """Return the readable images that are neither excluded nor masks, what was left out, and notes."""
+    patterns = {text: _matcher(text) for text in settings.exclude}
+    excluded, added_formats = dict.fromkeys(patterns, 0), settings.options.added_formats
+    by_path: dict[str, dict[str, int]] = defaultdict(dict)
+    for row, (path, height) in enumerate(zip(index.store.paths, index.checks.height.tolist(), strict=True)):
+        if patterns and (
+            hit := next((text for text, one in patterns.items() if one.match(composed(path))), None)
+        ):
+            excluded[hit] += 1
+        elif height > 0 and (added_formats or suffix_of(path) not in ADDED_SUFFIXES):
+            above, _, name = path.rpartition("/")
+            by_path[above][name] = row
+    images = {tuple(path.split("/")) if path else (): own for path, own in by_path.items()}
+    skipped = [Skipped(text, "data.exclude", count) for text, count in excluded.items() if count]
+    notes = [f"data.exclude: no image is called {text}" for text, count in excluded.items() if not count]
+    if settings.layout == "auto":
+        tops, masks = set(mask_folders(images)), defaultdict[str, list[str]](list)
+        for folder, own in list(images.items()):
+            if top := next((folder[:n] for n in range(len(folder) + 1) if folder[:n] in tops), None):
+                masks[f"in {top[-1]}/"] += images.pop(folder)
+            elif names := sorted(mask_files(own, outputs=settings.options.output_masks)):
+                masks[""] += names
+                for name in names:
+                    del own[name]
+        skipped += [
+            Skipped(some([where or f"like {own[0]}"]), LEFT_AS_MASKS, len(own))
+            for where, own in masks.items()
+        ]
+    return images, skipped, notes
+
+
+def _matcher(pattern: str) -> re.Pattern[str]:
+    """Return an expression for the paths in which a file or folder, at any depth, has this pattern."""
+    name = composed(pattern).replace("\\", "/").removeprefix("./").strip("/")
+    forms = (before + name + after for before in ("", "*/") for after in ("", "/*"))
+    return re.compile("|".join(map(fnmatch.translate, forms)), re.IGNORECASE)

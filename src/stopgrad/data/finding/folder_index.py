@@ -1,0 +1,117 @@
+"""Find out which files below a folder are images, and how large they are.
+
+Every file is checked once. The results are kept in the user's cache folder, with the size and modification
+time of each file, so that later runs check only new or changed files. To find these, every run lists the
+folder and calls ``stat`` on each file, which takes some seconds for a million files. A file that was
+rewritten with the same size and modification time is not noticed.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from difflib import get_close_matches
+from pathlib import Path
+
+from stopgrad.data.decoding.decode import printable
+from stopgrad.data.files.buckets.clients import disconnect
+from stopgrad.data.files.buckets.listing import Listing
+from stopgrad.data.files.caches.downloads import downloads
+from stopgrad.data.files.caches.file_checks import Checks, read_cache, write_cache
+from stopgrad.data.files.storage import Place, resolved
+from stopgrad.data.files.stores import Files
+from stopgrad.data.finding.folder_files import FileList, list_files, list_objects, unchanged
+from stopgrad.data.skipped import Skipped
+from stopgrad.errors import UsageError
+
+
+@dataclass(frozen=True, eq=False)
+class Index:
+    """The images below a folder, sorted by path, the files that had to be left out, and the tables."""
+
+    store: Files
+    checks: Checks
+    skipped: tuple[Skipped, ...]
+    tables: tuple[str, ...] = ()
+
+
+_kept: ContextVar[dict[tuple[str, bool], Index] | None] = ContextVar("kept", default=None)
+
+
+@contextmanager
+def listed_once() -> Iterator[None]:
+    """Context in which each folder is listed only once. Files added or removed later are not noticed."""
+    token = _kept.set({})
+    try:
+        yield
+    finally:
+        _kept.reset(token)
+        if not within_command():
+            downloads.close()
+            disconnect()
+
+
+def within_command() -> bool:
+    """Whether `listed_once` is in effect, as it is while a command runs."""
+    return _kept.get() is not None
+
+
+def index_folder(root: Place, workers: int | None = None, every: bool = False) -> Index:
+    """Find all images below ``root``, sorted by path, and the files that had to be left out.
+
+    Links are followed, but each folder is listed only once, so loops end. Hidden files and folders are
+    ignored, and without ``every`` so are `SYSTEM` folders and runs. Files without an image suffix are
+    counted by suffix.
+
+    Raises:
+        UsageError: if there is no such folder.
+    """
+    if isinstance(root, Path) and not os.path.isdir(root):  # unlike root.is_dir(), it accepts any name
+        raise _no_folder(root)
+    key, kept = str(resolved(root)), _kept.get()
+    if kept is not None and (key, every) in kept:
+        return kept[key, every]
+    listing = None
+    if isinstance(root, Path):
+        files, skipped, tables = list_files(root, every)
+    else:
+        files, skipped, tables = list_objects(root, listing := Listing(f"{root}/"), every)
+    store, checks = Files(root, files.paths, listing=listing), Checks.none(len(files.paths))
+    known = 0
+    if columns := read_cache("folder", key):
+        old = FileList.of_columns(columns)
+        there, here = unchanged(old, files)
+        checks.carry(Checks.of_columns(columns), there, here)
+        known = len(old.paths)
+
+    def save() -> None:
+        listed = {**files.paths.columns("paths"), "size": files.size, "changed": files.changed}
+        write_cache("folder", key, {**listed, **checks.columns()})
+
+    checks.complete(store, "Checking images", workers, save)
+    if len(files.paths) < known:  # files were removed
+        save()
+    damaged = [Skipped(store.name(row), reason) for row, reason in checks.reasons.items()]
+    index = Index(store, checks, tuple(sorted([*skipped, *damaged], key=lambda file: file.path)), tables)
+    if kept is not None:
+        kept[key, every] = index
+    return index
+
+
+def has_images(root: Path) -> bool:
+    """Whether a path is a folder with an image somewhere below it."""
+    return os.path.isdir(root) and len(list_files(root, every=False)[0].paths) > 0
+
+
+def _no_folder(path: Path) -> UsageError:
+    """Return the error for a path that is not a folder. It suggests existing folders."""
+    shown = printable(str(path)).replace("\n", " ")
+    if os.path.exists(path):
+        return UsageError(f"data: {shown} is a file; choose the folder that contains the images")
+    there = next(parent for parent in path.parents if os.path.isdir(parent))
+    folders = sorted(entry.name for entry in there.iterdir() if entry.is_dir() and entry.name[0] != ".")
+    if near := get_close_matches(path.parts[len(there.parts)], folders, 1):
+        return UsageError(f"data: no folder {shown}; did you mean {there / near[0]}?")
+    listed = ", ".join(folders[:8]) + (", ..." if len(folders) > 8 else "")
+    return UsageError(f"data: no folder {shown}; the folders in {there.absolute()}: {listed or 'none'}")

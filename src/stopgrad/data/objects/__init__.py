@@ -1,0 +1,1 @@
+"""Take images out of Python objects: lists, arrays, data sets and tables."""

@@ -1,0 +1,210 @@
+"""Images that are given as Python objects.
+
+Stored settings hold only text. So `as_data` names the objects ``python:HASH``, and puts them beside that
+name into ``data.opened``, where `find_objects` finds them.
+"""
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass, field, replace
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import numpy as np
+from pydantic import ValidationError
+
+from stopgrad.data.assemble import Found
+from stopgrad.data.files.storage import Url, is_folder, place_of
+from stopgrad.data.finding.folder import find_folder
+from stopgrad.data.objects.axes import checked
+from stopgrad.data.objects.items import columns_of, items_of
+from stopgrad.data.objects.store import Listed, Objects
+from stopgrad.data.settings import NONE, DataSettings, Opened
+from stopgrad.errors import UsageError
+from stopgrad.labels.batches import batches_in_paths
+from stopgrad.labels.copies import with_copies
+from stopgrad.labels.objects.arrays import (
+    Cells,
+    by_position,
+    is_in_memory,
+    names_images,
+    stored_table,
+    table_for,
+)
+from stopgrad.labels.objects.given import GivenImages, table_about
+
+PYTHON = "python"
+ImagesLike: TypeAlias = Any
+"""A folder, the name of a data set, a mapping of data settings, or anything that `Images` takes."""
+
+
+@dataclass(frozen=True, eq=False)
+class Images:
+    """Images in a Python object, with what the object does not say itself. It can stand wherever images can.
+
+    Attributes:
+        images: paths, PIL images or arrays of any sizes; one array, tensor, memory map, HDF5 or Zarr array;
+            a torch or Hugging Face data set; or a DataFrame.
+        axes: the order of the axes of arrays: N for images, H, W, C for channels and Z for slices. It is
+            needed unless images are grey, or have up to four channels in their first or last axis.
+        column: which column or key holds the images, if several could.
+        labels: one for each image, or the name of a column. None, NaN and -1 mean no label. A mapping, a
+            DataFrame or a file may name only some images, and a Series is matched by its index. By default a
+            data set's own, or a column such as ``label``; "none" uses none.
+        groups: the patient, slide or clip of each image, or the name of a column. A group stays in one split.
+        batches: likewise its lab, plate or day. `adapt` and `classify` compare the batches.
+
+    Examples:
+        >>> import numpy as np
+        >>> import pandas as pd
+        >>> tiles = Images(np.zeros((100, 13, 64, 64), np.uint16), axes="NCHW")
+        >>> table = pd.DataFrame({"path": ["1.png"], "diagnosis": ["benign"], "patient": ["P1"]})
+        >>> scans = Images(table, column="path", labels="diagnosis", groups="patient")
+    """
+
+    images: Any = field(repr=False)
+    _: KW_ONLY
+    axes: str | None = None
+    column: str | None = None
+    labels: Any = field(default=None, repr=False)
+    groups: Any = field(default=None, repr=False)
+    batches: Any = field(default=None, repr=False)
+
+
+def is_object(images: ImagesLike) -> bool:
+    """Whether these are the images themselves, and not a place or settings that name them."""
+    if is_settings(images):
+        return is_object(images.get("name"))
+    return not isinstance(images, str | os.PathLike | Url | None)
+
+
+def names_objects(settings: DataSettings) -> bool:
+    """Whether settings have a name of `as_data`."""
+    return settings.name.startswith(f"{PYTHON}:")
+
+
+def has_given_labels(settings: DataSettings) -> bool:
+    """Whether a label was given with each of these images. These replace a run's table."""
+    return (given := settings.opened.images) is not None and given.labels is not None
+
+
+def without_own_labels(settings: DataSettings, labels: Any) -> DataSettings:
+    """Return settings that read no labels of some objects, since ``labels`` in memory replace them."""
+    opened = settings.opened
+    if isinstance(labels, Cells):  # their column must not be taken for groups
+        opened = opened.but(images=replace(opened.images, labels=labels))
+    return settings.but(labels=NONE, opened=opened)
+
+
+def is_settings(images: ImagesLike) -> bool:
+    """Whether this is a mapping of data settings."""
+    of_arrays = type(images).__module__.partition(".")[0] in ("h5py", "zarr", "numpy", "datasets")
+    return isinstance(images, Mapping) and not of_arrays
+
+
+def as_data(images: ImagesLike, **about: Any) -> dict[str, Any]:
+    """Return the data settings of any images. ``about`` has attributes of `Images`.
+
+    Raises:
+        UsageError: if an image cannot be read, or its axes, its column or its label are in doubt.
+    """
+    settings = dict(images) if is_settings(images) else {"name": images}
+    images = settings.pop("name", None)
+    given = images if isinstance(images, Images) else Images(images)
+    given = replace(given, **{key: value for key, value in about.items() if value is not None})
+    if (table := _table_of(given, settings)) is not None:
+        settings["labels"], given = table, replace(given, labels=None)
+    name = given.images
+    if is_object(given.images):
+        opened = _open(given)
+        name, settings["opened"] = f"{PYTHON}:{opened.store.digest[:16]}", Opened(opened)
+    elif given.labels is not None or given.groups is not None:
+        raise UsageError(
+            "labels and groups: for these images they must name their files; give a DataFrame or a mapping "
+            "of labels, or give the images as a list of paths"
+        )
+    elif given.batches is not None:
+        raise UsageError("batches: for a folder, name a column or a level of subfolders with batch=")
+    if name is not None:
+        settings["name"] = name
+    return settings
+
+
+def labels_in_order(labels: Any, images: ImagesLike, data: Mapping[str, Any]) -> Any:
+    """Return a label for each of some objects, for which `as_data` gave ``data``. Tables stay as given."""
+    images = images.get("name") if is_settings(images) else images
+    images = images.images if isinstance(images, Images) else images
+    if labels is None or not is_object(images) or _is_table(labels, images):
+        return labels
+    cells = _in_order("labels", labels, images, data["opened"].images.store)
+    return cells.as_chosen() if isinstance(labels, str) else cells
+
+
+def _is_table(labels: Any, images: Any) -> bool:
+    """Whether labels name their images, and are not in their order."""
+    if isinstance(labels, str | os.PathLike | Url):
+        return labels not in columns_of(images)
+    return names_images(labels, images if is_object(images) else None)
+
+
+def _table_of(given: Images, settings: Mapping[str, Any]) -> str | None:
+    """Return ``data.labels``, unless the labels are in the order of some objects."""
+    if _is_table(labels := given.labels, given.images):
+        return str(stored_table(table_for(labels, (), None, chosen=True)) if is_in_memory(labels) else labels)
+    if labels is None or given.images is None or is_object(given.images):
+        return None
+    if not is_folder(root := place_of(settings.get("dir") or given.images)):
+        return None
+    chosen = {key: settings[key] for key in ("exclude", "layout", "channel_files", "tile") if key in settings}
+    with suppress(ValidationError):  # the caller says which setting is wrong
+        found = find_folder(DataSettings(name="folder", dir=Path(str(root)), labels=NONE, **chosen))
+        rows = np.sort(np.concatenate(list(found.rows.values())))
+        ids = list(map(found.store.name, rows.tolist()))
+        return str(stored_table(table_for(labels, ids, root, chosen=True)))
+    return None
+
+
+def _open(given: Images) -> GivenImages:
+    axes = None if given.axes is None else checked(given.axes)
+    items = items_of(given.images, axes, given.column)
+    if not items.count:
+        raise UsageError("images: there are none")
+    store = Listed(items.paths) if items.paths else Objects(items, axes)
+    labels, groups, batches = (
+        None if values is None else _in_order(what, values, given.images, store)
+        for what, values in (("labels", given.labels), ("groups", given.groups), ("batches", given.batches))
+    )
+    table = given.images if columns_of(given.images) else None
+    return GivenImages(store, table, _own_labels(store), labels, groups, batches)
+
+
+def _in_order(what: str, values: Any, images: Any, store: Objects | Listed) -> Cells:
+    ids = list(map(store.name, range(len(store))))
+    return by_position(what, values, images, ids, store.root if isinstance(store, Listed) else None)
+
+
+def _own_labels(store: Objects | Listed) -> Cells | None:
+    """Return the labels that came with the items. Some data sets give an index or a name there instead."""
+    if isinstance(store, Listed) or (distinct := set(store.labels)) == {None}:
+        return None
+    are_ids = len(distinct) == len(store) and not store.classes
+    return None if are_ids else Cells(store.labels, classes=sorted(store.classes))
+
+
+def find_objects(settings: DataSettings) -> Found:
+    """Return the images that `as_data` has named; `UsageError` if that was in an earlier call."""
+    opened: GivenImages | None = settings.opened.images
+    if opened is None:
+        raise UsageError(
+            "these images were given as a Python object, which a run does not store; give them again with "
+            "data=, or name a folder"
+        )
+    allowed = ["labels", "group", "batch", *(["channel_files"] if isinstance(opened.store, Objects) else [])]
+    if refused := [name for name in settings.for_folders if name not in allowed]:
+        raise UsageError(f"data.{refused[0]}: needs a folder of images, not a Python object")
+    store = opened.store.for_range(settings.range) if isinstance(opened.store, Objects) else opened.store
+    rows = np.arange(len(store))
+    found = Found.unlabelled(store, store.checks, rows).labelled(table_about(opened, settings))
+    found = with_copies(found, store.origins if isinstance(store, Objects) else store.paths, settings)
+    return replace(found, batches=found.batches or batches_in_paths(store, rows.tolist(), settings))

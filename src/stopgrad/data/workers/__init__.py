@@ -1,0 +1,1 @@
+"""Share work on files among threads, processes and the ranks of a job."""

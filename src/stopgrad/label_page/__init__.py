@@ -1,0 +1,1 @@
+"""The page for labelling: its API, its scripts, and the work that goes on behind it."""

@@ -1,0 +1,47 @@
+"""Turn the arguments of `label` into its page."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from torch import nn
+
+from stopgrad._utils.progress import display
+from stopgrad.data.settings import NONE
+from stopgrad.errors import is_url
+from stopgrad.jobs import earlier
+from stopgrad.jobs.inputs import Data, Inputs, data_changes, job
+from stopgrad.jobs.labelling._new_run import new_run_for
+from stopgrad.jobs.labelling.labelling import Labelling
+from stopgrad.label_page.api import LabelPage
+from stopgrad.labels.objects.arrays import LabelsLike
+from stopgrad.networks._given import unused_model
+
+
+@job()
+def open_page(
+    run: str | Path, data: Data, labels: LabelsLike, device: str, adapting: Mapping[str, Any], anchored: bool,
+    model: nn.Module | None = None, classifier: str | Path | None = None,
+) -> LabelPage:  # fmt: skip
+    """Return the page of a run, or of a folder and the arguments for ``adapting`` to it.
+
+    ``anchored`` makes paths absolute, for a caller who goes on and may change the working directory.
+    """
+    if anchored and isinstance(labels, str | Path) and labels != NONE and not is_url(labels):
+        labels = Path(labels).expanduser().absolute()
+    inputs = Inputs.open(run, data, labels, device, model=model)
+    if (new := new_run_for(run, inputs.data, device, **adapting)) is not None:
+        if model is not None:
+            raise unused_model(run)
+        earlier.refuse(classifier)
+        work = Labelling.of_new_run(new.anchored() if anchored else new, labels)
+        with display() as shown:
+            if shown.visible and not new.is_finished:
+                shown.note(f"{new.out} is adapted while you label; if you stop, the same command continues")
+        return LabelPage(work)
+    changes = data_changes(inputs.data)
+    if anchored and "name" in changes and Path(changes["name"]).is_dir():
+        changes["name"] = Path(changes["name"]).absolute()
+    if anchored:
+        inputs = inputs.with_run(inputs.run.absolute())
+    return LabelPage(Labelling.open(inputs.with_data(changes), classifier))

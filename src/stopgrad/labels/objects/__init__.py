@@ -1,0 +1,1 @@
+"""Read labels that are given as Python objects."""

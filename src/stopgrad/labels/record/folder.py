@@ -1,0 +1,137 @@
+"""The images of a record, with what subfolders, file headers and ``metadata.csv`` say about them."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from stopgrad.classifiers.labels import Ints, Mask
+from stopgrad.data.assemble import Found, grouped
+from stopgrad.data.decoding.formats.dicom import GROUP_TAGS
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.settings import NONE
+from stopgrad.data.sources import AllImages, DataSettings, load_all
+from stopgrad.data.sources.objects import names_objects
+from stopgrad.data.splits.scenes import with_scenes
+from stopgrad.data.tiles.grid import file_of
+from stopgrad.embedding.images import Images, is_listed
+from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.labels.folders.folder_tables import without_label_rasters
+from stopgrad.labels.tracking.lines import Line
+
+
+@dataclass(frozen=True, eq=False)
+class Folder:
+    """All images, and what was ``found`` about them unless they are a standard data set.
+
+    Those of a folder or of a Python object are also ``listed``. ``has_columns`` says whether the columns that
+    the settings name were found with the images.
+    """
+
+    settings: DataSettings
+    images: Images
+    found: Found | None = None
+    listed: AllImages | None = None
+    has_columns: bool = False
+
+    @classmethod
+    def find(cls, settings: DataSettings, has_table: bool) -> "Folder":
+        """Find the images without the table of the settings. Columns that they name may be another's."""
+        if not is_listed(settings):
+            return cls(settings, Images.find(settings, named=True, asked="all"))
+        if (root := folder_of(settings)) is not None:
+            settings = without_label_rasters(settings, settings.labels, root)
+        bare = without_columns(settings).but(labels=NONE)
+        if root is None and not names_objects(settings):
+            return replace(cls._of(settings, load_all(settings)), listed=None)
+        if root is not None and settings.labels is not None:
+            return cls._of(settings, load_all(bare))
+        try:
+            return cls._of(settings, load_all(settings), has_columns=True)
+        except UsageError as error:
+            is_of_table = has_table and (root is not None or without_columns(settings) != settings)
+            if isinstance(error, ReadFailure) or settings.labels not in (None, NONE) or not is_of_table:
+                raise
+            return cls._of(settings, load_all(bare))
+
+    @classmethod
+    def _of(cls, settings: DataSettings, listed: AllImages, has_columns: bool = False) -> "Folder":
+        images = replace(Images.of(listed), notes=listed.partition.reading_notes)
+        return cls(settings, images, listed.found, listed, has_columns)
+
+    @cached_property
+    def lines(self) -> dict[int, Line]:
+        """The labels or measurements by row."""
+        part, partition, classes = self.images.part, self.images.partition, self.images.classes
+        if partition is not None and partition.measurements is not None:
+            values = enumerate(partition.measurements[self._rows].tolist())
+            return {
+                row: Line("", "", repr(value), value=value) for row, value in values if not np.isnan(value)
+            }
+        if classes is None or part.labels is None:
+            return {}
+        lines = [Line("", "", name) for name in classes]
+        return {row: lines[number] for row, number in enumerate(part.labels.tolist()) if number >= 0}
+
+    @cached_property
+    def groups(self) -> dict[int, str]:
+        """The group by row, without those of `scenes`."""
+        if (found := self.found) is None:
+            numbers = self.images.part.groups
+            return {} if numbers is None else dict(enumerate(map(str, numbers.tolist())))
+        if found.group is None:
+            return {}
+        numbered = enumerate(found.group[self._rows].tolist())
+        return self.without_scenes(
+            {row: found.group_names[number] for row, number in numbered if number >= 0}
+        )
+
+    @cached_property
+    def batches(self) -> dict[int, str]:
+        """The batch by row."""
+        return batches_of(self.images)
+
+    def without_scenes(self, groups: dict[int, str]) -> dict[int, str]:
+        """Return the groups that are not just a tile's scene or block."""
+        if not self.settings.tile:
+            return groups
+        scenes = {file_of(self.images.name(row)) for row in groups}  # a polygon may join those of several
+        return {row: name for row, name in groups.items() if file_of(name) not in scenes}
+
+    def test_part(self) -> Mask:
+        """Return the images that the folder itself puts into the test part."""
+        return np.isin(self._rows, [] if self.found is None else self.found.rows["test"])
+
+    def scenes(self, labels: Ints, groups: Mapping[int, str], polygons: Mapping[int, str]) -> dict[int, str]:
+        """Return the scene or block of each tile without a group. Which it is depends on the labels (N,)."""
+        if not self.settings.tile or (found := self.found) is None:
+            return {}
+        label, group = np.full(len(found.store), -1), np.full(len(found.store), -1)
+        label[self._rows] = labels
+        group[self._rows], names = grouped(map(groups.get, range(len(labels))))
+        shapes = {int(self._rows[row]): name for row, name in polygons.items()}
+        found = replace(found, label=label, group=group, group_names=names, polygons=shapes)
+        found = with_scenes(found, self.settings)
+        numbers = [] if found.group is None else found.group[self._rows].tolist()
+        return {row: found.group_names[number] for row, number in enumerate(numbers) if number >= 0}
+
+    @cached_property
+    def _rows(self) -> Ints:
+        """The row of each image in its store."""
+        part = self.images.part
+        return np.fromiter(map(part.row, range(len(part))), np.int64)
+
+
+def batches_of(images: Images) -> dict[int, str]:
+    """Return the batches by row that paths, ``metadata.csv`` or a program have named."""
+    if images.partition is None or not (named := images.partition.batches):
+        return {}
+    in_store = map(images.part.row, range(len(images.part)))
+    return {row: named[at] for row, at in enumerate(in_store) if at in named}
+
+
+def without_columns(settings: DataSettings) -> DataSettings:
+    """Return settings that name no column of a table."""
+    named = settings.group_column is not None and settings.group not in GROUP_TAGS
+    return settings.but(image=None, label=None, group=None if named else settings.group)

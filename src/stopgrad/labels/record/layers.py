@@ -1,0 +1,269 @@
+"""Which tables hold for a command. A table may add to another one, or to the labels of subfolders."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from stopgrad.data.files.storage import Place, exists, place_of
+from stopgrad.data.settings import NONE, RULES
+from stopgrad.data.sources import DataSettings
+from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.labels.interpreter import same
+from stopgrad.labels.record.folder import Folder, without_columns
+from stopgrad.labels.record.places import Places, link_to
+from stopgrad.labels.tables.label_table import GIVEN
+from stopgrad.labels.tables.sheet import is_new
+from stopgrad.labels.tables.spreadsheet import GivenTable
+from stopgrad.labels.tracking.history import History, Origin, folder_beside
+from stopgrad.labels.tracking.table import Scope, Table, about_replaced
+from stopgrad.stored.links import Link, pure
+
+_COLUMNS = ("image", "label", "group", "label_kind")
+"""The settings that belong to one table."""
+
+
+@dataclass
+class Layers:
+    """The sources of labels.
+
+    Attributes:
+        tables: each overrules the ones before it. The last is written.
+        subfolders: whether the folder's own labels hold where no table has one.
+        for_groups: further tables, of which only the groups hold.
+        origin: that of the last table, if it has none yet.
+        missing: says which table one of them adds to, if that is not found.
+    """
+
+    tables: list[Table] = field(default_factory=list)
+    subfolders: bool = False
+    for_groups: list[Table] = field(default_factory=list)
+    origin: Origin | None = None
+    notes: list[str] = field(default_factory=list)
+    missing: str | None = None
+
+
+@dataclass(frozen=True, eq=False)
+class Finder:
+    """Opens the tables of a folder. ``of_run`` are the settings before the user's changes."""
+
+    folder: Folder
+    scope: Scope
+    places: Places
+    of_run: DataSettings
+
+    def by_default(self, last: Path | None) -> Layers:
+        """Return the table that was ``last`` written, or else the labels that the run has read."""
+        if last is None:
+            return self.writable(self._base())
+        table = self.table(last)
+        said = table.read()
+        if said.history.origin.subfolders is None and last == self.places.default:  # older than origins
+            layers = self._base()
+            layers.tables.append(table)
+        else:
+            layers = self.below(table)
+        if layers.missing:
+            raise UsageError(f"{layers.missing}; name that table with --labels, or {last} to do without it")
+        if self.scope.writing:
+            return self.writable(layers)
+        if not said.classes and not said.lost and len(layers.tables) == 1:
+            layers = self._base()
+            layers.notes += said.notes
+        else:
+            layers.notes.append(f"with the labels in {last}")
+        return layers
+
+    def without_tables(self) -> Layers:
+        """Return the labels of subfolders. The page continues a table that adds to them."""
+        for path in self.places.in_run[:-1] if self.scope.writing else ():
+            if History.read(folder_beside(path)).origin.subfolders is not False:
+                return Layers([self.table(path)], subfolders=True)
+        return self.writable(Layers(subfolders=True))
+
+    def named(self, name: str | Path, last: Path | None) -> Layers:
+        """Return a user's table, with what it adds to and what the page has added to it.
+
+        ``last`` is the table that was last written.
+        """
+        place = self._place(name)
+        if is_new(place):
+            if not self.scope.writing or not isinstance(place, Path):
+                missing = "no such file" if isinstance(place, Path) else "no such object"
+                raise UsageError(f"--labels {name}: {'is empty' if exists(place) else missing}")
+            if place.suffix.lower() != ".csv":
+                raise UsageError(f"--labels {name}: no such file; the name of a new one must end in .csv")
+        table = self.table(place, strict=not is_new(place))
+        said, layers = table.read(), self.below(table)
+        if not said.classes and any(line.label for line in said.placed.replaced) and not self.scope.writing:
+            raise UsageError(f"{place}: {about_replaced(said.placed)}")
+        if (addition := self._addition_to(table, last)) is not None:
+            layers.tables.append(addition)
+            layers.origin = None
+            layers.notes.append(f"with the labels of the page, in {addition.place}")
+        if last and not self.scope.writing and not any(one.is_at(last) for one in layers.tables):
+            layers.notes.append(f"the labels in {last} were not used")
+        return self.writable(layers)
+
+    def given(self, labels: GivenTable) -> Layers:
+        """Return labels from Python."""
+        nowhere = self.places.run / "python" / GIVEN
+        return self.writable(Layers([self.table(nowhere, strict=True, tracked=False, given=labels)]))
+
+    def below(self, table: Table, above: tuple[Table, ...] = ()) -> Layers:
+        """Return a table with all that it adds to."""
+        said = table.read()
+        origin = said.history.origin
+        if origin.subfolders is None:
+            adds = table.is_at(self.places.default) if is_new(table.place) else self._continues_folder(table)
+            return Layers([table], adds, origin=Origin(adds))
+        layers = Layers(subfolders=origin.subfolders)
+        if not origin.subfolders and origin.adds_to is None and self._answers_as_subfolders(table):
+            layers.subfolders = True
+            layers.notes.append(
+                f"with the labels of the subfolders, whose classes {table.place} has; to leave them out, add "
+                "--set data.layout=flat"
+            )
+        if origin.adds_to is not None:
+            if (place := self.places.followed(origin.adds_to, table.folder)) is None:
+                gone = Link.read(origin.adds_to).whole
+                layers.missing = f"{table.place} adds to the labels in {gone}, which is gone"
+                layers.notes.append(layers.missing)
+            elif not any(one.is_at(place) for one in (table, *above)):
+                layers = self.below(self.table(place, **origin.columns), (table, *above))
+        for link in origin.copied_from:
+            with suppress(UsageError):  # the labelled images have their groups in the table itself
+                if (place := self.places.followed(link, table.folder)) is not None:
+                    layers.for_groups.append(self.table(place, tracked=False, **origin.columns))
+        layers.tables.append(table)
+        layers.origin = None
+        return layers
+
+    def writable(self, layers: Layers) -> Layers:
+        """Add a table in the run, if labels are to be saved and the last table cannot take them."""
+        if not self.scope.writing:
+            return layers
+        last = layers.tables[-1] if layers.tables else None
+        if last is not None and last.can_write:
+            return layers
+        table = self.table(self.places.in_run[-1])
+        layers.origin = Origin(layers.subfolders)
+        if last is not None and last.is_file:
+            layers.origin.adds_to, layers.origin.columns = link_to(last.place, table.folder), columns_of(last)
+        layers.tables.append(table)
+        return layers
+
+    def of_the_run(self, tracked: bool) -> Table | None:
+        """Return the table that the run has read, if any. Untracked, it is read with the run's columns."""
+        if (name := self.folder.settings.labels) in (None, NONE):
+            return None
+        if not exists(place := self._place(str(name))):
+            raise UsageError(f"{name}: no such file (--labels none reads no table)")
+        columns = {} if tracked else {key: getattr(self.of_run, key) for key in _COLUMNS}
+        table = Table(place, self.scope, self.folder.settings.but(**columns), tracked)
+        table.is_of_run = True
+        table.read()
+        return table
+
+    def batches_of_the_run(self) -> dict[int, str]:
+        """Return the batches in the run's table, which hold for other labels too. It may be gone."""
+        with suppress(UsageError):
+            if self.folder.settings.batch_column and (table := self.of_the_run(tracked=False)):
+                return {row: line.batch for row, line in table.read().lines.items() if line.batch}
+        return {}
+
+    def table(
+        self, place: Place, strict: bool = False, tracked: bool = True, given: GivenTable | None = None,
+        **columns: Any,
+    ) -> Table:  # fmt: skip
+        """Open a table. It need not have the run's columns; if ``strict``, it needs the user's."""
+        errors = []
+        for settings in self._readings(strict, columns):
+            try:
+                (table := Table(place, self.scope, settings, tracked, given)).read()
+            except ReadFailure:
+                raise
+            except UsageError as error:
+                errors.append(error)
+            else:
+                return table
+        raise errors[-1]
+
+    def _readings(self, strict: bool, columns: dict[str, Any]) -> Iterator[DataSettings]:
+        """Yield settings for a table, each naming fewer columns than the one before."""
+        settings = self.folder.settings.but(rules=RULES, **columns)
+        bare = without_columns(settings).but(label_kind="auto")
+        free = [key for key in _COLUMNS if not strict or getattr(settings, key) == getattr(self.of_run, key)]
+        if self.folder.has_columns and self.folder.groups:
+            free.append("group")
+        tried = []
+        for dropped in ((), ("image", "label", "label_kind"), ("group",), _COLUMNS):
+            fewer = settings.but(**{key: getattr(bare, key) for key in dropped if key in free})
+            if fewer not in tried:
+                tried.append(fewer)
+                yield fewer
+
+    def _base(self) -> Layers:
+        if (table := self.of_the_run(tracked=True)) is None:
+            return Layers(subfolders=True)
+        return Layers([table], subfolders=not (table.read().question or table.read().classes))
+
+    def _place(self, name: str | Path) -> Place:
+        """Return a table by its path from here, or else from the folder of the images."""
+        place, root = place_of(name), self.scope.contents.root
+        if isinstance(place, Path) and not exists(place) and exists(root / place):
+            return root / place
+        return place
+
+    def _continues_folder(self, table: Table) -> bool:
+        """Whether a table has no column of labels, or asks for the subfolders' classes of other images."""
+        said, given = table.read(), self.folder.lines
+        asked = {row for row, line in said.lines.items() if line.asked}
+        shares_a_class = not said.classes.isdisjoint(map(same, self.scope.classes))
+        has_no_labels = not said.question and not said.classes
+        is_about_others = bool(asked) and asked.isdisjoint(given) and shares_a_class
+        return has_no_labels or is_about_others or self._answers_as_subfolders(table)
+
+    def _answers_as_subfolders(self, table: Table) -> bool:
+        """Whether all labels of a table were asked for, and most of its classes are those of subfolders."""
+        said = table.read()
+        shared = said.classes.intersection(map(same, self.scope.classes))
+        are_answers = all(line.asked for line in said.lines.values() if line.label)
+        return are_answers and 2 * len(shared) > len(said.classes)
+
+    def _addition_to(self, table: Table, last: Path | None) -> Table | None:
+        """Return the table in which the page has saved what it could not write into this one."""
+        for path in dict.fromkeys([last, *self.places.in_run[:-1]]):
+            if path is None or table.is_at(path):
+                continue
+            history = History.read(hidden := folder_beside(path))
+            origin = history.origin
+            if origin.adds_to and self._leads_to(origin.adds_to, hidden, table):
+                if origin.columns.get("label") == table.settings.label:
+                    return self.table(path)
+            elif origin.subfolders is None and history.confirmed and _copies(self.table(path), table):
+                return self.table(path)
+        return None
+
+    def _leads_to(self, stored: list[str], folder: Path, table: Table) -> bool:
+        """Whether a link means a table. If it leads nowhere, the user may have named the new place."""
+        if (place := self.places.followed(stored, folder)) is not None:
+            return table.is_at(place)
+        link = Link.read(stored)
+        if link.marks and isinstance(table.place, Path) and link.fits(table.place):
+            return True
+        return pure(link.whole).name == table.place.name
+
+
+def columns_of(table: Table) -> dict[str, Any]:
+    """Return the settings that a table needs to be read in the same way again."""
+    return table.settings.model_dump(include=set(_COLUMNS), exclude_defaults=True)
+
+
+def _copies(page: Table, table: Table) -> bool:
+    """Whether a table of the page began as a copy of another's labels, as it did before origins."""
+    copied = {(row, line.label) for row, line in page.read().lines.items() if line.label and not line.asked}
+    lines = table.read().lines
+    is_given = not any(line.asked for line in lines.values())
+    return bool(copied) and is_given and copied <= {(row, line.label) for row, line in lines.items()}

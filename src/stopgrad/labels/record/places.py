@@ -1,0 +1,224 @@
+"""Where a run keeps the labels of a folder, and which table was used last."""
+
+import hashlib
+import itertools
+import json
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from stopgrad._utils.files import write_text
+from stopgrad.data.files.storage import Place, exists, file_digest, in_bucket, place_of
+from stopgrad.data.finding.data_names import folder_of, is_own
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.splits.splits_file import Kept, checksum_of_id
+from stopgrad.data.tiles.grid import file_of, parsed
+from stopgrad.errors import UsageError
+from stopgrad.labels.tracking.content import Fingerprint
+from stopgrad.labels.tracking.history import History, folder_beside
+from stopgrad.runs._earlier_paths import link_of_absolute
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.whereabouts import follow_table, problem_with_table, project_of
+from stopgrad.stored.formats import KEY, LAST_TABLE
+from stopgrad.stored.links import Link, Trace, native, pure, real
+from stopgrad.stored.run import RunFolder
+
+_COMPARED = 16
+"""Number of labelled images by which a folder is recognised."""
+
+
+def are_own(loaded: LoadedRun, data: DataSettings) -> bool:
+    """Whether some images are those of a run, cut in the same way."""
+    before = loaded.settings.data
+    return data.is_cut_as(before) and is_own(before, Kept.read(loaded.folder.splits), data)
+
+
+def suffix_of(data: DataSettings, own: bool) -> str:
+    """Return what a run's files for some images have in their names, since folders often share file names."""
+    place = str(folder_of(data) or (data.name, data.dir, data.subset, data.split))
+    place += f" in tiles of {data.tile}" if data.tile else ""
+    return "" if own else f"-{hashlib.sha256(os.fsencode(place)).hexdigest()[:8]}"
+
+
+@dataclass(frozen=True)
+class Places:
+    """The tables with this ``suffix`` in a ``run``. ``data`` are their images, if not the run's own."""
+
+    run: Path
+    suffix: str
+    data: DataSettings | None = None
+
+    @classmethod
+    def of(cls, run: Path, data: DataSettings, own: bool) -> "Places":
+        """Return those of some images. A folder that has moved keeps the `suffix_of` its first place."""
+        suffix = suffix_of(data, own)
+        if own or not isinstance(folder := folder_of(data), Path):
+            return cls(run, suffix)
+        known = [cls(run, one, data) for one in sorted(_suffixes(run), key=lambda one: (one != suffix, one))]
+        folders = [places._linked_folder() for places in known]
+        for places, linked in zip(known, folders, strict=True):
+            if linked == folder and places._pointed_at().get("tile") == data.tile:
+                return places
+        for places, linked in zip(known, folders, strict=True):
+            is_free, was_here = linked is None, places.suffix == suffix
+            if (is_free and was_here) or ((is_free or was_here) and places._is_about(folder)):
+                return places
+        taken = {places.suffix for places in known}
+        names = (f"-{(int(suffix[1:], 16) + step) % 2**32:08x}" for step in itertools.count())
+        return cls(run, next(name for name in names if name not in taken), data)
+
+    @property
+    def default(self) -> Path:
+        """Where labels are saved if the user names no file."""
+        return self.run / f"labels{self.suffix}.csv"
+
+    @property
+    def in_run(self) -> list[Path]:
+        """The tables that the run holds, followed by a free name."""
+        tables = [self.default]
+        while tables[-1].exists():
+            tables.append(self.default.with_stem(f"{self.default.stem}-{len(tables) + 1}"))
+        return tables
+
+    @property
+    def last(self) -> Path | None:
+        """The table that was last written, if it is found."""
+        if (trace := self._last_written()) is None:
+            return self.default if self.default.is_file() else None
+        if problem_with_table(trace):
+            return None
+        return self.run / trace.place.name if trace.place.parent == real(self.run) else trace.place
+
+    @property
+    def added_to(self) -> Place | None:
+        """The labels that the `last` table adds to, or has copied."""
+        if (last := self.last) is None:
+            return None
+        origin = History.read(folder := folder_beside(last)).origin
+        link = origin.adds_to or next(iter(origin.copied_from), None)
+        return self.followed(link, folder) if link else None
+
+    def check(self) -> list[str]:
+        """Raise `UsageError` if the table that was last written is not found.
+
+        Only the copy that `refit` or `finetune` has made of it stands in for it. Return a note if so.
+        """
+        if (trace := self._last_written()) is None or not (problem := problem_with_table(trace)):
+            return []
+        if self._pointed_at().get("copied") and RunFolder(self.run).label_table.is_file():
+            return [f"{self.run}: {problem}; it uses its copy of them, unless you name a table with --labels"]
+        raise UsageError(
+            f"{self.run}: {problem}; name the table with --labels, or delete {self._pointer} to go on "
+            "without it"
+        )
+
+    def remember(self, table: Path, copied: bool = False) -> None:
+        """Make a table the `last`. ``copied``: whether the run has been made from its present labels."""
+        before = self._pointed_at()
+        content: dict[str, Any] = {}
+        if real(table) != real(self.default):
+            content = {"table": list(Link.to(table, self.run)), "copied": copied}
+        if self.data is not None and isinstance(folder := folder_of(self.data), Path):
+            is_copy = self._linked_folder() not in (None, folder)
+            content["images"] = before["images"] if is_copy else list(Link.to(folder, self.run))
+            content["tile"] = self.data.tile
+        if content != before:
+            write_text(self._pointer, json.dumps(LAST_TABLE.stamped(content)) + "\n")
+
+    def followed(self, link: list[str], folder: Path) -> Place | None:
+        """Return the table of `link_to`; None if it is not found."""
+        if in_bucket(link[0]):
+            return next(filter(exists, [place_of(link[0])]), None)
+        trace = self.traced(link, folder)
+        return None if problem_with_table(trace) else real(trace.place)
+
+    def traced(self, link: list[str], folder: Path) -> Trace:
+        """Follow the link to a table on a disk."""
+        return follow_table(Link.read(link), folder, self.run)
+
+    @property
+    def _pointer(self) -> Path:
+        return self.default.with_suffix(".path")
+
+    def _pointed_at(self) -> dict[str, Any]:
+        """Return the links to the ``table``, unless it is the default, and to other ``images``."""
+        if not self._pointer.is_file():
+            return {}
+        try:
+            text = self._pointer.read_text(encoding="utf-8")
+            if not text.startswith('{"'):
+                return self._of_bare_path(text)
+            content: dict[str, Any] = json.loads(text)
+            LAST_TABLE.check(content.pop(KEY), self._pointer)
+            return content | {
+                key: list(Link.read(content[key])) for key in {"table", "images"} & set(content)
+            }
+        except UsageError:
+            raise
+        except (ValueError, KeyError, TypeError) as error:
+            raise UsageError(
+                f"{self._pointer}: damaged; delete it, and name the table with --labels"
+            ) from error
+
+    def _of_bare_path(self, path: str) -> dict[str, Any]:
+        """Read the file of release 0.4. A table that it has written has a hidden folder."""
+        if not pure(path).is_absolute():
+            return {} if path in ("", self.default.name) else {"table": list(Link(path, path))}
+
+        def is_it(table: Path) -> bool:
+            return table == native(path) or folder_beside(table).is_dir()
+
+        return {"table": list(link_of_absolute(path, self.run, is_it)), "copied": not self.suffix}
+
+    def _last_written(self) -> Trace | None:
+        link = self._pointed_at().get("table")
+        return None if link is None else self.traced(link, self.run)
+
+    def _linked_folder(self) -> Path | None:
+        """Return the folder that these tables are for, if it is found."""
+        if (stored := self._pointed_at().get("images")) is None:
+            return None
+        link = Link.read(stored)
+        trace = link.follow(
+            self.run,
+            lambda place: place == native(link.whole) or self._is_about(place),
+            partial(project_of, self.run),
+        )
+        return real(trace.place) if trace.found else None
+
+    def _is_about(self, folder: Path) -> bool:
+        """Whether most of the images that the `last` table names lie in a folder, under the same names."""
+        if self.data is None or (last := self.last) is None:
+            return False
+        with suppress(UsageError):  # a damaged record is reported to those who use its table
+            images = list(History.read(folder_beside(last)).images.values())
+            sample = images[:: max(1, len(images) // _COMPARED)]
+            tiles = (tile[-1] for tile in map(parsed, (image.name for image in sample)) if tile)
+            if self._pointed_at().get("tile", next(tiles, None)) == self.data.tile:
+                return 2 * sum(_lies_in(folder, image, self.data) for image in sample) > len(sample)
+        return False
+
+
+def link_to(table: Place, folder: Path) -> list[str]:
+    """Return what a table's hidden folder stores to name another table."""
+    return list(Link.to(table, folder)) if isinstance(table, Path) else [str(table)]
+
+
+def _suffixes(run: Path) -> Iterator[str]:
+    """Yield those of the other folders for which a run has labels."""
+    matches = (re.fullmatch(r"labels(-[0-9a-f]{8})\.(csv|path)", file.name) for file in run.glob("labels-*"))
+    yield from {match[1] for match in matches if match}
+
+
+def _lies_in(folder: Path, image: Fingerprint, data: DataSettings) -> bool:
+    try:
+        if image.digest:
+            return file_digest(folder / file_of(image.name)).hex().startswith(image.digest)
+        return checksum_of_id(folder, image.name, data) == image.checksum
+    except OSError:
+        return False

@@ -1,0 +1,509 @@
+"""The labels of a folder from all their sources. Rows are those of all its images; no vector is needed."""
+
+import copy
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from threading import RLock
+
+import numpy as np
+import torch
+
+from stopgrad.classifiers.labels import CHOSEN, RANDOM, RESERVED, SKIPPED, Earlier, Entry, Labels, Mask
+from stopgrad.data.files.storage import Place
+from stopgrad.data.finding.data_names import folder_of
+from stopgrad.data.settings import NONE
+from stopgrad.data.sources import DataSettings
+from stopgrad.data.sources.objects import names_objects, without_own_labels
+from stopgrad.data.usual_names import counted, some
+from stopgrad.errors import ReadFailure, UsageError
+from stopgrad.labels.folders.folder_tables import without_label_rasters
+from stopgrad.labels.interpreter import one_spelling, same
+from stopgrad.labels.objects.arrays import LabelsLike, is_in_memory, table_for
+from stopgrad.labels.record.folder import Folder
+from stopgrad.labels.record.known import Known, joined
+from stopgrad.labels.record.layers import Finder, Layers, columns_of
+from stopgrad.labels.record.lots import Draw
+from stopgrad.labels.record.places import Places, are_own, link_to
+from stopgrad.labels.tracking.content import Contents
+from stopgrad.labels.tracking.history import LOTS, Origin
+from stopgrad.labels.tracking.lines import Line, class_name
+from stopgrad.labels.tracking.table import Conflict, Said, Scope, Table
+from stopgrad.runs.loading import LoadedRun
+from stopgrad.runs.seen_labels import Learned
+from stopgrad.stored.run import Run, RunFolder
+
+
+class Record:
+    """Finds the images of ``settings``, and reads and writes their labels. Any thread may use it.
+
+    Args:
+        settings: the images. Their ``labels`` are the run's table.
+        run: the folder of the run, which need not exist yet.
+        own: whether the images are the run's.
+        labels: by default the table that was last written, or else the run's labels.
+        writing: whether labels will be saved. The table may then be a new one.
+        loaded: the run, if it exists.
+    """
+
+    def __init__(
+        self, settings: DataSettings, run: Path, own: bool = True, labels: LabelsLike = None,
+        writing: bool = False, loaded: LoadedRun | None = None,
+    ) -> None:  # fmt: skip
+        self._places, self._loaded = Places.of(run, settings, own), loaded
+        no_table = isinstance(labels, str) and labels == NONE
+        if (root := folder_of(settings)) is not None and settings.tile:
+            for table in (settings.labels, None if is_in_memory(labels) else labels, self._places.added_to):
+                settings = without_label_rasters(settings, None if table is None else str(table), root)
+        self.settings = settings.but(labels=NONE) if no_table and root else settings
+        replaces_own = names_objects(settings) and settings.labels is None and is_in_memory(labels)
+        without_own = without_own_labels(self.settings, labels) if replaces_own else self.settings
+        last = None if no_table and root is None else self._places.last
+        has_table = not no_table and (labels is not None or last is not None)
+        self.folder = Folder.find(without_own, has_table)
+        self.images, self.own = self.folder.images, own
+        self._contents = Contents(self.images.part, root or Path(), RunFolder(run).splits)
+        self.ids, self.row_of = self._contents.ids, self._contents.row_of
+        scope = Scope(self._contents, RunFolder(run), own, self.images.classes or (), writing)
+        of_run = loaded.settings.data if loaded and (own or settings.labels) else DataSettings()
+        self._finder = Finder(self.folder, scope, self._places, of_run)
+        self._layers = self._finder.without_tables() if no_table else self._find(labels, last)
+        self._add_groups_of_run()
+        self._batches_of_run = self._finder.batches_of_the_run()
+        self._draw, self._draw_is_saved = self._read_draw(), False
+        self._keep_draw()
+        self._learned = self._learned_by(loaded)
+        self._earlier: Earlier | None = None
+        self._whatever_classes = False
+        self._threads = RLock()
+        self._last: tuple[list[Said], Known] | None = None
+
+    @classmethod
+    def of_run(
+        cls, loaded: LoadedRun, settings: DataSettings, labels: LabelsLike = None, writing: bool = False
+    ) -> "Record":
+        """Open the record for a finished run."""
+        return cls(settings, loaded.folder.path, are_own(loaded, settings), labels, writing, loaded)
+
+    @property
+    def path(self) -> Path:
+        """The table that is written."""
+        return Path(str(self._layers.tables[-1].place))
+
+    @property
+    def tables(self) -> list[Place]:
+        """The tables whose labels hold."""
+        return [table.place for table in self._layers.tables]
+
+    def read(self) -> Known:
+        """Return what is known now; `UsageError` names a line that is wrong."""
+        with self._threads:
+            said = [table.read() for table in (*self._layers.for_groups, *self._layers.tables)]
+            if self._last is None or self._last[0] != said:
+                self._last = said, self._known().added_to(self._earlier, self._whatever_classes)
+            return self._last[1]
+
+    def add_to(self, earlier: Earlier, whatever_classes: bool = False) -> None:
+        """Let the labels add to those of other images; by default not if all classes differ."""
+        self._earlier, self._whatever_classes, self._last = earlier, whatever_classes, None
+
+    def add_note(self, note: str) -> None:
+        """Add to the notes of what is known."""
+        self._layers.notes.append(note)
+        self._last = None
+
+    def test_part(self) -> Mask:
+        """Return the images that a table puts into the test part, or else their subfolder."""
+        is_test = self.folder.test_part()
+        copied = [table.read() for table in self._layers.for_groups if not table.is_of_run]
+        for said in (*copied, *self._said()):
+            for row, line in said.lines.items():
+                if line.split:
+                    is_test[row] = line.split == "test"
+        return is_test
+
+    def rows_without_file(self) -> int:
+        """Return how many rows of the tables are about none of the images."""
+        return sum(said.without_file for said in self._said())
+
+    def save(self, changes: Mapping[int, Entry], before: Mapping[int, str]) -> dict[int, Entry]:
+        """Save a person's answers, all or none. Return them with the classes' usual spelling.
+
+        Args:
+            changes: new entries by row. An empty one takes an answer back.
+            before: the labels that the person saw; none for rows that are left out.
+
+        Raises:
+            Conflict: if an image has another label by now.
+        """
+        with self._changing() as (said, lines):
+            if any(line.value is not None for line in said.lines.values()):
+                raise UsageError(f"Not saved: {self.path} holds measurements; add to it with --suggest.")
+            # a class whose labels all change may get another spelling
+            classes = {line.label for row, line in lines.items() if line.label and row not in changes}
+            earlier = [] if self._earlier is None else self._earlier.names.tolist()
+            classes.update(earlier)
+            existing = dict.fromkeys(line.label for line in lines.values())
+            spelled = {}
+            for row, (typed, asked) in changes.items():
+                now = lines.get(row, Line("", ""))
+                label = typed if not typed or typed in existing else class_name(typed, classes)
+                if now.label not in (before.get(row, ""), label):
+                    name = self.ids[row]
+                    raise Conflict(f"Not saved: {name} has meanwhile been labelled '{now.label}' elsewhere.")
+                if label and now.label:  # a correction does not change how the image was picked
+                    asked = now.asked
+                elif asked == RANDOM != now.asked and self._draw.lots[row] >= RESERVED:
+                    raise UsageError(f"{self.ids[row]} is not in the random sample")
+                spelled[row] = Entry(label, asked)
+            said.history.keep_order([*existing, *earlier], classes, spelled.values())
+            self._write(said, spelled, confirm=True)
+        return spelled
+
+    def in_order(self, classes: Iterable[str]) -> list[str]:
+        """Return classes in the order of the page's keys, which no edit of the table changes."""
+        with self._threads:
+            return self._said()[-1].history.in_order(classes) if self.tables else list(classes)
+
+    def rename(self, old: str, new: str) -> int:
+        """Give a class another name, which may be that of a second class. Return the number of labels."""
+        with self._threads:
+            if (earlier := self.read().labels.earlier) is not None and old in earlier.names:
+                raise UsageError(f"'{old}' is a class of the earlier labels, and keeps its name.")
+            rows = [row for row, entry in self.read().labels.entries().items() if entry.label == old]
+            if not old or not rows or not new.strip():
+                raise UsageError("A class needs a name." if rows else f"There is no class '{old}'.")
+            return len(self.save(dict.fromkeys(rows, Entry(new)), dict.fromkeys(rows, old)))
+
+    def ask(self, wanted: Mapping[int, str]) -> None:
+        """Add empty lines for images, with how each was picked. They replace earlier unanswered choices."""
+        with self._changing() as (said, lines):
+            unanswered = [row for row, line in said.lines.items() if (line.label, line.asked) == ("", CHOSEN)]
+            changes = dict.fromkeys(unanswered, Entry())
+            for row, asked in wanted.items():
+                if row not in lines or not lines[row].label:  # it may have been typed in the meantime
+                    changes[row] = Entry("", asked)
+            self._write(said, changes)
+
+    def lost(self) -> dict[int, Entry]:
+        """Return the labels that the page has saved, but that the table no longer has."""
+        with self._threads:
+            return _entries(self._said()[-1].lost) if self.tables else {}
+
+    def restore_lost(self) -> None:
+        """Write them into the table again."""
+        with self._changing() as (said, _):
+            self._write(said, _entries(said.lost), confirm=True)
+
+    def forget_lost(self) -> None:
+        """Accept that the user has removed or changed them."""
+        with self._changing() as (said, _):
+            for line in said.lost.values():
+                del said.history.confirmed[line.key]
+            said.history.save_confirmed(self._layers.tables[-1].folder)
+
+    def continued_in(self, path: Path, keep: bool = True) -> "Record":
+        """Return a record that writes another table. To ``keep`` the labels so far, they are copied there.
+
+        A table that has only other classes is about another question, and gets none.
+        """
+        self._layers.notes += self._about_lost()
+        self._last = None
+        if self._layers.tables[-1].is_at(path):
+            return self
+        if not (table := self._finder.table(path)).can_write:
+            why = "its rows name scenes, not tiles" if self.settings.tile else "it has another form"
+            raise UsageError(f"--out {path}: {why}; choose another name")
+        other = copy.copy(self)
+        other._layers, other._last, other._draw_is_saved = self._finder.below(table), None, False
+        other._layers.notes += self._layers.notes
+        earlier = [one for one in self._layers.tables if one.read().lines and not one.is_at(path)]
+        other._layers.for_groups += [*self._layers.for_groups, *earlier]
+        lines, classes = self._merged(self._said()), table.read().classes
+        related = not classes or any(same(line.label) in classes for line in lines.values())
+        if (table.folder / LOTS).exists() or not (keep and related):
+            other._draw = other._read_draw()
+        if keep and related:
+            other._take_over(earlier, lines, self._layers.subfolders)
+        elif keep and lines:
+            other._layers.notes.append(f"{path} has other classes, so your earlier labels were not added")
+        return other
+
+    def with_run(self, loaded: LoadedRun) -> "Record":
+        """Return the same labels for another run of these images, which remembers their table."""
+        other = copy.copy(self)
+        other._loaded, other._learned, other._last = loaded, self._learned_by(loaded), None
+        other._earlier = None  # its vectors are those of the old encoder
+        other._places = replace(self._places, run=loaded.folder.path)
+        self.remember_in(other._places)
+        return other
+
+    def remember_in(self, places: Places) -> None:
+        """Make the table a run's default, if it is one that we write."""
+        if self.tables and self._layers.tables[-1].can_write and self.path.exists():
+            places.remember(self.path, copied=places.run != self._places.run)
+
+    def _find(self, labels: LabelsLike, last: Path | None) -> Layers:
+        """Open the tables. ``last`` is `Places.last`."""
+        if labels is None:
+            notes = self._places.check() if last is None else []
+            if self._loaded is not None and last is None:
+                self._loaded.whereabouts.check_table(self.settings)
+            layers = self._finder.by_default(last)
+            layers.notes += notes
+            if self._are_of_finetuning(layers):
+                layers.notes.append(
+                    "with the labels as they were at the fine-tuning; for later changes, add --labels FILE, "
+                    "or --labels none for subfolders"
+                )
+            return layers
+        if not is_in_memory(labels):
+            return self._finder.named(str(labels), last)
+        return self._finder.given(table_for(labels, self.ids, folder_of(self.settings)))
+
+    def _are_of_finetuning(self, layers: Layers) -> bool:
+        """Whether the lowest layer is the copy of the labels that `finetune` has stored in its run."""
+        loaded = self._loaded
+        if loaded is None or not loaded.is_finetuned:
+            return False
+        return bool(layers.tables) and layers.tables[0].is_at(loaded.folder.label_table)
+
+    def _add_groups_of_run(self) -> None:
+        """Keep the groups of the run's table, unless the user has named others."""
+        layers, loaded = self._layers, self._loaded
+        if loaded is None or self.settings.group != self._finder.of_run.group:
+            return
+        if not (Run(loaded.folder.path).summary.get("read") or {}).get("groups"):
+            return
+        try:
+            layers.for_groups += filter(None, [self._finder.of_the_run(tracked=False)])
+        except ReadFailure:
+            raise
+        except UsageError as error:
+            if not self.settings.tile and not self._groupings(self._said()):
+                raise UsageError(
+                    "the run's groups cannot be read; give the new table a column of groups, or add "
+                    f"--set data.group={NONE}. {error}"
+                ) from error
+
+    def _read_draw(self) -> Draw:
+        tables = [table for table in self._layers.tables if (table.folder / LOTS).is_file()]
+        renamed = {
+            line.name: self.ids[row]
+            for said in self._said()
+            for row, lines in said.placed.lines.items()
+            for line in lines
+            if line in said.placed.moved
+        }
+        return Draw.read(tables[-1].folder if tables else None, self._contents, renamed)
+
+    def _keep_draw(self) -> None:
+        """Note the images that a sample from elsewhere stands for, so that later ones can be told apart."""
+        for table in self._layers.tables:
+            is_unknown = self.own and table.tracked and not (table.folder / LOTS).exists()
+            if is_unknown and any(line.asked == RANDOM for line in table.read().lines.values()):
+                with suppress(OSError):  # labels can be used where nothing can be written
+                    self._draw.save(table.folder, self._contents)
+
+    def _learned_by(self, loaded: LoadedRun | None) -> Learned | None:
+        return None if loaded is None else Learned(loaded, self.settings, self.images.part)
+
+    def _said(self) -> list[Said]:
+        return [table.read() for table in self._layers.tables]
+
+    def _merged(self, tables: list[Said], overruled: list[int] | None = None) -> dict[int, Line]:
+        """Return each image's line. Those whose earlier label a table changes are added to ``overruled``."""
+        lines = dict(self.folder.lines) if self._layers.subfolders else {}
+        for said in tables:
+            if said.classes and _are_measured(lines) != _are_measured(said.lines):
+                lines = {}  # classes and measurements answer different questions
+            spelling = {same(label): label for label in {line.label for line in lines.values()}}
+            for row, line in said.lines.items():
+                if not (line.label or line.asked):
+                    continue
+                below = lines[row].label if row in lines else ""
+                confirmed = line.key in said.history.confirmed
+                # older tables hold copies of the labels of subfolders; moving a file corrects such a label
+                outdated = line in said.placed.moved and not (line.asked or confirmed)
+                if below and (outdated or not line.label):
+                    continue
+                if below and same(below) != same(line.label) and overruled is not None:
+                    overruled.append(row)
+                usual = line.label if confirmed else spelling.get(same(line.label), line.label)
+                lines[row] = line if usual == line.label else line._replace(label=usual)
+        return lines
+
+    def _current(self, tables: list[Said], overruled: list[int] | None = None) -> dict[int, Line]:
+        """Do `_merged`. The page, which names classes, leaves out the measurements of other tables."""
+        lines = self._merged(tables, overruled)
+        if self._finder.scope.writing and _are_measured(lines) and not tables[-1].classes:
+            return {row: line for row, line in tables[-1].lines.items() if line.asked}
+        return lines
+
+    def _groupings(self, tables: list[Said]) -> list[dict[int, str]]:
+        """Return the groups by row of each source that has any. The user's own table comes last."""
+        if self.settings.group == NONE:
+            return []
+        groupings = []
+        for said in (*(table.read() for table in self._layers.for_groups), *tables):
+            # in doubt, an image that was changed is still that patient's
+            by_name = {
+                self.row_of[line.name]: line for line in said.placed.replaced if line.name in self.row_of
+            }
+            if groups := {row: line.group for row, line in (by_name | said.lines).items() if line.group}:
+                groupings.append(groups)
+        if self.folder.groups and not (groupings and self.settings.group_column):
+            groupings.insert(0, self.folder.groups)
+        return groupings
+
+    def _batches(self, tables: list[Said]) -> list[str | None] | None:
+        named = self.folder.batches | self._batches_of_run
+        if self.settings.batch_column:
+            for said in (*(table.read() for table in self._layers.for_groups), *tables):
+                named |= {row: line.batch for row, line in said.lines.items() if line.batch}
+            named = one_spelling("batch", named, [])
+        return list(map(named.get, range(len(self.ids)))) if named else None
+
+    def _polygons(self, tables: list[Said]) -> dict[int, str]:
+        """Return the shape in which each labelled tile lies."""
+        polygons: dict[int, str] = {}
+        for number, said in enumerate([*(table.read() for table in self._layers.for_groups), *tables]):
+            polygons |= {row: f"{number}/{line.polygon}" for row, line in said.lines.items() if line.polygon}
+        return polygons
+
+    def _known(self) -> Known:
+        tables, count, overruled = self._said(), len(self.ids), list[int]()
+        lines = self._current(tables, overruled)
+        labels, values = Labels.of(_entries(lines), count), None
+        if _are_measured(lines):
+            values = np.full(count, np.nan)
+            values[list(lines)] = [np.nan if line.value is None else line.value for line in lines.values()]
+        groupings = self._groupings(tables)
+        classes = labels.index if values is None else np.full(count, -1)
+        if polygons := self._polygons(tables):  # the blocks that `refit` has stored may cut through new ones
+            groupings = list(map(self.folder.without_scenes, groupings))
+        if scenes := self.folder.scenes(classes, _names(groupings), polygons):
+            groupings.insert(0, scenes)
+        learned = inherited = np.zeros(count, bool)
+        if self._learned is not None:
+            learned, inherited = self._learned.among(labels.known)
+        return Known(
+            labels=labels,
+            values=values,
+            question=next((said.question for said in tables if said.classes), ""),
+            groups=torch.from_numpy(joined(groupings, count)) if groupings else None,
+            group_names=list(map(_names(groupings).get, range(count))) if groupings else None,
+            batches=self._batches(tables),
+            lots=self._draw.lots,
+            later=self._draw.later,
+            learned=learned,
+            inherited=inherited,
+            notes=tuple(dict.fromkeys(self._notes(tables, labels, overruled))),
+        )
+
+    def _notes(self, tables: list[Said], labels: Labels, overruled: list[int]) -> Iterator[str]:
+        yield from self._layers.notes
+        for said in tables:
+            yield from said.notes
+        is_reserved = self._draw.lots < RESERVED
+        if count := int((~labels.known & np.isin(labels.asked, (SKIPPED, RANDOM)) & is_reserved).sum()):
+            yield f"{counted(count, 'random image')} got no label; the figures leave out such images"
+        if overruled:
+            yield f"{self.path} overrules your other labels for {some(self.ids[row] for row in overruled)}"
+        if not self._finder.scope.writing:  # the page offers to restore them
+            yield from self._about_lost()
+        for earlier in self._layers.for_groups:
+            answered = [row for row, line in earlier.read().lines.items() if line.label and line.asked]
+            if not earlier.is_of_run and (count := int((~labels.known[answered]).sum())):
+                yield (
+                    f"{earlier.place} has {counted(count, 'label')} that {self.path} lacks; to add them, "
+                    "give these tables to --labels and --out of stopgrad label --suggest"
+                )
+
+    def _about_lost(self) -> Iterator[str]:
+        if lost := len(self.lost()):
+            yield (
+                f"{self.path}: {counted(lost, 'label')} of the page changed or removed; the table is used as "
+                "it is. In stopgrad label, choose 'Keep my edits' or 'Restore them'"
+            )
+
+    @contextmanager
+    def _changing(self) -> Iterator[tuple[Said, dict[int, Line]]]:
+        """Context for `_write`, with the last table and the lines of all as they are now."""
+        *others, table = self._layers.tables
+        with self._threads:
+            below = [other.read() for other in others]
+            with table.changing() as said:
+                yield said, self._current([*below, said])
+            with suppress(OSError):  # the labels are saved, even if the run cannot be written
+                self.remember_in(self._places)
+
+    def _write(self, said: Said, changes: Mapping[int, Entry], confirm: bool = False) -> None:
+        *others, table = self._layers.tables
+        if said.history.origin.subfolders is None and self._layers.origin is not None:
+            said.history.origin = replace(self._layers.origin)
+        for other in others:
+            if not other.is_file:  # the table must do without the program that has given these
+                given = {row: entry for row, entry in _entries(other.read().lines).items() if entry.label}
+                changes = {**{row: entry for row, entry in given.items() if row not in said.lines}, **changes}
+                named = filter(None, other.read().table.classes.values())  # a class may be called NA
+                said.history.origin.classes = sorted({*said.history.origin.classes, *named})
+        if not self._draw_is_saved and any(entry.asked == RANDOM for entry in changes.values()):
+            self._draw.save(table.folder, self._contents)
+            self._draw_is_saved = True
+        table.write(said, changes, self._groups_to_copy(said), confirm)
+
+    def _groups_to_copy(self, said: Said) -> dict[int, str]:
+        """Return the groups of the tables that the last one has copied or adds to, except the run's."""
+        tables = (*self._layers.for_groups, *self._layers.tables[:-1])
+        lines = (pair for one in tables if not one.is_of_run for pair in one.read().lines.items())
+        return {row: line.group for row, line in lines if line.group}
+
+    def _take_over(self, earlier: list[Table], lines: dict[int, Line], subfolders: bool) -> None:
+        """Copy the lines of earlier tables where this one has no label."""
+        table = self._layers.tables[-1]
+        self._layers.subfolders |= subfolders
+        with self._changing() as (said, _):
+            origin = said.history.origin = replace(said.history.origin, subfolders=self._layers.subfolders)
+            for one in earlier:
+                _add_source(origin, one)
+            for one in self._layers.for_groups:
+                linked = (self._places.followed(link, table.folder) for link in origin.copied_from)
+                if one.is_file and not one.is_of_run and not any(map(one.is_at, linked)):
+                    origin.copied_from.append(link_to(one.place, table.folder))
+            copied, differing = {}, []
+            for row, line in lines.items():
+                present = said.lines[row].label if row in said.lines else ""
+                if present and line.label and same(present) != same(line.label):
+                    differing.append(self.ids[row])
+                is_of_table = bool(line.name) or line.value is not None
+                if not present and is_of_table and (line.label or line.asked == SKIPPED):
+                    copied[row] = Entry(line.label, line.asked)
+            if _are_measured(lines):
+                origin.kind = "measurements"
+            else:
+                origin.classes = sorted({*origin.classes, *(entry.label for entry in copied.values())} - {""})
+            self._write(said, copied)
+        if differing:
+            self._layers.notes.append(f"{self.path} overrules your other labels for {some(differing)}")
+
+
+def _add_source(origin: Origin, source: Table) -> None:
+    """Pass on how a table's labels are to be read."""
+    said = source.read()
+    origin.question, origin.columns = origin.question or said.question, origin.columns or columns_of(source)
+    if said.history.confirmed or "classes" in (source.settings.label_kind, said.history.origin.kind):
+        origin.kind = "classes"
+
+
+def _entries(lines: Mapping[int, Line]) -> dict[int, Entry]:
+    return {row: Entry(line.label, line.asked) for row, line in lines.items()}
+
+
+def _are_measured(lines: Mapping[int, Line]) -> bool:
+    return next((line.value is not None for line in lines.values() if line.label), False)
+
+
+def _names(groupings: list[dict[int, str]]) -> dict[int, str]:
+    return {row: name for grouping in groupings for row, name in grouping.items()}

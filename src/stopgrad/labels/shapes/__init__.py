@@ -1,0 +1,1 @@
+"""Give tiles the labels of points, polygons and rasters."""

@@ -1,0 +1,88 @@
+"""Recognise the export of a labelling tool, and read it by that tool's conventions."""
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from stopgrad.data.settings import DataSettings
+from stopgrad.errors import UsageError
+from stopgrad.labels.tables.spreadsheet import Row, rows_of
+from stopgrad.labels.tools import cvat, ecotaxa, fiftyone, label_studio, roboflow
+from stopgrad.labels.tools.export import Export
+from stopgrad.labels.tools.qupath import read_measurements
+
+_USUAL_NAMES = ("metadata.csv", "metadata.tsv", "metadata.jsonl")
+_OF_ECOTAXA = re.compile(r"ecotaxa_.*\.tsv")
+
+
+def is_found_by_itself(path: str, settings: DataSettings) -> bool:
+    """Whether a table among the images is read without being named."""
+    name = path.rpartition("/")[2].lower()
+    is_export = name == roboflow.TABLE or bool(_OF_ECOTAXA.fullmatch(name))
+    return name in _USUAL_NAMES or (is_export and settings.options.tools)
+
+
+def read_export(
+    name: str, text: str, settings: DataSettings, is_image: Callable[[str], bool]
+) -> Export | None:
+    """Return the labels in the text of the file ``name``; None if it is an ordinary table.
+
+    Raises:
+        UsageError: if it is damaged, or has nothing that a person has said about whole images.
+    """
+    if not settings.options.tools:
+        return None
+    if re.match(r"\s*<(\?xml|annotations)", text):
+        return cvat.read_cvat(text, settings.label)
+    if not re.match(r'\s*\[?\s*\{\s*"', text):
+        return export_in_rows(name, rows_of(text), settings)
+    try:
+        content = json.loads(text)
+    except (ValueError, RecursionError):  # JSON lines, or a fault that their reader names
+        return None
+    try:
+        return _of_json(content, settings, is_image)
+    except UsageError:
+        raise
+    except (AttributeError, LookupError, TypeError, ValueError) as error:
+        raise UsageError(
+            f"looks like the export of a labelling tool, but is damaged ({error!r:.80})"
+        ) from None
+
+
+def _of_json(content: Any, settings: DataSettings, is_image: Callable[[str], bool]) -> Export | None:
+    records = content if isinstance(content, list) else [content]
+    if all(map(label_studio.is_task, records)):
+        return label_studio.read_tasks(records, settings.label)
+    if isinstance(content, list):
+        is_flat = any(
+            isinstance(one, dict) and one.keys() >= {*label_studio.OF_ANNOTATION} for one in content
+        )
+        return label_studio.read_annotations(enumerate(content, 1)) if is_flat else None
+    if isinstance(labels := content.get("labels"), dict):
+        if sum(isinstance(one, dict) and one.keys() == labels.keys() for one in content.values()) > 1:
+            raise UsageError('has an entry for each column; save it with to_json(orient="records")')
+        return fiftyone.read_labels(labels, content.get("classes"))
+    if isinstance(content.get("samples"), list):
+        return fiftyone.read_samples(content["samples"], settings.label)
+    if {"images", "annotations", "categories"} <= content.keys():
+        raise UsageError("is in the format COCO, which labels objects; export the classes of whole images")
+    return fiftyone.read_labels(content, None) if any(map(is_image, content)) else None
+
+
+def export_in_rows(name: str, rows: Iterator[Row], settings: DataSettings) -> Export | None:
+    """Do `read_export` for the rows of a table."""
+    if not settings.options.tools:
+        return None
+    _, header = next(rows, (0, list[str]()))
+    if ecotaxa.CATEGORY in header:
+        named = (settings.image, settings.label, settings.group_column, settings.batch_column)
+        columns = {one.casefold() for one in named if one}
+        return ecotaxa.read_ecotaxa(header, rows, columns, alone=settings.labels is not None)
+    if name.lower() == roboflow.TABLE and header[:1] == ["filename"]:
+        return roboflow.read_classes(header, rows)
+    records = ((line, dict(zip(header, cells, strict=False))) for line, cells in rows)
+    if {*label_studio.OF_ANNOTATION, "id"} <= set(header):
+        return label_studio.read_annotations(records)
+    return read_measurements(header, records)

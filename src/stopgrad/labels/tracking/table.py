@@ -1,0 +1,380 @@
+"""One table of labels with its history: the only code that changes a user's table.
+
+Each change reads the file again, under a lock, and replaces it whole, so edits by others stay.
+"""
+
+import hashlib
+import os
+import shutil
+import time
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from stopgrad._utils.files import write_text
+from stopgrad.data.files.storage import Place, Stamp, exists, is_folder, resolved, stamp_of
+from stopgrad.data.settings import DataSettings
+from stopgrad.data.tiles.grid import parsed
+from stopgrad.data.usual_names import counted, some
+from stopgrad.errors import ReadFailure, UsageError, first_line
+from stopgrad.labels.interpreter import LabelTable, same
+from stopgrad.labels.tables.sheet import OF_MAPS, Sheet, as_text, csv_text, is_new
+from stopgrad.labels.tables.spreadsheet import GivenTable, clean
+from stopgrad.labels.tables.table_columns import heading
+from stopgrad.labels.tracking.content import Contents
+from stopgrad.labels.tracking.history import LOTS, History, Origin, files_in, folder_beside, locked
+from stopgrad.labels.tracking.lines import Line, Lines, group_column, of_any_table, of_sheet
+from stopgrad.labels.tracking.placing import DECODED, Placed, Placer
+from stopgrad.stored.answers import Entry
+from stopgrad.stored.run import RunFolder
+
+BEFORE_LABELLING = 500
+"""Most images of an unknown table that are read before a person can label. `classify` reads the rest."""
+
+
+class Conflict(UsageError):
+    """An image has got another label since it was shown."""
+
+
+@dataclass(frozen=True, eq=False)
+class Scope:
+    """What all tables of a record share.
+
+    Attributes:
+        own: whether the images are the run's.
+        classes: those of the subfolders.
+        writing: whether a person is waiting to add labels.
+    """
+
+    contents: Contents
+    run: RunFolder
+    own: bool
+    classes: Collection[str]
+    writing: bool
+
+
+@dataclass(frozen=True, eq=False)
+class Said:
+    """What a table says at one moment: a line by row, and the confirmed labels that it has ``lost``."""
+
+    lines: dict[int, Line]
+    lost: dict[int, Line]
+    table: LabelTable
+    notes: list[str]
+    without_file: int
+    placed: Placed
+    history: History
+    sheet: Sheet | None
+
+    @property
+    def question(self) -> str:
+        """The heading of the labels."""
+        return self.table.title
+
+    @property
+    def classes(self) -> set[str]:
+        """The labels, whatever their letter case."""
+        return {same(line.label) for line in self.lines.values() if line.label}
+
+
+class Table:
+    """The table at ``place``, which need not exist yet. Only one that is ``tracked`` gets a history.
+
+    A table that is ``given`` in Python has a place only in name.
+
+    Attributes:
+        is_of_run: whether the run's settings name it, and not the user. It is then only read.
+        is_file: whether it was not given in Python.
+    """
+
+    is_of_run = False
+
+    def __init__(
+        self,
+        place: Place,
+        scope: Scope,
+        settings: DataSettings,
+        tracked: bool = True,
+        given: GivenTable | None = None,
+    ) -> None:
+        self._given, self.is_file = given, given is None
+        self.place, self.settings, self._scope = place, settings.but(labels=str(place)), scope
+        self._of_refit = place.name == scope.run.label_table.name
+        self.tracked = tracked and not self._of_refit  # splits.json describes its images
+        self.folder = _hidden_folder(place, scope.run)
+        self._placer = Placer(scope.contents)
+        self._to_read = BEFORE_LABELLING if scope.writing else None
+        self._is_first_reading = True
+        self._stored: list[bytes] = []
+        self._last: tuple[Stamp | None, Said] | None = None
+
+    @property
+    def can_write(self) -> bool:
+        """Whether it is text on this machine, in which a line names one image."""
+        sheet = self.read().sheet
+        is_ours = self.tracked and not self.is_of_run
+        return is_ours and isinstance(self.place, Path) and bool(sheet and sheet.separator)
+
+    def is_at(self, place: Place | None) -> bool:
+        """Whether a place is this table's."""
+        return place is not None and resolved(place) == resolved(self.place)
+
+    def read(self) -> Said:
+        """Read the table as it is now; `UsageError` names a line that is wrong."""
+        stamp = stamp_of(self.place) if exists(self.place) and not is_folder(self.place) else None
+        if self._last is None or self._last[0] != stamp:
+            keeps = self.tracked and not is_new(self.place)
+            with locked(self.folder) if keeps else nullcontext():
+                table = self._bytes_of(self.place)
+                said = self._read()
+                if keeps:
+                    self._keep(said)
+                self._stored = [table, *map(self._bytes_of, files_in(self.folder))]
+            self._last = stamp, said
+        return self._last[1]
+
+    @contextmanager
+    def changing(self) -> Iterator[Said]:
+        """Context for `write`, with the table as it is now. No other writer comes in between."""
+        try:
+            with locked(self.folder):
+                is_current = self._stored == list(map(self._bytes_of, [self.place, *files_in(self.folder)]))
+                yield self._last[1] if self._last and is_current else self._read()
+        except ReadFailure:
+            raise
+        except OSError as error:
+            hint = "; is it open in a spreadsheet?" if isinstance(error, PermissionError) else ""
+            raise UsageError(
+                f"Not saved: {self.place}: {error.strerror or first_line(error)}{hint}"
+            ) from error
+        finally:
+            self._last = None
+
+    def write(
+        self, said: Said, changes: Mapping[int, Entry], groups: Mapping[int, str], confirm: bool = False
+    ) -> None:
+        """Save all changes, or none. They are on the disk when this returns.
+
+        Args:
+            said: from `changing`.
+            changes: new entries by row. An empty one removes its line, unless that says more.
+            groups: by row, for lines that have none.
+            confirm: whether to keep a second copy of the labels, from which they can be restored.
+        """
+        sheet, history = said.sheet, said.history
+        if sheet is None or sheet.separator is None:
+            raise UsageError(f"Not saved: {self.place}: needs one column 'id' and one column 'label'")
+        history.origin.group = group_column(sheet, self.settings, history) or history.origin.group
+        column, touched = history.origin.group or "group", list[int]()
+        for number, (row, entry) in enumerate(changes.items()):
+            lines = self._lines_for(said, sheet, row, entry)
+            for at in lines:
+                sheet.put(at, "label", entry.label)
+                sheet.put(at, "asked", entry.asked)
+                if row in groups and any(entry) and not sheet.get(at, column):
+                    sheet.put(at, column, groups[row])
+                if (key := sheet.get(at, "id")) not in history.images:
+                    self._placer.bind_one(key, row, history, decoded=number < DECODED)
+            if entry.label or (row in said.lines and said.lines[row].label):
+                for line in filter(None, [*said.placed.lines.get(row, ()), said.lost.get(row)]):
+                    history.confirmed.pop(line.key, None)
+            for key in (sheet.get(at, "id") for at in lines if entry.label):
+                history.labels[key] = entry.label
+                history.unclear.discard(key)
+                if confirm:
+                    history.confirmed[key] = entry
+            touched += [line.at for line in said.placed.lines.get(row, ()) if line.at is not None]
+        sheet.put(sheet.top, "asked", sheet.get(sheet.top, "asked") or "asked")
+        sheet.drop_bare(touched)
+        # In this order, a kill leaves no line without its image, and confirms nothing that was not saved.
+        history.save(self.folder)
+        real = Path(os.path.realpath(str(self.place)))  # replacing a link would leave its target behind
+        write_text(real, csv_text(sheet.cells, sheet.separator))
+        history.save_confirmed(self.folder)
+
+    def _lines_for(self, said: Said, sheet: Sheet, row: int, entry: Entry) -> list[int]:
+        """Return the lines to put an entry in. Only a label replaces a cell such as NA."""
+        lines = []
+        for line in said.placed.lines.get(row, ()):
+            if line.at is None or not (entry.label or line.label or not sheet.get(line.at, "label")):
+                continue
+            if line in said.placed.moved and not (entry.label or line.label):
+                sheet.put(line.at, "asked", "")  # a person finds an image by its present name
+            else:
+                lines.append(line.at)
+        if lines or not any(entry):
+            return lines
+        return [sheet.add_line(self._free_key(row, said.history))]
+
+    def _free_key(self, row: int, history: History) -> str:
+        """Return an image's id, after ./ if a line about an earlier image of this name has taken it."""
+        contents = self._scope.contents
+        name = contents.ids[row]
+        back = clean(as_text(name))
+        if "\n" in name or "\r" in name or (back != name and contents.names.rows([back], [0]) != [row]):
+            raise UsageError(f"Not saved: a table cannot name the file {name!r}; rename it.")
+        while (earlier := history.images.get(clean(as_text(name)))) and not contents.is_same(row, earlier):
+            name = f"./{name}"
+        return name
+
+    def _read(self) -> Said:
+        scope, placer = self._scope, self._placer
+        with self._named_in_errors():
+            sheet = self._sheet()
+        history = self._history(sheet)
+        found = self._lines(sheet, history)
+        confirmed = [Line(key, key, *entry) for key, entry in history.confirmed.items()]
+        if self._is_first_reading and (scope.own or any(line.asked for line in found.lines)):
+            if scope.own and self.is_at(scope.run.label_table):
+                placer.recall_run_for_own_table(found.lines, history)
+            placer.recall_run([*found.lines, *confirmed], history, self._written())
+        self._is_first_reading = not self.tracked
+        placed = placer.place(found.lines, history)
+        if outdated := placer.rewritten(placed, history):
+            for line in outdated:
+                history.forget(line.key)
+            found = self._lines(sheet, history)
+            placed = placer.place(found.lines, history)
+        history.unclear |= placer.unclear(placed, history, self._written())
+        history.labels = {line.key: line.label for line in found.lines if line.key and line.label}
+        history.unclear &= history.labels.keys()
+        if history.unclear:
+            placed = placer.place([_unless_unclear(line, history) for line in found.lines], history)
+        with self._named_in_errors():
+            lines = {row: placed.merged(row) for row in placed.lines}
+        saved = placer.place([line for line in confirmed if line.key in history.confirmed], history)
+        lost = {
+            row: line
+            for row, (*_, line) in saved.lines.items()
+            if row not in lines or same(lines[row].label) != same(line.label)
+        }
+        notes = [*found.table.notes, *self._notes(placed, history)]
+        unknown = found.table.rows_without_file + len(placed.missing) + len(placed.replaced)
+        return Said(lines, lost, found.table, notes, unknown, placed, history, sheet)
+
+    def _bytes_of(self, file: Place) -> bytes:
+        """Return what shows whether a file must be parsed again before writing. Its time is too coarse."""
+        if self._scope.writing and isinstance(file, Path) and file.suffix.lower() not in OF_MAPS:
+            with suppress(OSError):
+                return file.read_bytes()
+        return b""
+
+    def _written(self) -> int:
+        """Return when the table was saved, in nanoseconds; now, if that is not known."""
+        is_known = isinstance(self.place, Path) and self.place.is_file()
+        return stamp_of(self.place).modified if is_known else time.time_ns()
+
+    def _sheet(self) -> Sheet | None:
+        """Return the cells, if the table has our form, or can take it for labelling."""
+        settings, contents = self.settings, self._scope.contents
+        if heading(settings.label or "label") != "label" or heading(settings.image or "id") != "id":
+            return None
+        sheet = Sheet.of_rows(self._given.rows()) if self._given else Sheet.read(self.place, contents.ids)
+        if sheet is None or "asked" in sheet.headings or self._of_refit:
+            return sheet
+        if not self._scope.writing:
+            return None
+        keys = [cells["id"] for cells in sheet.body().values() if cells["id"] and cells["label"]]
+        if settings.tile:
+            return sheet if all(map(parsed, keys)) else None  # a line may name a scene
+        if all(key in contents.row_of for key in keys):
+            return sheet
+        folders = {folder for name in contents.ids for folder in name.split("/")[:-1]}
+        names_folders = any(key.rstrip("/").rpartition("/")[2] in folders for key in keys)
+        return None if names_folders or any(map(contents.names.is_ambiguous, keys)) else sheet
+
+    def _history(self, sheet: Sheet | None) -> History:
+        """Read the history. A CSV file that was saved as a workbook passes its own on."""
+        history = History.read(self.folder)
+        if is_new(self.place) and not history.confirmed:  # of a table that was deleted
+            return History()
+        if sheet is None or "asked" not in sheet.headings:  # another table was saved over ours
+            history.origin = Origin()
+        if sheet is None or not isinstance(self.place, Path) or self.place.suffix.lower() == ".csv":
+            return history
+        earlier = History.read(folder := folder_beside(self.place.with_suffix(".csv")))
+        if not history.images:
+            history.origin = earlier.origin
+            with suppress(OSError):
+                shutil.copyfile(folder / LOTS, self.folder / LOTS)
+        history.images, history.names = earlier.images | history.images, earlier.names | history.names
+        if earlier.confirmed:
+            history.origin.kind = "classes"
+        return history
+
+    def _lines(self, sheet: Sheet | None, history: History) -> Lines:
+        scope, settings = self._scope, self.settings
+        if sheet is None:
+            return of_any_table(scope.contents, history, settings, scope.own, self._given)
+        classes = {*scope.classes, *filter(None, self._given.classes.values() if self._given else ())}
+        with self._named_in_errors():
+            if self._of_refit:
+                classes = {cells["label"] for cells in sheet.body().values()}
+                settings = settings.but(label_kind="classes")
+            found = of_sheet(sheet, scope.contents, history, settings, classes)
+        found.table.notes = [f"{self.place.name}: {note}" for note in found.table.notes]
+        return found
+
+    def _keep(self, said: Said) -> None:
+        """Record the images of new lines, and forget those of lines that were removed."""
+        placed, history = said.placed, said.history
+        count = self._placer.bind(placed, history, self._to_read)
+        if self._to_read is not None and count == BEFORE_LABELLING:
+            self._to_read = 0
+        present = (
+            line for lines in (*placed.lines.values(), placed.missing, placed.replaced) for line in lines
+        )
+        for key in history.images.keys() - {line.key for line in present} - history.confirmed.keys():
+            # a table of another form shows only the lines of this folder that have a value
+            if said.sheet is not None:
+                history.forget(key)
+        with suppress(OSError):  # labels can be used where nothing can be written
+            history.save(self.folder)
+            history.save_confirmed(self.folder)
+
+    def _notes(self, placed: Placed, history: History) -> Iterator[str]:
+        table = self.place.name
+        if missing := [line for line in placed.missing if line.label or not self._of_refit]:
+            names = (line.name if line.at is None else f"{line.key} (line {line.at + 1})" for line in missing)
+            yield f"{table}: {counted(len(missing), 'row')} without a file: {some(names)}"
+        if moved := sorted(line.key for line in placed.moved if line.label):
+            yield f"{table}: {counted(len(moved), 'label')} followed a file to its new name: {some(moved)}"
+        if unclear := sorted(history.unclear):
+            yield (
+                f"{table}: {counted(len(unclear), 'label')} not used, because the names have passed to other "
+                f"images, and either may be meant: {some(unclear)}; empty these cells, and label them again"
+            )
+        if any(line.label for line in placed.replaced):
+            yield f"{table}: {about_replaced(placed)}"
+
+    @contextmanager
+    def _named_in_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except ReadFailure:
+            raise
+        except UsageError as error:
+            raise UsageError(f"{self.place if self.is_file else self.place.name}: {error}") from error
+
+
+def about_replaced(placed: Placed) -> str:
+    """Say which labels were given to earlier images of the same names, and what to do."""
+    keys = [line.key for line in placed.replaced if line.label]
+    return (
+        f"{counted(len(keys), 'label')} not used, because other images have these names now: {some(keys)}; "
+        "if the labels are meant for the new images, save the table under another name"
+    )
+
+
+def _unless_unclear(line: Line, history: History) -> Line:
+    return line._replace(label="", value=None) if line.key in history.unclear else line
+
+
+def _hidden_folder(table: Place, run: RunFolder) -> Path:
+    """Return the folder of a table's history: beside it, or in the run if nothing can be written there."""
+    if isinstance(table, Path):
+        beside = folder_beside(table)
+        if beside.exists() or not beside.parent.exists() or os.access(beside.parent, os.W_OK):
+            return beside
+    return run.path / "label-records" / hashlib.sha256(os.fsencode(str(resolved(table)))).hexdigest()[:16]
