@@ -29,8 +29,8 @@ from stopgrad.jobs.finetuning.finetune import _prepare, _Request
 from stopgrad.runs.memory import freed_memory_kept
 from stopgrad.runs.processes import launch
 from stopgrad.stored.run import RunFolder
-from stopgrad.training.finetuning.material import Material
 from stopgrad.training.finetuning.run import WARMUP, _scores, open_session
+from stopgrad.training.finetuning.training_set import TrainingSet
 from stopgrad.training.muon import Muon
 
 WAYS = ("classes", "first", "beside", "pairs")
@@ -43,17 +43,19 @@ def partners(rows: Tensor, classes: Tensor) -> Tensor:
     return others.where(classes[rows] >= 0, rows)
 
 
-def accuracy(way: str, settings: RunSettings, material: Material, seconds: float) -> tuple[float, int]:
+def accuracy(way: str, settings: RunSettings, training_set: TrainingSet, seconds: float) -> tuple[float, int]:
     """Train in one way, and return the accuracy and the number of steps."""
-    session = open_session(settings, launch(settings), material, None, None)
+    session = open_session(settings, launch(settings), training_set, None, None)
     learner = session.learner.to(memory_format=torch.channels_last).train()
     hidden = nn.Linear(learner.encoder.width, 512, bias=False), nn.BatchNorm1d(512), nn.ReLU()
     projector, predictor = nn.Sequential(*hidden, nn.Linear(512, WIDTH)), sg.DirectPred(WIDTH, rho=0.9)
     weights = [one for one in (*learner.parameters(), *projector.parameters()) if one.requires_grad]
     optimiser = Muon([{"params": weights, "weight_decay": 0.05}], settings.optimizer.lr)
-    early, late = material.early_epoch(), material.epoch()
-    guessed = material.opinions.argmax(1).where(material.opinions.any(1) & ~material.checked, -1)
-    classes = material.labels.where(material.labels >= 0, guessed)
+    early, late = training_set.early_epoch(), training_set.epoch()
+    guessed = training_set.pseudo_labels.argmax(1).where(
+        training_set.pseudo_labels.any(1) & ~training_set.checked, -1
+    )
+    classes = training_set.labels.where(training_set.labels >= 0, guessed)
     steps, began, unlabelled = 0, time.process_time(), (way == "first") / 3
     while (spent := (time.process_time() - began) / seconds) < 1:
         has_classes = spent >= unlabelled
@@ -64,10 +66,10 @@ def accuracy(way: str, settings: RunSettings, material: Material, seconds: float
         rows = pool[torch.randint(len(pool), (BATCH,))]
         shown = rows, partners(rows, classes) if way == "pairs" else rows
         views = [
-            session.views.view(view, material.images[own], torch.arange(BATCH), seed=0, epoch=steps)
+            session.views.view(view, training_set.images[own], torch.arange(BATCH), seed=0, epoch=steps)
             for view, own in enumerate(shown)
         ]
-        nodes = learner(list(map(session.embedder.normalise, views)), material.labels[rows], rows)
+        nodes = learner(list(map(session.embedder.normalise, views)), training_set.labels[rows], rows)
         loss = nodes.loss * has_classes
         if way in ("beside", "pairs") or not has_classes:
             z = tuple(map(projector, nodes.h))
@@ -78,13 +80,15 @@ def accuracy(way: str, settings: RunSettings, material: Material, seconds: float
         optimiser.step()
         learner.after_step(nodes, done * has_classes)
         steps += 1
-    order = fixed_permutation(len(material.ids))
-    scored = order[material.labels[order] < 0][:SCORED]
-    rows = torch.cat([scored, torch.nonzero(material.labels >= 0)[:, 0]])
-    vectors = session.embedder.outputs(learner.encoder, material.part(rows))
-    predicted = _scores(vectors, material.labels[rows], material.classes).argmax(1)
+    order = fixed_permutation(len(training_set.ids))
+    scored = order[training_set.labels[order] < 0][:SCORED]
+    rows = torch.cat([scored, torch.nonzero(training_set.labels >= 0)[:, 0]])
+    vectors = session.embedder.outputs(learner.encoder, training_set.part(rows))
+    predicted = _scores(vectors, training_set.labels[rows], training_set.classes).argmax(1)
     pairs = zip(scored.tolist(), predicted.tolist(), strict=False)
-    return float(np.mean([class_of(material.ids[row]) == material.classes[at] for row, at in pairs])), steps
+    return float(
+        np.mean([class_of(training_set.ids[row]) == training_set.classes[at] for row, at in pairs])
+    ), steps
 
 
 def main() -> None:
@@ -98,15 +102,15 @@ def main() -> None:
     if not folder.config.exists():
         request = _Request(given.run, given.labels, None, None, None, {"device": "cpu"}, 0.0)
         _prepare(request, folder, 2 * given.seconds, time.monotonic())
-    settings, material = validate(read_yaml(folder.config)), Material.read(folder.material)
+    settings, training_set = validate(read_yaml(folder.config)), TrainingSet.read(folder.material)
     lines: list[list[object]] = [["way", "accuracy in %", "steps"]]
     with freed_memory_kept():
         for way in WAYS:
-            right, steps = accuracy(way, settings, material, given.seconds)
+            right, steps = accuracy(way, settings, training_set, given.seconds)
             lines.append([way, f"{100 * right:.1f}", steps])
     about = (
         f"{harness.machine('torch', 'timm')}. {settings.encoder.name} from {settings.encoder.weights}, "
-        f"{len(material.ids):,} images with {settings.data.count} bands, {given.seconds:g} CPU seconds each."
+        f"{len(training_set.ids):,} images with {settings.data.count} bands, {given.seconds:g} CPU s each."
     )
     print(page := f"# IsoLoss and labels: {given.work.name}\n\n{about}\n\n{harness.markdown(lines)}")
     if given.write:

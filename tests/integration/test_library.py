@@ -32,7 +32,7 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling.labelling import Labelling
 from stopgrad.label_page.background import Background
 from stopgrad.runs.loading import load_run
-from stopgrad.runs.seen_labels import _lesson, _Search
+from stopgrad.runs.seen_labels import _Search, _seen_in
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.trainer import Interrupted
 
@@ -174,7 +174,7 @@ def test_learned_images_are_recognised_in_files_and_objects_alike(adapted, of_fo
         loaded = load_run(run)
         for images, rows in ((folder, [3, 7]), (DATASET, [3, 7]), (PIXELS[::-1], [40, 44]), (~PIXELS, [])):
             settings, found = all_images(loaded, as_data(images))
-            seen = _Search(loaded, settings, found.part).find([_lesson(Run(run), ids)], np.ones(48, bool))
+            seen = _Search(loaded, settings, found.part).find([_seen_in(Run(run), ids)], np.ones(48, bool))
             assert np.flatnonzero(seen).tolist() == rows
 
 

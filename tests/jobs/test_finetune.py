@@ -17,7 +17,7 @@ from stopgrad.config.finetune import settings_for
 from stopgrad.config.resolve import resolve
 from stopgrad.errors import UsageError
 from stopgrad.jobs.finetuning import teacher
-from stopgrad.runs.seen_labels import lessons_of
+from stopgrad.runs.seen_labels import all_seen_labels
 from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.finetuning.comparison import Comparison
@@ -62,8 +62,8 @@ def files_of(folder):
 
 
 def learned_by(run):
-    lessons = json.loads(RunFolder(Path(run)).inherited_labels.read_bytes())["lessons"]
-    return [set(lesson["checksums"]) for lesson in lessons]
+    seen_labels = json.loads(RunFolder(Path(run)).inherited_labels.read_bytes())["lessons"]
+    return [set(seen["checksums"]) for seen in seen_labels]
 
 
 def weights_of(run):
@@ -92,7 +92,7 @@ def test_the_journey_from_a_table_to_an_onnx_file(run, stopgrad, quick_onnx):
 
     RunFolder(Path("small")).inherited_labels.unlink()  # as the message about a damaged one advises
     assert sg.classify("small", quiet=True)["cross_validated"] is None
-    assert [set(lesson.checksums) for lesson in lessons_of(Run(Path("small")))] == [set(LABELS)]
+    assert [set(seen.checksums) for seen in all_seen_labels(Run(Path("small")))] == [set(LABELS)]
 
 
 def test_a_named_column_is_learned_and_a_withheld_label_changes_neither_teacher_nor_network(

@@ -22,7 +22,7 @@ from stopgrad.networks.encoders import EncoderSettings
 from stopgrad.training.finetuning.comparison import Comparison
 from stopgrad.training.finetuning.curriculum import Curriculum
 from stopgrad.training.finetuning.focus import REST, focus
-from stopgrad.training.finetuning.material import Material
+from stopgrad.training.finetuning.training_set import TrainingSet
 
 COUNT = 300
 ROWS = np.arange(COUNT)
@@ -69,37 +69,37 @@ def test_the_last_label_of_a_class_is_never_set_aside():
 
 
 def test_the_teacher_knows_neither_withheld_labels_nor_their_classes():
-    taught = without(known_of(first(9)), ROWS % 3 == 1).labels
-    assert (taught.classes, taught.index[:10].tolist()) == (("a", "c"), [0, -1, 1] * 3 + [-1])
+    trained = without(known_of(first(9)), ROWS % 3 == 1).labels
+    assert (trained.classes, trained.index[:10].tolist()) == (("a", "c"), [0, -1, 1] * 3 + [-1])
 
 
 def test_an_epoch_repeats_labels_and_has_no_checked_image():
-    material = Material.of_noise(["a", "b"], 1000, 1, 1)
-    material.labels[:] = torch.tensor([0] * 16 + [1] * 4 + [-1] * 980)
-    material.checked[900:] = True
-    times = material.epoch().bincount(minlength=1000)
+    training_set = TrainingSet.of_noise(["a", "b"], 1000, 1, 1)
+    training_set.labels[:] = torch.tensor([0] * 16 + [1] * 4 + [-1] * 980)
+    training_set.checked[900:] = True
+    times = training_set.epoch().bincount(minlength=1000)
     assert times.tolist() == [8] * 16 + [15] * 4 + [1] * 880 + [0] * 100
 
 
-def learner_with(opinions):
+def learner_with(pseudo_labels):
     encoder = nn.Linear(4, 4)
     encoder.width = 4
     learner = SelfTraining(smoothing=0).build(encoder, 2)
-    learner.teach(torch.tensor(opinions))
+    learner.set_pseudo_labels(torch.tensor(pseudo_labels))
     return learner
 
 
 def test_the_teacher_decides_at_first_and_the_moving_average_later():
     learner = learner_with([[0.9, 0.1], [0.0, 0.0]])
     own = torch.tensor([[0.2, 0.8]] * 2)
-    guesses = learner.guess(own, learner.opinions)
+    guesses = learner.guess(own, learner.pseudo_labels)
     assert guesses.classes.tolist() == [0, 1]
     assert guesses.confidence.tolist() == pytest.approx([0.9, 0.8])
-    assert learner.weigh(guesses, learner.opinions).tolist() == [1, 0]
+    assert learner.weigh(guesses, learner.pseudo_labels).tolist() == [1, 0]
     learner.say.fill_(1)
-    guesses = learner.guess(own, learner.opinions)
+    guesses = learner.guess(own, learner.pseudo_labels)
     assert guesses.classes.tolist() == [1, 1]
-    assert learner.weigh(guesses, learner.opinions).tolist() == [1, 1]
+    assert learner.weigh(guesses, learner.pseudo_labels).tolist() == [1, 1]
 
 
 def test_the_moving_average_gets_its_say_in_the_second_half():
@@ -112,18 +112,21 @@ def test_the_moving_average_gets_its_say_in_the_second_half():
 
 
 def test_early_steps_see_only_images_that_have_a_class():
-    material = Material.of_noise(["a", "b"], 100, 1, 4)
-    material.labels[10:], material.opinions[40:], material.checked[30:40] = -1, 0, True
-    material.images[:] = torch.arange(100)[:, None, None, None]
-    part, views = material.part(torch.arange(100), material.labels), Views(first=(), second=(), size=4)
-    batches = Curriculum(material, part, views, 10, seed=0)
+    training_set = TrainingSet.of_noise(["a", "b"], 100, 1, 4)
+    training_set.labels[10:], training_set.pseudo_labels[40:], training_set.checked[30:40] = -1, 0, True
+    training_set.images[:] = torch.arange(100)[:, None, None, None]
+    part, views = (
+        training_set.part(torch.arange(100), training_set.labels),
+        Views(first=(), second=(), size=4),
+    )
+    batches = Curriculum(training_set, part, views, 10, seed=0)
     batches.early_steps = len(batches)
     early, late = (torch.cat([batch.index for batch in batches.epoch(epoch)]) for epoch in (0, 1))
     assert set(early.tolist()) == set(range(30))
     assert late.bincount().tolist() == [2] * 10 + [1] * 20 + [0] * 10 + [1] * 60
     batch = next(batches.epoch(1, 3))
     assert (255 * batch.views[1][:, 0, 0, 0]).round().tolist() == batch.index.tolist()
-    assert torch.equal(batch.labels, material.labels[batch.index])
+    assert torch.equal(batch.labels, training_set.labels[batch.index])
 
 
 @pytest.mark.parametrize(("place", "crop"), [(slice(18, 22), 0.6), (slice(0, 4), None)])

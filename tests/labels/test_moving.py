@@ -18,7 +18,7 @@ from stopgrad.jobs.finetuning.delivery import deliver
 from stopgrad.jobs.images import Source
 from stopgrad.jobs.inputs import Inputs
 from stopgrad.jobs.labelling._new_run import NewRun
-from stopgrad.runs.seen_labels import Lesson, inherited, keep_inherited
+from stopgrad.runs.seen_labels import SeenLabels, inherited, keep_inherited
 from stopgrad.runs.whereabouts import present_settings, write_settings
 from stopgrad.stored.run import Run, RunFolder
 
@@ -272,10 +272,10 @@ def test_a_resumed_run_finds_its_weights(project):
 
 def test_learned_images_are_looked_for_in_the_copy(project):
     project()
-    lesson = Lesson(str(paint("old/second", range(4)).resolve()), 16, {"0.png": 1})
-    keep_inherited(RunFolder(Path("old", RUN)), [lesson])
+    seen = SeenLabels(str(paint("old/second", range(4)).resolve()), 16, {"0.png": 1})
+    keep_inherited(RunFolder(Path("old", RUN)), [seen])
     shutil.copytree("old", "copy")
-    assert inherited(Run(Path("copy", RUN))) == [lesson._replace(data=str(Path("copy/second").resolve()))]
+    assert inherited(Run(Path("copy", RUN))) == [seen._replace(data=str(Path("copy/second").resolve()))]
 
 
 def test_label_continues_the_run_of_a_folder(prepared):

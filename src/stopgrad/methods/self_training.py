@@ -23,7 +23,7 @@ MOMENTUM = 0.97
 HANDOVER = 0.05
 """Share of the run in which the moving average gains its full say."""
 TINY = 1e-4
-"""Lower bound of a probability, so that no single opinion rules a class out."""
+"""Lower bound of a probability, so that no single pseudo-label rules a class out."""
 
 
 class SelfTraining(Frozen):
@@ -61,7 +61,7 @@ class SelfTrainingLearner(Learner):
     Its nodes t are the class probabilities (B, K) of each view: the moving average's, once that has a say.
     """
 
-    opinions: Tensor
+    pseudo_labels: Tensor
     usual: Tensor
     variance: Tensor
     say: Tensor
@@ -77,7 +77,7 @@ class SelfTrainingLearner(Learner):
             nn.init.zeros_(weights)
         self.classifier = nn.Sequential(nn.BatchNorm1d(encoder.width), last)
         self.average = EmaTarget(self.online, settings.tau, buffers="average").eval()
-        self.register_buffer("opinions", torch.zeros(0, classes), persistent=False)
+        self.register_buffer("pseudo_labels", torch.zeros(0, classes), persistent=False)
         # running means of the confidence in each class, and of its variance
         self.register_buffer("usual", torch.full((classes,), 0.5))
         self.register_buffer("variance", torch.tensor(0.04))
@@ -96,9 +96,9 @@ class SelfTrainingLearner(Learner):
         return self
 
     @torch.no_grad()
-    def teach(self, opinions: Tensor) -> None:
+    def set_pseudo_labels(self, pseudo_labels: Tensor) -> None:
         """Store the teacher's probabilities (M, K), which are 0 where it has none."""
-        self.opinions = opinions.to(self.usual.device)
+        self.pseudo_labels = pseudo_labels.to(self.usual.device)
 
     def branch(self, x: Tensor) -> Branch:
         """Compute the features, the probabilities of the moving average, and as ``taught`` the scores."""
@@ -114,10 +114,10 @@ class SelfTrainingLearner(Learner):
         if labels is None or indices is None:
             raise ValueError("self-training needs the labels and the indices of its images")
         h, t = tuple(branch.h for branch in branches), tuple(branch.t for branch in branches)
-        opinions = self._opinions_of(indices)
-        guesses = self.guess(torch.stack(t).mean(0), opinions)
+        pseudo_labels = self._pseudo_labels_of(indices)
+        guesses = self.guess(torch.stack(t).mean(0), pseudo_labels)
         classes = torch.where(labels >= 0, labels, guesses.classes)
-        weights = torch.where(labels >= 0, 1, self.weigh(guesses, opinions))
+        weights = torch.where(labels >= 0, 1, self.weigh(guesses, pseudo_labels))
         smoothing = self.settings.smoothing
         losses = [
             cross_entropy(branch.taught, classes, reduction="none", label_smoothing=smoothing)
@@ -125,26 +125,28 @@ class SelfTrainingLearner(Learner):
         ]
         return Nodes((torch.stack(losses) * weights).mean(), h, h, h, t, indices)
 
-    def guess(self, own: Tensor, opinions: Tensor) -> Guesses:
+    def guess(self, own: Tensor, pseudo_labels: Tensor) -> Guesses:
         """Join the probabilities (B, K) of the moving average and of the teacher."""
         alone = own.clamp(min=TINY).log()
         of_teacher = 1 - self.say * (1 - self.settings.teacher)
-        joint = (self.say * alone + of_teacher * opinions.clamp(min=TINY).log()) / (self.say + of_teacher)
-        confidence, classes = torch.where(opinions.any(1, keepdim=True), joint, alone).softmax(1).max(1)
+        joint = (self.say * alone + of_teacher * pseudo_labels.clamp(min=TINY).log()) / (
+            self.say + of_teacher
+        )
+        confidence, classes = torch.where(pseudo_labels.any(1, keepdim=True), joint, alone).softmax(1).max(1)
         return Guesses(classes, confidence)
 
-    def weigh(self, guesses: Guesses, opinions: Tensor) -> Tensor:
+    def weigh(self, guesses: Guesses, pseudo_labels: Tensor) -> Tensor:
         """Return weights (B,) from 0 to 1, which fall as the confidence drops below that of its class."""
         shortfall = (self.usual[guesses.classes] - guesses.confidence).clamp(min=0)
         weights = torch.exp(-(shortfall**2) / (self.variance + TINY))
-        return torch.where(opinions.any(1), weights, self.say * weights)
+        return torch.where(pseudo_labels.any(1), weights, self.say * weights)
 
     @torch.no_grad()
     def after_step(self, nodes: Nodes, progress: float) -> None:
         """Update the running statistics with the images of all processes, and then the moving average."""
         assert nodes.indices is not None
         own = all_gather_with_grad(torch.stack(nodes.t).mean(0))
-        guesses = self.guess(own, all_gather_with_grad(self._opinions_of(nodes.indices)))
+        guesses = self.guess(own, all_gather_with_grad(self._pseudo_labels_of(nodes.indices)))
         members = one_hot(guesses.classes, len(self.usual)).to(own.dtype)
         counts = members.sum(0)
         means = guesses.confidence @ members / counts.clamp(min=1)
@@ -153,5 +155,5 @@ class SelfTrainingLearner(Learner):
         self.say.fill_(min(1.0, max(0.0, progress - self.settings.begin) / HANDOVER))
         self.average.update(self.online)
 
-    def _opinions_of(self, indices: Tensor) -> Tensor:
-        return self.opinions[send(indices, self.opinions.device)]
+    def _pseudo_labels_of(self, indices: Tensor) -> Tensor:
+        return self.pseudo_labels[send(indices, self.pseudo_labels.device)]

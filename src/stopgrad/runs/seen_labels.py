@@ -45,7 +45,7 @@ from stopgrad.stored.run import Run, RunFolder
 Mask = NDArray[np.bool_]
 
 
-class Lesson(NamedTuple):
+class SeenLabels(NamedTuple):
     """Images whose labels a run has learned: their folder, its tile size, and their checksums by id."""
 
     data: str
@@ -59,7 +59,7 @@ class Learned:
     def __init__(self, loaded: LoadedRun, settings: DataSettings, part: Part) -> None:
         run = Run(loaded.folder.path)
         self._search = _Search(loaded, settings, part)
-        self._own, self._earlier = _own_lessons(run), inherited(run)
+        self._own, self._earlier = _own_seen_labels(run), inherited(run)
         is_recorded = run.is_finetuned and run.folder.inherited_labels.is_file()
         self._is_supervised = loaded.settings.method == "supervised" and not is_recorded
 
@@ -75,9 +75,9 @@ class Learned:
 def seen_images(loaded: LoadedRun, settings: DataSettings, partition: Partition | None, part: Part) -> Tensor:
     """Return the images of a part, bool (N,), whose labels an adapted head or an earlier run has learned."""
     run = Run(loaded.folder.path)
-    lessons = [*(_own_lessons(run) if run.labelled_ids else ()), *inherited(run)]
+    seen_labels = [*(_own_seen_labels(run) if run.labelled_ids else ()), *inherited(run)]
     return torch.from_numpy(
-        _Search(loaded, settings, part, partition).find(lessons, np.ones(len(part), bool))
+        _Search(loaded, settings, part, partition).find(seen_labels, np.ones(len(part), bool))
     )
 
 
@@ -91,59 +91,59 @@ def inherited_images(
 
 def recognised(ids: Collection[str], loaded: LoadedRun, settings: DataSettings, part: Part) -> Tensor:
     """Return which images of a part, bool (N,), are among the images ``ids`` of a run."""
-    lessons = [_lesson(Run(loaded.folder.path), ids)] if ids else []
-    return torch.from_numpy(_Search(loaded, settings, part).find(lessons, np.zeros(len(part), bool)))
+    seen_labels = [_seen_in(Run(loaded.folder.path), ids)] if ids else []
+    return torch.from_numpy(_Search(loaded, settings, part).find(seen_labels, np.zeros(len(part), bool)))
 
 
-def inherited(run: Run) -> list[Lesson]:
+def inherited(run: Run) -> list[SeenLabels]:
     """Return what the runs had learned from which this one has started, or which have taught it."""
     if not (file := run.folder.inherited_labels).is_file():  # earlier releases wrote none
         return _unrecorded(run, {run.path.resolve()})
     try:
         content = json.loads(file.read_bytes())
         LEARNED.check(content[KEY], file)
-        lessons = [Lesson(**lesson) for lesson in content["lessons"]]
+        seen_labels = [SeenLabels(**seen) for seen in content["lessons"]]
     except UsageError:
         raise
     except (ValueError, KeyError, TypeError) as error:
         raise UsageError(f"{file}: damaged; delete it to look at the earlier runs again") from error
-    return [_where_it_is_now(run, lesson) for lesson in lessons]
+    return [_where_it_is_now(run, seen) for seen in seen_labels]
 
 
-def lessons_of(run: Run) -> list[Lesson]:
+def all_seen_labels(run: Run) -> list[SeenLabels]:
     """Return all labels that have shaped a run's encoder."""
-    return [*_own_lessons(run), *inherited(run)]
+    return [*_own_seen_labels(run), *inherited(run)]
 
 
-def lesson_of(settings: DataSettings, part: Part, images: NDArray[np.int64]) -> Lesson:
-    """Return the lesson of some images of a part that was found with these settings."""
+def seen_labels_of(settings: DataSettings, part: Part, images: NDArray[np.int64]) -> SeenLabels:
+    """Return the record of some images of a part that was found with these settings."""
     rows = np.array([part.row(image) for image in images.tolist()], np.int64)
     names = (composed(part.name(image)) for image in images.tolist())
     checksums = part.store.checksums(rows, settings.workers).tolist()
-    return Lesson(_place(settings), settings.tile, dict(zip(names, checksums, strict=True)))
+    return SeenLabels(_place(settings), settings.tile, dict(zip(names, checksums, strict=True)))
 
 
-def to_inherit(folder: RunFolder, settings: Mapping[str, Any]) -> list[Lesson]:
+def to_inherit(folder: RunFolder, settings: Mapping[str, Any]) -> list[SeenLabels]:
     """Return `inherited` for a run with these settings, which may not have begun yet."""
     return inherited(Run(folder.path)) if folder.config.is_file() else _of_sources(settings, set())
 
 
-def keep_inherited(folder: RunFolder, lessons: Sequence[Lesson] | None = None) -> None:
+def keep_inherited(folder: RunFolder, seen_labels: Sequence[SeenLabels] | None = None) -> None:
     """Store `inherited` in a run whose settings are written, since the earlier runs may be removed."""
-    if lessons := inherited(Run(folder.path)) if lessons is None else lessons:
-        content = LEARNED.stamped({"lessons": [lesson._asdict() for lesson in lessons]})
-        keep_other_places(folder, [lesson.data for lesson in lessons if os.path.isabs(lesson.data)])
+    if seen_labels := inherited(Run(folder.path)) if seen_labels is None else seen_labels:
+        content = LEARNED.stamped({"lessons": [seen._asdict() for seen in seen_labels]})
+        keep_other_places(folder, [seen.data for seen in seen_labels if os.path.isabs(seen.data)])
         write_text(folder.inherited_labels, json.dumps(content))
 
 
-def _where_it_is_now(run: Run, lesson: Lesson) -> Lesson:
-    place = other_place(run.folder, lesson.data) if pure(lesson.data).is_absolute() else None
-    return lesson if place is None else lesson._replace(data=str(real(place)))
+def _where_it_is_now(run: Run, seen: SeenLabels) -> SeenLabels:
+    place = other_place(run.folder, seen.data) if pure(seen.data).is_absolute() else None
+    return seen if place is None else seen._replace(data=str(real(place)))
 
 
-def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]:
+def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[SeenLabels]:
     networks = [*(settings.get("sources") or ()), *map(settings.get, ("encoder", "target", "teacher"))]
-    lessons = []
+    seen_labels = []
     for weights in (network.get("weights") for network in networks if isinstance(network, Mapping)):
         if not weights or not os.path.exists(weights):
             continue
@@ -152,35 +152,35 @@ def _of_sources(settings: Mapping[str, Any], visited: set[Path]) -> list[Lesson]
         if folder is not None and folder not in visited:
             visited.add(folder)
             source = Run(folder)
-            lessons += _own_lessons(source)
+            seen_labels += _own_seen_labels(source)
             has_file = source.folder.inherited_labels.is_file()
-            lessons += inherited(source) if has_file else _unrecorded(source, visited)
-    return lessons
+            seen_labels += inherited(source) if has_file else _unrecorded(source, visited)
+    return seen_labels
 
 
-def _unrecorded(run: Run, visited: set[Path]) -> list[Lesson]:
+def _unrecorded(run: Run, visited: set[Path]) -> list[SeenLabels]:
     """Return `inherited` without its file. A fine-tuning may then have learned any of its labels."""
-    lessons = _of_sources(with_present_weights(run.folder, run.settings), visited)
+    seen_labels = _of_sources(with_present_weights(run.folder, run.settings), visited)
     if run.is_finetuned and (kept := Kept.read(run.folder.splits)) is not None:
         labelled = [name for name, label in zip(kept.ids, kept.labels, strict=True) if label is not None]
-        lessons.append(_lesson(run, labelled))
-    return lessons
+        seen_labels.append(_seen_in(run, labelled))
+    return seen_labels
 
 
-def _own_lessons(run: Run) -> list[Lesson]:
+def _own_seen_labels(run: Run) -> list[SeenLabels]:
     ids: Collection[str] = run.labelled_ids
     has_all = run.settings.get("method") == "supervised" and not run.is_finetuned  # that one inherits its own
     if has_all and (kept := Kept.read(run.folder.splits)) is not None:
         ids = [kept.ids[at] for at in np.flatnonzero(kept.split == TRAIN) if kept.labels[at] is not None]
-    return [_lesson(run, ids)] if ids else []
+    return [_seen_in(run, ids)] if ids else []
 
 
-def _lesson(run: Run, ids: Collection[str]) -> Lesson:
+def _seen_in(run: Run, ids: Collection[str]) -> SeenLabels:
     stated = run.settings["data"]
     data = DataSettings(**{key: stated[key] for key in ("name", "dir", "tile") if key in stated})
     data = Whereabouts(run.path, images_of(run.folder)).applied(data)
     checksums = _checksums_of(Kept.read(run.folder.splits))
-    return Lesson(_place(data), data.tile, {name: checksums.get(name, 0) for name in map(composed, ids)})
+    return SeenLabels(_place(data), data.tile, {name: checksums.get(name, 0) for name in map(composed, ids)})
 
 
 def _place(data: DataSettings) -> str:
@@ -192,7 +192,7 @@ def _checksums_of(kept: Kept | None) -> dict[str, int]:
 
 
 class _Search:
-    """Finds the images of lessons in a part: by checksum, or by name if the picture may be the same.
+    """Finds the images of ``seen_labels`` in a part: by checksum, or by name if the picture may be the same.
 
     A part that was loaded into memory needs its ``partition``, which knows the files. Without a run, all
     checksums are computed.
@@ -207,20 +207,20 @@ class _Search:
         self._named: dict[int, Mask] = {}
         self._of_row = cache(partial(checksum_of_values, self._store, settings.reading))
 
-    def find(self, lessons: Sequence[Lesson], checked: Mask) -> Mask:
-        """Return the images of the lessons. Only the ``checked`` ones and those with new names are read."""
+    def find(self, seen_labels: Sequence[SeenLabels], checked: Mask) -> Mask:
+        """Return the seen images. Only the ``checked`` ones and those with new names are read."""
         found = np.zeros(len(self._part), bool)
-        if not lessons:
+        if not seen_labels:
             return found
         if len(unread := np.flatnonzero((checked | (self._checksums == 0)) & ~self._read)):
             self._checksums[unread] = self._store.checksums(self._rows[unread], 0)
             self._read[unread] = True
-        for lesson in lessons:
-            if id(lesson) not in self._named:
-                self._named[id(lesson)] = self._by_name(lesson) | self._files_among_objects(lesson)
-            found |= self._objects_among_files(lesson, checked)
-            found |= self._named[id(lesson)] | np.isin(
-                self._checksums, [*filter(None, lesson.checksums.values())]
+        for seen in seen_labels:
+            if id(seen) not in self._named:
+                self._named[id(seen)] = self._by_name(seen) | self._files_among_objects(seen)
+            found |= self._objects_among_files(seen, checked)
+            found |= self._named[id(seen)] | np.isin(
+                self._checksums, [*filter(None, seen.checksums.values())]
             )
         return found
 
@@ -251,11 +251,11 @@ class _Search:
         known = _checksums_of(self._kept) if self._is_own else {}
         return np.array([known.get(name, 0) for name in self._names], np.int64)
 
-    def _files_among_objects(self, lesson: Lesson) -> Mask:
-        """Return the objects with the pixels of a lesson's files; all, if those cannot be read again."""
-        if not isinstance(self._store, Objects) or _is_of_objects(lesson):
+    def _files_among_objects(self, seen: SeenLabels) -> Mask:
+        """Return the objects with the pixels of the files of ``seen``; all, if those cannot be read again."""
+        if not isinstance(self._store, Objects) or _is_of_objects(seen):
             return np.zeros(len(self._part), bool)
-        files = Files(place_of(lesson.data), lesson.checksums)
+        files = Files(place_of(seen.data), seen.checksums)
         known = []
         for row in range(len(files)):
             if not (checksum := checksum_of_values(files, self._settings.reading, row)):
@@ -263,47 +263,47 @@ class _Search:
             known.append(checksum)
         return np.isin(self._checksums, known)
 
-    def _objects_among_files(self, lesson: Lesson, checked: Mask) -> Mask:
-        """Return the ``checked`` files with the pixels of a lesson's objects."""
+    def _objects_among_files(self, seen: SeenLabels, checked: Mask) -> Mask:
+        """Return the ``checked`` files with the pixels of the objects of ``seen``."""
         found = np.zeros(len(self._part), bool)
-        if _is_of_objects(lesson) and not isinstance(self._store, Objects):
-            known = set(lesson.checksums.values())
+        if _is_of_objects(seen) and not isinstance(self._store, Objects):
+            known = set(seen.checksums.values())
             found[checked] = [self._of_row(row) in known for row in self._rows[checked].tolist()]
         return found
 
-    def _is_cut_otherwise(self, lesson: Lesson) -> bool:
-        """Whether any scene of a lesson has tiles of another size now, as with another pixel size."""
+    def _is_cut_otherwise(self, seen: SeenLabels) -> bool:
+        """Whether any scene of ``seen`` has tiles of another size now, as with another pixel size."""
         then, now = (
             {scene: size for scene, _, _, size in filter(None, map(parsed, names))}
-            for names in (lesson.checksums, self._names)
+            for names in (seen.checksums, self._names)
         )
-        return lesson.tile != self._settings.tile or any(
+        return seen.tile != self._settings.tile or any(
             now.get(one, size) != size for one, size in then.items()
         )
 
-    def _by_name(self, lesson: Lesson) -> Mask:
-        """Return the images that have the name of a lesson's, unless that is known to be another picture."""
+    def _by_name(self, seen: SeenLabels) -> Mask:
+        """Return the images named as one in ``seen``, unless that is known to be another picture."""
         places = {_place(self._settings)}
         if self._loaded is not None and self._is_own:
             places.add(_place(self._loaded.settings.data))
             if folder_of(self._settings) is None:  # the name of a data set may hold its former path
                 places.add(self._stored_name)
-        if lesson.data in places and self._is_cut_otherwise(lesson):  # other tiles of the same pixels
-            scenes = set(map(file_of, lesson.checksums))
+        if seen.data in places and self._is_cut_otherwise(seen):  # other tiles of the same pixels
+            scenes = set(map(file_of, seen.checksums))
             return np.array([file_of(name) in scenes for name in self._names], bool)
         present = set(self._checksums.tolist()) - {0}
-        unfound = {_stem(name): name for name, value in lesson.checksums.items() if value not in present}
+        unfound = {_stem(name): name for name, value in seen.checksums.items() if value not in present}
         named = np.array([_stem(name) in unfound for name in self._names], bool)
-        if lesson.data in places or not named.any():
+        if seen.data in places or not named.any():
             return named
-        if (root := folder_of(self._settings)) is None or lesson.tile or not any(lesson.checksums.values()):
+        if (root := folder_of(self._settings)) is None or seen.tile or not any(seen.checksums.values()):
             return np.zeros_like(named)  # these ids are positions, or checksums are of the pixels themselves
         pairs = [(self._part.name(int(at)), unfound[_stem(self._names[at])]) for at in np.flatnonzero(named)]
-        return named & may_be_copies(root, place_of(lesson.data), pairs)
+        return named & may_be_copies(root, place_of(seen.data), pairs)
 
 
-def _is_of_objects(lesson: Lesson) -> bool:
-    return lesson.data.startswith(f"{PYTHON}:") and max(lesson.checksums.values()) >= OF_PIXELS
+def _is_of_objects(seen: SeenLabels) -> bool:
+    return seen.data.startswith(f"{PYTHON}:") and max(seen.checksums.values()) >= OF_PIXELS
 
 
 def _stem(name: str) -> str:
@@ -316,22 +316,26 @@ def with_their_groups(chosen: Tensor, groups: Tensor | None) -> Tensor:
     return chosen if groups is None else torch.isin(groups, groups[chosen])
 
 
-def in_lessons(lessons: Sequence[Lesson], settings: DataSettings, dataset: Dataset, part: Part) -> Tensor:
-    """Return which images of a data set's part, bool (N,), belong to the lessons."""
+def has_seen_label(
+    seen_labels: Sequence[SeenLabels], settings: DataSettings, dataset: Dataset, part: Part
+) -> Tensor:
+    """Return which images of a data set's part, bool (N,), are among ``seen_labels``."""
     search = _Search(None, settings, part, dataset.partition)
-    return torch.from_numpy(search.find(lessons, np.ones(len(part), bool)))
+    return torch.from_numpy(search.find(seen_labels, np.ones(len(part), bool)))
 
 
-def without_lessons(lessons: Sequence[Lesson], settings: DataSettings, dataset: Dataset) -> Dataset:
-    """Leave the images of the lessons, and their groups, out of the validation and the test part.
+def without_seen_labels(
+    seen_labels: Sequence[SeenLabels], settings: DataSettings, dataset: Dataset
+) -> Dataset:
+    """Leave the images of ``seen_labels``, and their groups, out of the validation and the test part.
 
     A part of which nothing would remain loses its labels instead, so that it gives no accuracy.
     """
-    if not lessons or dataset.test.labels is None:
+    if not seen_labels or dataset.test.labels is None:
         return dataset
     parts, notes = [], []
     for name, part in (("validation", dataset.val), ("test", dataset.test)):
-        seen = with_their_groups(in_lessons(lessons, settings, dataset, part), part.groups)
+        seen = with_their_groups(has_seen_label(seen_labels, settings, dataset, part), part.groups)
         parts.append(_unlabelled(part) if seen.all() else part.take(torch.nonzero(~seen)[:, 0]))
         if count := int(seen.sum()):
             images = counted(count, f"{name} image")

@@ -29,6 +29,6 @@ def finish(session: Session, folder: RunFolder, **training: Any) -> dict[str, An
         teacher = None if teaching is None or session.settings.is_own_teacher else teaching.target
         return evaluate_run(
             {"trained": session.evaluated(), **others}, teacher, session.embedder, session.dataset,
-            session.views, session.settings, folder, lessons=session.lessons, module=session.module,
+            session.views, session.settings, folder, seen_labels=session.seen_labels, module=session.module,
             **training,
         )  # fmt: skip

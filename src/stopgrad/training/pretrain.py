@@ -97,7 +97,7 @@ def run(
             restore_weights(
                 required(module, settings.encoder.name), saved_start(folder.start).encoder, folder.start
             )
-    lessons = to_inherit(folder, settings.model_dump(mode="json"))
+    seen_labels = to_inherit(folder, settings.model_dump(mode="json"))
     fabric = launch(settings)  # no process writes before all have read the folder
     limit = None
     settings = settings.but(data=as_it_began(folder, settings.data))
@@ -115,7 +115,7 @@ def run(
         for line in start.doubts if start is not None and fabric.is_global_zero else ():
             shown.note(line)
         with phase("Loading the images"):
-            session = Session.open(settings, fabric, start, lessons, module)
+            session = Session.open(settings, fabric, start, seen_labels, module)
         if checkpoint is not None:
             _check_images(DataFacts(*checkpoint["data"]), session.facts)
         return _run(session, folder, checkpoint, check, limit, _comparison_time(seconds))

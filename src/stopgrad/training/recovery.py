@@ -44,7 +44,7 @@ def rescued(
     assert fix is not None
     checkpoint = None if "views" in fix[1] else _last_healthy(folder, found)
     failed, settings = session.settings, apply_changes(session.settings, fix[1])
-    session = Session.open(settings, session.fabric, session.start, session.lessons, session.module)
+    session = Session.open(settings, session.fabric, session.start, session.seen_labels, session.module)
     if checkpoint is not None:
         checkpoint = transplant(checkpoint, session.learner)
     if session.fabric.is_global_zero:

@@ -40,7 +40,7 @@ from stopgrad.evaluation.shares import ALONE
 from stopgrad.methods.method import Learner
 from stopgrad.methods.target_modules import TeacherTarget
 from stopgrad.runs.results import save_embedding, save_export, write_summary
-from stopgrad.runs.seen_labels import Lesson, in_lessons, without_lessons
+from stopgrad.runs.seen_labels import SeenLabels, has_seen_label, without_seen_labels
 from stopgrad.runs.time_limit import comparison_time
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.summary import Learned, Outcome, learned
@@ -72,7 +72,7 @@ def evaluate_run(
     diverged_at: int | None,
     compiled: str | None,
     comparison: float = comparison_time(None),
-    lessons: Sequence[Lesson] = (),
+    seen_labels: Sequence[SeenLabels] = (),
     module: nn.Module | None = None,
 ) -> dict[str, Any]:
     """Measure a trained learner on the test part, write all result files, and return the summary.
@@ -90,7 +90,7 @@ def evaluate_run(
         compiled: the compile mode of this process's training steps; None if they were not compiled, or if
             there were none.
         comparison: seconds for the comparison with the frozen network.
-        lessons: the labels that the starting weights or the teacher have learned.
+        seen_labels: the labels that the starting weights or the teacher have learned.
         module: the user's own network, if the encoder is one.
     """
     own, device = settings.evaluation, embedder.device
@@ -120,7 +120,10 @@ def evaluate_run(
     finite = bool(torch.isfinite(embedding.h).all())
     names = [*learners, "teacher"] if taught else [*learners]
     figures = dict(zip(names, figures_of([*vectors, *taught], dataset, own, device), strict=True))
-    if dataset.test.labels is not None and in_lessons(lessons, settings.data, dataset, dataset.probe).any():
+    if (
+        dataset.test.labels is not None
+        and has_seen_label(seen_labels, settings.data, dataset, dataset.probe).any()
+    ):
         for name in figures.keys() - {"untrained"}:
             figures[name] |= NOT_FEW
     for name, value in qualities.items():
@@ -145,7 +148,7 @@ def evaluate_run(
         rescues=[asdict(rescue) for rescue in read_rescues(folder)[0]],
         trained=figures["trained"],
         start=figures.get("start", figures.get("teacher")),
-        published=_published(result, settings, device, comparison, lessons, module) if finite else None,
+        published=_published(result, settings, device, comparison, seen_labels, module) if finite else None,
         teacher=figures.get("teacher"),
         untrained=figures.get("untrained"),
         raw_pixels=None if pixels is None else {"knn": pixels.knn},
@@ -165,7 +168,7 @@ def _published(
     settings: RunSettings,
     device: torch.device,
     seconds: float,
-    lessons: Sequence[Lesson],
+    seen_labels: Sequence[SeenLabels],
     module: nn.Module | None,
 ) -> dict[str, Any] | None:
     """Compare the exported encoder with the frozen network, on images that are not shrunk."""
@@ -174,7 +177,7 @@ def _published(
     published = published._replace(module=module)
     try:
         originals = load_dataset(settings.data.but(image_size=None), in_memory=False)
-        originals = without_lessons(lessons, settings.data, originals)
+        originals = without_seen_labels(seen_labels, settings.data, originals)
         passes = Passes(device, settings.data.workers)
         return compare_with_published(result, published, originals, settings.evaluation, passes, seconds)
     except UsageError as error:  # the training must not be lost because a file has moved since it began

@@ -23,7 +23,7 @@ from stopgrad.networks.patches import pattern_first_layer
 from stopgrad.networks.whitening import first_convolution, whiten_first_layer
 from stopgrad.runs.build import DataFacts, build_embedder, build_learner, follow_online
 from stopgrad.runs.fabric import Fabric
-from stopgrad.runs.seen_labels import Lesson, without_lessons
+from stopgrad.runs.seen_labels import SeenLabels, without_seen_labels
 from stopgrad.starting_weights import Start
 from stopgrad.training.plan import CALIBRATED
 from stopgrad.training.solved_layers import solve_encoder
@@ -46,7 +46,7 @@ class Session:
     learner: Learner
     embedder: Embedder
     start: Start | None = None
-    lessons: Sequence[Lesson] = ()
+    seen_labels: Sequence[SeenLabels] = ()
     """The labels that the starting weights or the teacher have learned. Their images are not scored."""
     module: nn.Module | None = None
     """The user's own network, of which the encoder is a copy."""
@@ -57,7 +57,7 @@ class Session:
         settings: RunSettings,
         fabric: Fabric,
         start: Start | None = None,
-        lessons: Sequence[Lesson] = (),
+        seen_labels: Sequence[SeenLabels] = (),
         module: nn.Module | None = None,
     ) -> "Session":
         """Load the data and build everything that the settings name; see `build_learner` for the weights."""
@@ -66,8 +66,8 @@ class Session:
         dataset.fill_cache()
         if not settings.evaluation.hold_out and not settings.data.limit and dataset.name in NO_VALIDATION:
             dataset = _training_on_validation(dataset)
-        dataset = without_lessons(lessons, settings.data.but(**dataset.decided), dataset)
-        return replace(cls.of(settings, fabric, dataset, start, module), lessons=lessons)
+        dataset = without_seen_labels(seen_labels, settings.data.but(**dataset.decided), dataset)
+        return replace(cls.of(settings, fabric, dataset, start, module), seen_labels=seen_labels)
 
     @classmethod
     def of(

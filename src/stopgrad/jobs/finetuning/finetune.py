@@ -22,8 +22,8 @@ from stopgrad.errors import UsageError, local_output
 from stopgrad.jobs import new_runs
 from stopgrad.jobs.adapting import adapt
 from stopgrad.jobs.finetuning import preparing, teacher
-from stopgrad.jobs.finetuning.course import Course, check_labels
 from stopgrad.jobs.finetuning.delivery import deliver
+from stopgrad.jobs.finetuning.folders import TrainingFolders, check_labels
 from stopgrad.jobs.finetuning.window import best_window
 from stopgrad.jobs.inputs import Data, Inputs, job
 from stopgrad.labels.objects.arrays import LabelsLike
@@ -41,7 +41,7 @@ from stopgrad.runs.whereabouts import write_settings
 from stopgrad.starting_weights import read_start
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.training.finetuning import run as training
-from stopgrad.training.finetuning.material import Material
+from stopgrad.training.finetuning.training_set import TrainingSet
 from stopgrad.training.pace import work_of
 from stopgrad.training.pretrain import complete
 
@@ -142,11 +142,11 @@ def finetune(
         if ended := on_first(fabric, lambda: Run(folder.path).summary):
             _check_resumed(folder, ended["finetuned"]["asked"], request)
         else:
-            material = Material.read(folder.material)
+            training_set = TrainingSet.read(folder.material)
             if not is_new:
-                _check_resumed(folder, material.about["asked"], request)
+                _check_resumed(folder, training_set.about["asked"], request)
             stored = validate(read_yaml(folder.config)).but(device=device, precision=precision)
-            training.run(stored, fabric, folder, material, request.template)
+            training.run(stored, fabric, folder, training_set, request.template)
         if not fabric.is_global_zero:
             return Summary({})
         summary = deliver(folder, source)
@@ -179,7 +179,7 @@ class _Request:
         given = {name: to_json(value) for name, value in self.changes.items() if name != "device"}
         return {"RUN": str(zlib.crc32(RunFolder(self.run).summary.read_bytes())), **given}
 
-    def complete(self) -> tuple[Course, RunSettings]:
+    def complete(self) -> tuple[TrainingFolders, RunSettings]:
         """Find the images, read the labels, and complete the settings."""
         device = self.changes["device"]
         own, others = Inputs.open(self.run, None, self.labels, device, model=self.module), None
@@ -189,18 +189,18 @@ class _Request:
                 own, others = Inputs.open(self.run, self.data, self.labels, device, model=self.module), None
         if others is None and self.data_labels is not None:
             raise UsageError("--data-labels: needs --data with other images than the run's; use --labels")
-        course = Course.open(own, others)
-        return course, self.settings(course, self.changes)
+        folders = TrainingFolders.open(own, others)
+        return folders, self.settings(folders, self.changes)
 
-    def settings(self, course: Course, changes: Mapping[str, Any]) -> RunSettings:
+    def settings(self, folders: TrainingFolders, changes: Mapping[str, Any]) -> RunSettings:
         """Return the complete settings with some changes, among which are the user's."""
-        loaded = course.own.source.loaded
+        loaded = folders.own.source.loaded
         adapted = Run(loaded.folder.path).summary.get("adapted") or {}
-        data = course.own.source.settings.read_as(loaded.reading)
+        data = folders.own.source.settings.read_as(loaded.reading)
         ignored = tuple(adapted.get("ignored") or ())
         settings = settings_for(loaded.settings, loaded.folder.path, ignored, data, self.work, changes)
         if "batch_size" not in changes:
-            settings = settings.but(batch_size=min(settings.batch_size, len(course.own.held) // 32 * 8))
+            settings = settings.but(batch_size=min(settings.batch_size, len(folders.own.held) // 32 * 8))
         return complete(settings)
 
 
@@ -246,43 +246,43 @@ def _check_folder(images: Path, run: Path, labels: LabelsLike) -> None:
 
 def _prepare(request: _Request, folder: RunFolder, seconds: float | None, until: float | None) -> None:
     """Write all that the training needs. The settings come last, since they mark the folder as a run."""
-    course, settings = request.complete()
+    folders, settings = request.complete()
     # a wrong network is refused before the teacher's work
-    facts = DataFacts.of(_noise(course, settings).dataset(settings))
+    facts = DataFacts.of(_noise(folders, settings).dataset(settings))
     learner = build_learner(settings, facts, read_start(settings, request.template), request.template)
     with display() as shown:
-        for line in _about_labels(course) if shown.visible else ():
+        for line in _about_labels(folders) if shown.visible else ():
             shown.note(line)
     is_continued = settings.encoder.weights == str(request.run)
-    opinions = teacher.ask(course, preparing.most_images(settings), until)
+    pseudo_labels = teacher.ask(folders, preparing.most_images(settings), until)
     window = None
     if not is_continued and "resize" not in section(request.changes, "encoder"):
-        part = course.own.source.images.part
-        if window := best_window(part, *opinions.fair_classes(), learner.encoder, facts):
-            settings = request.settings(course, merge(for_window(window, settings), request.changes))
-    taught_by = Run(request.run)
-    earlier = taught_by.summary.get("finetuned") or {} if is_continued else {}
+        part = folders.own.source.images.part
+        if window := best_window(part, *pseudo_labels.fair_classes(), learner.encoder, facts):
+            settings = request.settings(folders, merge(for_window(window, settings), request.changes))
+    parent = Run(request.run)
+    earlier = parent.summary.get("finetuned") or {} if is_continued else {}
     about = {
         "from": str(request.run),
         "is_continued": is_continued,
         # an encoder that has never learned classes is no better for being different
-        "may_differ": is_continued and not taught_by.is_finetuned and "stages" not in request.changes,
+        "may_differ": is_continued and not parent.is_finetuned and "stages" not in request.changes,
         "window": window.crop if window else earlier.get("window", 1.0),
         "asked": request.asked,
         "seconds": seconds,
-        "labels": course.counts(),
-        "notes": list(course.notes()),
+        "labels": folders.counts(),
+        "notes": list(folders.notes()),
     }
     loaded_by = until and seconds and until + LOADING * seconds
-    material = preparing.load(course, opinions, settings, about, loaded_by)
-    if (count := len(material.epoch())) < settings.batch_size:
+    training_set = preparing.load(folders, pseudo_labels, settings, about, loaded_by)
+    if (count := len(training_set.epoch())) < settings.batch_size:
         if count < 8 or "batch_size" in request.changes:
             raise UsageError(
                 f"finetune: {count} images are left to train on, fewer than a batch of {settings.batch_size}"
             )
         settings = settings.but(batch_size=count // 8 * 8)
-    settings = preparing.begin_run(folder, course, settings)
-    material.save(folder.material)
+    settings = preparing.begin_run(folder, folders, settings)
+    training_set.save(folder.material)
     write_settings(folder, settings)
 
 
@@ -297,25 +297,27 @@ def _check_resumed(folder: RunFolder, before: Mapping[str, Any], request: _Reque
         warn(f"{folder.path} keeps the images and labels that it began with; for others, choose a new --out")
 
 
-def _about_labels(course: Course) -> list[str]:
-    counts, classes = course.counts(), len(course.for_teacher.labels.classes)
-    images = f"{len(course.own.held):,} images"
-    if course.other is not None:
-        images += f", and {len(course.other.held):,} of another folder with {counts['taught_other']:,} labels"
+def _about_labels(folders: TrainingFolders) -> list[str]:
+    counts, classes = folders.counts(), len(folders.for_teacher.labels.classes)
+    images = f"{len(folders.own.held):,} images"
+    if folders.other is not None:
+        images += (
+            f", and {len(folders.other.held):,} of another folder with {counts['taught_other']:,} labels"
+        )
     labels = f"{counts['taught']:,} labels of {classes} classes are learned, {counts['withheld']:,} withheld"
-    return [f"{images}; {labels}", *course.notes()]
+    return [f"{images}; {labels}", *folders.notes()]
 
 
-def _noise(course: Course, settings: RunSettings) -> Material:
-    classes, side = list(course.for_teacher.labels.classes), preparing.side_of(settings)
-    return Material.of_noise(classes, 2 * settings.batch_size, settings.data.count, side)
+def _noise(folders: TrainingFolders, settings: RunSettings) -> TrainingSet:
+    classes, side = list(folders.for_teacher.labels.classes), preparing.side_of(settings)
+    return TrainingSet.of_noise(classes, 2 * settings.batch_size, settings.data.count, side)
 
 
 def _plan(request: _Request, fabric: Fabric, seconds: float | None) -> dict[str, Any]:
     """Measure the speed of the training on noise, which takes as long as images. No file is written."""
-    course, settings = request.complete()
-    step = training.seconds_of_step(settings, fabric, _noise(course, settings), request.template)
-    images = min(len(course.own.held), preparing.most_images(settings))
+    folders, settings = request.complete()
+    step = training.seconds_of_step(settings, fabric, _noise(folders, settings), request.template)
+    images = min(len(folders.own.held), preparing.most_images(settings))
     if seconds is None:
         steps = settings.epochs * images // settings.batch_size
     else:
@@ -323,10 +325,10 @@ def _plan(request: _Request, fabric: Fabric, seconds: float | None) -> dict[str,
     limit = [] if seconds is None else [f"done within {clock(seconds)}; a quick teacher leaves more for that"]
     return {
         "images": images,
-        "labels": course.counts(),
+        "labels": folders.counts(),
         "model": settings.encoder.name,
         "view_size": settings.view_size,
         "steps": steps,
         "images_per_second": settings.batch_size / step,
-        "says": [*_about_labels(course), *training.describe(settings, fabric, step, steps), *limit],
+        "says": [*_about_labels(folders), *training.describe(settings, fabric, step, steps), *limit],
     }

@@ -22,7 +22,7 @@ from stopgrad.embedding.cheap import CheapHead
 from stopgrad.embedding.on_demand import CheapVectors, FullVectors
 from stopgrad.errors import UsageError
 from stopgrad.jobs.cascade import held_out_vectors
-from stopgrad.jobs.finetuning.course import Course
+from stopgrad.jobs.finetuning.folders import TrainingFolders
 from stopgrad.jobs.fitting import stretched_of
 from stopgrad.jobs.images import Collection
 
@@ -31,13 +31,13 @@ FEWEST, MOST = 400, 3000
 AT_ONCE = 200
 """Number of images between two looks at the clock."""
 MOST_LABELS, MOST_TESTED = 3000, 500
-"""Largest numbers of taught and of withheld labels that the teacher embeds."""
+"""Largest numbers of learned and of withheld labels that the teacher embeds."""
 SHARPNESS = 4.0
 """Log-odds between the two best classes of an image with the usual lead."""
 TITLE = "Embedding images for the teacher"
 
 
-class Opinions(NamedTuple):
+class PseudoLabels(NamedTuple):
     """What the teacher says about some images.
 
     Attributes:
@@ -57,17 +57,17 @@ class Opinions(NamedTuple):
         return self.rows[places], self.probabilities[places].argmax(1)
 
 
-def ask(course: Course, most: int, until: float | None) -> Opinions:
+def ask(folders: TrainingFolders, most: int, until: float | None) -> PseudoLabels:
     """Fit the run's classifier, and apply it to about ``most`` images. The run is not changed.
 
     With the `time.monotonic` ``until``, the teacher stops then, but uses all vectors that the run has.
     Without it, the result does not depend on these.
     """
-    source, known = course.own.source, course.for_teacher
+    source, known = folders.own.source, folders.for_teacher
     part, head = source.images.part, CheapHead.read(source.loaded.folder)
     by_lot = np.argsort(known.lots, kind="stable")
-    is_free = ~course.own.known.labels.known & ~course.own.test
-    held, free = by_lot[course.own.held[by_lot]], by_lot[is_free[by_lot]]
+    is_free = ~folders.own.known.labels.known & ~folders.own.test
+    held, free = by_lot[folders.own.held[by_lot]], by_lot[is_free[by_lot]]
     labelled = np.concatenate([_some_labels(known.labels.index, by_lot, most), held[:MOST_TESTED]])
     names = set() if head is None else set(head.ids)
     full = FullVectors(source.loaded, part, into=())
@@ -83,7 +83,7 @@ def ask(course: Course, most: int, until: float | None) -> Opinions:
     if until is not None:
         rows = np.union1d(fair, free[full.known[free] & ~np.isin(free, fair)][: max(0, MOST - len(fair))])
     vectors = full.of(rows)
-    fit = _fitted(course, rows, vectors)
+    fit = _fitted(folders, rows, vectors)
     scores = fit.model.scores(vectors)
     is_fair, leads = np.isin(rows, fair), lead(scores)
     # a teacher that no label has tested is given no credit for doubting itself
@@ -95,7 +95,7 @@ def ask(course: Course, most: int, until: float | None) -> Opinions:
         rows, scores = np.concatenate([rows, others]), torch.cat([scores, guessed])
         confidence = torch.cat([confidence, fit.model.confidence(lead(guessed))])
     usual_lead = leads[is_fair].median().clamp(min=1e-6)
-    return Opinions(rows, (SHARPNESS * scores / usual_lead).softmax(1), confidence, np.isin(rows, fair))
+    return PseudoLabels(rows, (SHARPNESS * scores / usual_lead).softmax(1), confidence, np.isin(rows, fair))
 
 
 def _some_labels(index: Ints, by_lot: Ints, most: int) -> Ints:
@@ -116,8 +116,8 @@ def _in_time(vectors: VectorCache, rows: Ints, until: float | None) -> Ints:
     return np.concatenate(read)
 
 
-def _fitted(course: Course, rows: Ints, vectors: Tensor) -> Fit:
-    source, known = course.own.source, course.for_teacher
+def _fitted(folders: TrainingFolders, rows: Ints, vectors: Tensor) -> Fit:
+    source, known = folders.own.source, folders.for_teacher
     sample = known.take(rows)
     if sample.labels.classes != known.labels.classes:
         lacking = next(name for name in known.labels.classes if name not in sample.labels.classes)

@@ -1,1 +1,1 @@
-"""The training of `stopgrad finetune`. ``jobs/finetuning/`` prepares its material and delivers its result."""
+"""The training of `stopgrad finetune`. ``jobs/finetuning/`` prepares it and delivers its result."""

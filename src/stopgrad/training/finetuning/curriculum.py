@@ -1,6 +1,6 @@
 """Which images a fine-tuning sees at which step.
 
-At first, only images with a label or with the teacher's opinion can be learned. So these take the places of
+At first, only images with a label or a pseudo-label can be learned. So these take the places of
 all others, until the moving average gives classes too.
 
 Shapes: P places of an epoch.
@@ -18,20 +18,20 @@ from stopgrad.data.parts import fixed_permutation
 from stopgrad.methods.method import Learner
 from stopgrad.methods.self_training import SelfTrainingLearner
 from stopgrad.training.finetuning.focus import MEASURED, focus, last_layer
-from stopgrad.training.finetuning.material import Material
+from stopgrad.training.finetuning.training_set import TrainingSet
 from stopgrad.training.session import Session
 
 
 class Curriculum(Batches):
-    """Batches whose ``index`` is the row in the material. The other arguments are those of `Batches`.
+    """Batches whose ``index`` is the row in the training set. The other arguments are those of `Batches`.
 
     Attributes:
-        early_steps: the number of steps that see only what is taught.
+        early_steps: the number of steps that see only what is learned.
     """
 
-    def __init__(self, material: Material, *arguments: Any, **named: Any) -> None:
+    def __init__(self, training_set: TrainingSet, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
-        self._rows, self.early_steps = torch.cat([material.early_epoch(), material.epoch()]), 0
+        self._rows, self.early_steps = torch.cat([training_set.early_epoch(), training_set.epoch()]), 0
 
     def __len__(self) -> int:
         return len(self._rows) // 2 // self.batch_size
@@ -52,23 +52,24 @@ class Curriculum(Batches):
 
 
 @dataclass
-class MaterialSession(Session):
-    """A session whose training images are those of a ``material``."""
+class FinetuneSession(Session):
+    """A session whose training images are those of a ``training_set``."""
 
-    material: Material = field(init=False)
+    training_set: TrainingSet = field(init=False)
 
     def batches(self, each: Any = map) -> Curriculum:
         """Create the batches for this rank."""
         fabric = self.fabric
         return Curriculum(
-            self.material, self.dataset.train, self.views, self.settings.batch_size, seed=self.settings.seed,
-            rank=fabric.global_rank, world=fabric.world_size, device=fabric.device, map_views=each,
+            self.training_set, self.dataset.train, self.views, self.settings.batch_size,
+            seed=self.settings.seed, rank=fabric.global_rank, world=fabric.world_size, device=fabric.device,
+            map_views=each,
         )  # fmt: skip
 
     def solve(self, learner: Learner) -> Learner:
         """Focus the encoder's last layer on the classes. All processes must call it together."""
         assert isinstance(learner, SelfTrainingLearner)
         if (layer := last_layer(learner.encoder)) is not None:
-            some = self.material.part(fixed_permutation(len(self.material.ids))[:MEASURED])
+            some = self.training_set.part(fixed_permutation(len(self.training_set.ids))[:MEASURED])
             focus(learner, layer, self.embedder.outputs(learner.encoder, some))
         return learner

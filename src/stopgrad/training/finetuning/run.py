@@ -1,4 +1,4 @@
-"""Train on a `Material` with the usual loop, and write the files of a finished run."""
+"""Train on a `TrainingSet` with the usual loop, and write the files of a finished run."""
 
 import math
 import time
@@ -30,8 +30,8 @@ from stopgrad.stored.checkpoint import load_checkpoint
 from stopgrad.stored.run import Run, RunFolder
 from stopgrad.stored.summary import Outcome, learned
 from stopgrad.training.finetuning.comparison import Comparison
-from stopgrad.training.finetuning.curriculum import Curriculum, MaterialSession
-from stopgrad.training.finetuning.material import Material
+from stopgrad.training.finetuning.curriculum import Curriculum, FinetuneSession
+from stopgrad.training.finetuning.training_set import TrainingSet
 from stopgrad.training.plan import TimeLimit
 from stopgrad.training.pretrain import train_to_end
 from stopgrad.training.results import minutes_of, throughput_of
@@ -53,30 +53,30 @@ FILES = 8.0
 def open_session(
     settings: RunSettings,
     fabric: Fabric,
-    material: Material,
+    training_set: TrainingSet,
     folder: RunFolder | None,
     module: nn.Module | None,
 ) -> Session:
-    """Build the learner, and hand it the teacher's opinions. A run that has begun has its own start."""
+    """Build the learner, and hand it the teacher's pseudo-labels. A run that has begun has its own start."""
     has_begun = folder is not None and folder.config.exists() and folder.start.exists()
     start = saved_start(folder.start) if folder is not None and has_begun else read_start(settings, module)
-    session = MaterialSession.of(settings, fabric, material.dataset(settings), start, module)
-    session.material = material
+    session = FinetuneSession.of(settings, fabric, training_set.dataset(settings), start, module)
+    session.training_set = training_set
     session.embedder = replace(session.embedder, resize=PLAIN)  # its images are framed already
     assert isinstance(session.learner, SelfTrainingLearner)
     # a second focus on top of the first would leave little but the classes
     for encoder in (part for part in session.learner.modules() if isinstance(part, Encoder)):
         encoder.reset_added_layer()
-    session.learner.teach(material.opinions)
+    session.learner.set_pseudo_labels(training_set.pseudo_labels)
     return session
 
 
 def seconds_of_step(
-    settings: RunSettings, fabric: Fabric, material: Material, module: nn.Module | None
+    settings: RunSettings, fabric: Fabric, training_set: TrainingSet, module: nn.Module | None
 ) -> float:
     """Measure the mean time of a training step. All processes must call it together."""
     with phase("Measuring the speed of this machine", kept=False):
-        session = open_session(settings, fabric, material, None, module)
+        session = open_session(settings, fabric, training_set, None, module)
         seconds: float = fabric.broadcast(build_trainer(session, None, None).pace())
     assert settings.self_training is not None
     return seconds * (1 + GUESSING * (1 - settings.self_training.begin))
@@ -98,20 +98,24 @@ def seconds_after(settings: RunSettings, step: float) -> float:
 
 
 def run(
-    settings: RunSettings, fabric: Fabric, folder: RunFolder, material: Material, module: nn.Module | None
+    settings: RunSettings,
+    fabric: Fabric,
+    folder: RunFolder,
+    training_set: TrainingSet,
+    module: nn.Module | None,
 ) -> dict[str, Any]:
     """Train, or continue to; return the summary in the first process, and an empty one in the others.
 
-    Without a time limit in the material, the settings' epochs are trained. ``module`` is a user's network.
+    Without a time limit, the settings' epochs are trained. ``module`` is a user's network.
     """
     checkpoint = load_checkpoint(folder.checkpoint) if folder.checkpoint.exists() else None
-    seconds, steps, limit = material.about["seconds"], None, None
+    seconds, steps, limit = training_set.about["seconds"], None, None
     if checkpoint is None and seconds is not None:
-        step = seconds_of_step(settings, fabric, material, module)
-        settings, steps, limit = _fitted(settings, fabric, material, step, seconds)
+        step = seconds_of_step(settings, fabric, training_set, module)
+        settings, steps, limit = _fitted(settings, fabric, training_set, step, seconds)
     if not settings.schedule.warmup_epochs or steps is not None:
         settings = settings.but(schedule=settings.schedule.but(warmup_epochs=WARMUP * settings.epochs))
-    session = open_session(settings, fabric, material, folder, module)
+    session = open_session(settings, fabric, training_set, folder, module)
     trainer = build_trainer(session, folder, checkpoint)
     if steps is not None:
         trainer.limit = limit
@@ -125,14 +129,14 @@ def run(
     introduce(session, trainer.state.step)
     loss, diverged_at, _ = train_to_end(trainer)
     with phase("Comparing the network with its teacher"):
-        return _finish(session, folder, material, loss, diverged_at)
+        return _finish(session, folder, training_set, loss, diverged_at)
 
 
 def _fitted(
-    settings: RunSettings, fabric: Fabric, material: Material, step: float, seconds: float
+    settings: RunSettings, fabric: Fabric, training_set: TrainingSet, step: float, seconds: float
 ) -> tuple[RunSettings, int, TimeLimit]:
     """Return the settings with the epochs that the time allows, the exact number of steps, and its limit."""
-    each_epoch = len(material.epoch()) // settings.batch_size
+    each_epoch = len(training_set.epoch()) // settings.batch_size
     with display() as shown:
         earliest, latest = (
             shown.started + share * seconds - seconds_after(settings, step) for share in (TARGET, 1)
@@ -148,27 +152,27 @@ def _fitted(
 
 
 def _finish(
-    session: Session, folder: RunFolder, material: Material, loss: float, diverged_at: int | None
+    session: Session, folder: RunFolder, training_set: TrainingSet, loss: float, diverged_at: int | None
 ) -> dict[str, Any]:
     settings, embedder, learner = session.settings, session.embedder, session.evaluated()
-    checked = torch.nonzero(material.checked)[:, 0]
-    shown = materialise(material.part(checked, material.withheld), len(checked), embedder.size)
+    checked = torch.nonzero(training_set.checked)[:, 0]
+    shown = materialise(training_set.part(checked, training_set.withheld), len(checked), embedder.size)
     measured = measure_learner(learner, embedder, shown, session.views)
-    rows = torch.cat([checked, _examples(material)])
-    vectors = embedder.outputs(learner.encoder, material.part(rows))
+    rows = torch.cat([checked, _examples(training_set)])
+    vectors = embedder.outputs(learner.encoder, training_set.part(rows))
     if not session.fabric.is_global_zero:
         return {}
     is_finite = diverged_at is None and bool(vectors.isfinite().all())
-    scores = torch.zeros(len(checked), len(material.classes))
+    scores = torch.zeros(len(checked), len(training_set.classes))
     if is_finite:
-        scores = _scores(vectors, material.labels[rows], material.classes)[: len(checked)]
+        scores = _scores(vectors, training_set.labels[rows], training_set.classes)[: len(checked)]
     compared = Comparison.of(
         scores,
-        material.opinions[checked].clamp(min=1e-30).log(),
-        material.confidence[checked],
-        material.withheld[checked],
+        training_set.pseudo_labels[checked].clamp(min=1e-30).log(),
+        training_set.confidence[checked],
+        training_set.withheld[checked],
     )
-    is_good = not compared.is_refuted if material.about["may_differ"] else compared.matches
+    is_good = not compared.is_refuted if training_set.about["may_differ"] else compared.matches
     weights = sum(w.nbytes for w in learner.encoder.state_dict().values())
     written = Run(folder.path)
     outcome = Outcome(
@@ -181,7 +185,7 @@ def _finish(
         start=None,
         published=None,
         finetuned={
-            **material.about,
+            **training_set.about,
             "delivered": "network" if is_finite and is_good else "teacher",
             "megabytes": weights / 1e6,
             "comparison": compared._asdict(),
@@ -189,7 +193,7 @@ def _finish(
     )
     save_embedding(folder, shown, embedder.size, session.dataset, measured.plain.h)
     if is_finite:
-        own = material.part(torch.nonzero(material.checked & ~material.foreign)[:, 0])
+        own = training_set.part(torch.nonzero(training_set.checked & ~training_set.foreign)[:, 0])
         result = Prepared(learner.encoder, session.facts.mean, session.facts.std)
         save_export(folder, result, settings, own, session.module)
     ended = {"loss": loss, "diverged_at_step": diverged_at, **measured.nodes}
@@ -199,12 +203,12 @@ def _finish(
     )  # fmt: skip
 
 
-def _examples(material: Material) -> torch.Tensor:
+def _examples(training_set: TrainingSet) -> torch.Tensor:
     """Return the rows of the run's own folder from which the network's classifier is fitted."""
-    order = fixed_permutation(len(material.ids))
-    order = order[~material.checked[order]]
-    is_labelled = material.labels[order] >= 0
-    others = order[~is_labelled & ~material.foreign[order]]
+    order = fixed_permutation(len(training_set.ids))
+    order = order[~training_set.checked[order]]
+    is_labelled = training_set.labels[order] >= 0
+    others = order[~is_labelled & ~training_set.foreign[order]]
     return torch.cat([order[is_labelled][: 2 * NEIGHBOURS], others[:NEIGHBOURS]])
 
 

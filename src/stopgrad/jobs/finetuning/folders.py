@@ -18,14 +18,14 @@ from stopgrad.jobs.inputs import Inputs
 from stopgrad.labels.interpreter import same
 from stopgrad.labels.record.known import Known
 from stopgrad.labels.record.record import Record
-from stopgrad.runs.seen_labels import Lesson, lesson_of
+from stopgrad.runs.seen_labels import SeenLabels, seen_labels_of
 
 FEWEST_IMAGES = 32
 """Number of images that a fine-tuning needs."""
 
 
 @dataclass(frozen=True, eq=False)
-class Folder:
+class LabelledFolder:
     """Images with their labels. The ``held`` ones (N,) are withheld, and ``test`` (N,) is the test part."""
 
     source: Source
@@ -35,13 +35,13 @@ class Folder:
     test: Mask
 
     @property
-    def taught(self) -> Mask:
+    def train(self) -> Mask:
         """The images (N,) whose labels are learned."""
         return self.known.labels.known & ~self.held
 
-    def lesson(self) -> Lesson:
+    def seen_labels(self) -> SeenLabels:
         """Return the record of the labels that are learned."""
-        return lesson_of(self.source.settings, self.source.images.part, np.flatnonzero(self.taught))
+        return seen_labels_of(self.source.settings, self.source.images.part, np.flatnonzero(self.taught))
 
     def numbers(self, classes: Sequence[str]) -> Ints:
         """Return the position (N,) of each label in ``classes``; -1 for no label, and for another class."""
@@ -51,15 +51,15 @@ class Folder:
 
 
 @dataclass(frozen=True, eq=False)
-class Course:
-    """What is taught: the labels of the run's ``own`` images, and those of ``other`` ones."""
+class TrainingFolders:
+    """What is learned: the labels of the run's ``own`` images, and those of ``other`` ones."""
 
-    own: Folder
+    own: LabelledFolder
     late: LateLabels
-    other: Folder | None
+    other: LabelledFolder | None
 
     @classmethod
-    def open(cls, inputs: Inputs, others: Inputs | None) -> "Course":
+    def open(cls, inputs: Inputs, others: Inputs | None) -> "TrainingFolders":
         """Find the images and read the labels; `UsageError` if no network can be trained on them."""
         source, record = Source.labelled(inputs)
         check_labels(known := record.read())
@@ -67,8 +67,8 @@ class Course:
             raise UsageError(f"finetune: {source.settings.name} is not a folder; name a run of your images")
         late = LateLabels.read(source.loaded, record, "finetune")
         test = late.held.numpy()
-        own = Folder(source, record, known, withheld(known, test), test)
-        _check_taught(without(known, own.held))
+        own = LabelledFolder(source, record, known, withheld(known, test), test)
+        _check_trained(without(known, own.held))
         return cls(own, late, None if others is None else _other_folder(others, known))
 
     @property
@@ -81,10 +81,10 @@ class Course:
         own, other = self.own, self.other
         is_kept = own.known.labels.labelled_as(RANDOM) | own.test
         return {
-            "taught": int(own.taught.sum()),
+            "taught": int(own.train.sum()),
             "withheld": int(own.held.sum()),
             "set_aside": int((own.held & ~is_kept).sum()),
-            "taught_other": 0 if other is None else int(other.taught.sum()),
+            "taught_other": 0 if other is None else int(other.train.sum()),
         }
 
     def notes(self) -> Iterator[str]:
@@ -118,7 +118,7 @@ def check_labels(known: Known) -> None:
         )
 
 
-def _check_taught(known: Known) -> None:
+def _check_trained(known: Known) -> None:
     if (count := len(known.labels.classes)) < 2:
         raise UsageError(
             f"finetune: without the random sample and the test part, which are kept to test it, the labels "
@@ -126,7 +126,7 @@ def _check_taught(known: Known) -> None:
         )
 
 
-def _other_folder(inputs: Inputs, own: Known) -> Folder:
+def _other_folder(inputs: Inputs, own: Known) -> LabelledFolder:
     """Open the images of another lab. Their random and test labels are withheld, but none is set aside."""
     source, record = Source.labelled(inputs)
     known, test = record.read(), record.test_part()
@@ -137,4 +137,4 @@ def _other_folder(inputs: Inputs, own: Known) -> Folder:
             f"({some(new)}); use the same classes, or add --data-labels none"
         )
     held = known.labels.known & (known.labels.labelled_as(RANDOM) | test)
-    return Folder(source, record, known, held, test)
+    return LabelledFolder(source, record, known, held, test)

@@ -22,14 +22,14 @@ LABELLED = 0.2
 
 
 @dataclass(frozen=True, eq=False)
-class Material:
+class TrainingSet:
     """Shrunk images, with what the labels and the teacher say about them.
 
     Attributes:
-        classes: the names of those that are taught.
+        classes: the names of those that are learned.
         images, ids: uint8 (N, C, S, S), and their names.
-        labels: (N,), the labels that are taught, and -1 for all other images.
-        opinions: (N, K), the teacher's probabilities; 0 for the images that it has not seen.
+        labels: (N,), the labels that are learned, and -1 for all other images.
+        pseudo_labels: (N, K), the teacher's probabilities; 0 for the images that it has not seen.
         confidence: (N,), the chance that the teacher's class is right, where it has one.
         checked: bool (N,), the images that are kept out of the training, to compare network and teacher.
         withheld: (N,), the labels of checked images that neither has learned; otherwise -1.
@@ -41,7 +41,7 @@ class Material:
     images: Tensor
     ids: list[str]
     labels: Tensor
-    opinions: Tensor
+    pseudo_labels: Tensor
     confidence: Tensor
     checked: Tensor
     withheld: Tensor
@@ -49,21 +49,26 @@ class Material:
     about: dict[str, Any]
 
     @classmethod
-    def read(cls, file: Path) -> "Material":
+    def read(cls, file: Path) -> "TrainingSet":
         """Read what `save` wrote; `UsageError` if it is missing or damaged."""
-        return cls(**load_tensors(file, MATERIAL)[1])
+        stored = load_tensors(file, MATERIAL)[1]
+        return cls(pseudo_labels=stored.pop("opinions"), **stored)
 
     @classmethod
-    def of_noise(cls, classes: list[str], count: int, channels: int, side: int) -> "Material":
+    def of_noise(cls, classes: list[str], count: int, channels: int, side: int) -> "TrainingSet":
         """Return random images with labels. A step on them takes as long as one on real images."""
         images = torch.randint(256, (count, channels, side, side), dtype=torch.uint8)
         labels, nowhere = torch.arange(count) % len(classes), torch.zeros(count, dtype=torch.bool)
-        opinions, names = torch.eye(len(classes))[labels], list(map(str, range(count)))
-        return cls(classes, images, names, labels, opinions, torch.ones(count), nowhere, labels, nowhere, {})
+        pseudo_labels, names = torch.eye(len(classes))[labels], list(map(str, range(count)))
+        return cls(
+            classes, images, names, labels, pseudo_labels, torch.ones(count), nowhere, labels, nowhere, {}
+        )
 
     def save(self, file: Path) -> None:
         """Write the file, whole or not at all."""
-        save_tensors(file, MATERIAL, vars(self))
+        stored = dict(vars(self))
+        stored["opinions"] = stored.pop("pseudo_labels")
+        save_tensors(file, MATERIAL, stored)
 
     def epoch(self) -> Tensor:
         """Return the rows of an epoch. Labels are repeated, those of small classes more often."""
@@ -77,7 +82,7 @@ class Material:
 
     def early_epoch(self) -> Tensor:
         """Return the `epoch` in which the teacher's images stand in for those that it has not seen."""
-        rows, is_seen = self.epoch(), self.opinions.any(1)
+        rows, is_seen = self.epoch(), self.pseudo_labels.any(1)
         stand_ins = torch.nonzero(is_seen & ~self.checked & (self.labels < 0))[:, 0]
         is_unknown = ~is_seen[rows] & (self.labels[rows] < 0)
         if len(stand_ins):
