@@ -41,7 +41,7 @@ class LabelledFolder:
 
     def seen_labels(self) -> SeenLabels:
         """Return the record of the labels that are learned."""
-        return seen_labels_of(self.source.settings, self.source.images.part, np.flatnonzero(self.taught))
+        return seen_labels_of(self.source.settings, self.source.images.part, np.flatnonzero(self.train))
 
     def numbers(self, classes: Sequence[str]) -> Ints:
         """Return the position (N,) of each label in ``classes``; -1 for no label, and for another class."""
